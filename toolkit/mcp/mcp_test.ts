@@ -1,7 +1,12 @@
 /** `muon mcp` with the official client of the Model Context Protocol. */
+// The package exports its types only under paths without ".js", and Deno does not look for them elsewhere.
+// @ts-types="@modelcontextprotocol/sdk/client/index"
 import { Client } from "@modelcontextprotocol/sdk/client/index.js";
+// @ts-types="@modelcontextprotocol/sdk/client/stdio"
 import { StdioClientTransport } from "@modelcontextprotocol/sdk/client/stdio.js";
+// @ts-types="@modelcontextprotocol/sdk/client/streamableHttp"
 import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/streamableHttp.js";
+// @ts-types="@modelcontextprotocol/sdk/types"
 import { ToolListChangedNotificationSchema } from "@modelcontextprotocol/sdk/types.js";
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -134,7 +139,7 @@ describe("over stdin and stdout", () => {
     assert.equal(textOf(await other.callTool(put)).isError, true);
   });
 
-  test("the client is told when a service starts", async () => {
+  test("the client is notified when a service starts", async () => {
     await using client = await assistant("--expose", "shop.*");
     const changed = new Promise<void>((resolve) => {
       client.setNotificationHandler(ToolListChangedNotificationSchema, () => resolve());
