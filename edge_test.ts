@@ -65,7 +65,7 @@ class Greeter {
 
 const DAY = 86_400_000;
 
-/** A registry that keeps what it is told, and fails while `away`. */
+/** A registry that keeps its records, and fails while `away`. */
 class Told {
   readonly records: { readonly record: ServiceRecord; readonly ttl: number }[] = [];
   /** Of each watch, whether it is going on. */
@@ -214,7 +214,7 @@ describe("edge", () => {
     assert.equal(told.records[0]!.record.nodes[0]!.metadata.secure, "false");
   });
 
-  test("registers nowhere unless it is told where it is reached", async () => {
+  test("registers nowhere without an address to advertise", async () => {
     const told = new Told();
     const { call } = made({ registry: told.registry });
     await call("Hello");

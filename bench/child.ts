@@ -49,7 +49,7 @@ export class Child {
       env: { ...Object.fromEntries(inherited), NO_COLOR: "1", ...env, ...options.env, ...program.env },
       stdio: ["pipe", "pipe", "pipe"],
     });
-    this.#process.stdin.on("error", () => {}); // It may have ended; whoever waits for it is told.
+    this.#process.stdin.on("error", () => {}); // It may have ended; `expect` reports that.
     this.#process.stderr.setEncoding("utf8");
     this.#process.stderr.on("data", (text: string) => this.#stderr = (this.#stderr + text).slice(-KEPT));
     this.#lines = createInterface({ input: this.#process.stdout })[Symbol.asyncIterator]();

@@ -4,8 +4,8 @@
  *
  * | | server | load |
  * | --- | --- | --- |
- * | says | `ready <address>` | `begin` once it is warm, `end <numbers as JSON>` |
- * | is told | any line: answers `usage <JSON>` | a line after `begin`: measure; one after `end`: end |
+ * | prints | `ready <address>` | `begin` once it is warm, `end <numbers as JSON>` |
+ * | reads | any line: answers `usage <JSON>` | a line after `begin`: measure; one after `end`: end |
  *
  * Both end when their standard input does, so that nothing is left of a harness that is gone.
  *

@@ -198,7 +198,7 @@ describe("definitions", () => {
   }
 });
 
-/** How each misuse is told; `Greeter` is the class, and stands for what a compiler makes of its name. */
+/** The message for each misuse; `Greeter` is the class, and stands for what a compiler makes of its name. */
 const told: Record<string, RegExp | readonly RegExp[]> = {
   "two members that meet": [
     /^Class Greeter \(service "greeter"\) cannot be served:\n {2}- /,

@@ -115,7 +115,7 @@ async function bundle(
   };
 }
 
-/** A port that was free a moment ago: workerd is told its port, and its address before it starts. */
+/** A port that was free a moment ago: workerd needs its port and its address before it starts. */
 async function freePort(): Promise<number> {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));

@@ -285,7 +285,7 @@ describe(`fetch on ${runtime}`, () => {
     for (const socket of sockets) stale.add(socket);
     lines.length = 0;
     await assert.rejects(send("POST", "/lost"), TypeError);
-    // Bun has no way to tell it to let go of the others.
+    // Bun has no way to close the others.
     if (runtime !== "bun") {
       for (let i = 0; i < 4; i++) assert.equal(await send("POST", "/found"), "ok");
     }

@@ -1,5 +1,5 @@
 /**
- * Services over the http transport, on this runtime's own server: called by muon, and by whoever has an HTTP client.
+ * Services over the http transport, on this runtime's own server: called by muon, and by any HTTP client.
  */
 import assert from "node:assert/strict";
 import { connect as dial, createServer } from "node:net";

@@ -21,7 +21,7 @@ class Mirror {
   }
 }
 
-/** What stands around the bytes in CBOR. */
+/** The overhead of CBOR. */
 const AROUND = 16;
 
 async function mirrors(

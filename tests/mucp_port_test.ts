@@ -150,7 +150,7 @@ describe("mucp on this runtime's port", () => {
       for (let i = 0; i < 5; i++) {
         await assert.rejects(greet(20_000), {
           status: "resource_exhausted",
-          detail: "the metadata has 20006 bytes, and the other end takes 16384 (its limit maxMetadata)",
+          detail: "the metadata has 20006 bytes, and the peer takes 16384 (its limit maxMetadata)",
         });
       }
       assert.equal((await greet(1)).note, "n");

@@ -104,7 +104,7 @@ export class Spawned implements AsyncDisposable {
       this.#ended = true;
       this.#wake();
     });
-    this.exited.catch(() => {}); // Whoever waits for it is told.
+    this.exited.catch(() => {}); // Code that awaits it still gets the error.
   }
 
   /** The number of its process. */

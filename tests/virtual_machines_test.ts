@@ -236,9 +236,9 @@ describe("a virtual machine's fetch", () => {
     assert.deepEqual(gone.splice(0), ["no more: bored"]);
 
     await host[Symbol.asyncDispose]();
-    await assert.rejects(closed, /closed by the other end/);
+    await assert.rejects(closed, /closed by the peer/);
     await assert.rejects(async () => {
       for (;;) await cut.read();
-    }, /closed by the other end/);
+    }, /closed by the peer/);
   });
 });

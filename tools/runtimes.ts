@@ -46,7 +46,7 @@ export function binaryOf(runtime: Runtime): string {
   const found = candidates(runtime).find((path) => existsSync(path));
   if (found !== undefined) return found;
   throw new Error(
-    `${runtime} is not in node_modules. Run "npm ci"; where npm is told to run no install scripts, ` +
+    `${runtime} is not in node_modules. Run "npm ci"; if npm is set to run no install scripts, ` +
       `"npm ci --ignore-scripts=false": bun and node put their binaries in place by one.`,
   );
 }
@@ -55,7 +55,7 @@ export function binaryOf(runtime: Runtime): string {
  * Returns the command that runs a TypeScript file of this project.
  *
  * Node reads TypeScript through tsx, which uses one `tsconfig.json` per process, for example for the kind of
- * decorators. Deno and Bun use the one for the file's folder, so Node is told to use the same.
+ * decorators. Deno and Bun use the one for the file's folder, so Node gets the same.
  *
  * @param script The file's path, absolute or from the project's root.
  * @param args Arguments for the file.

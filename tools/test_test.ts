@@ -10,7 +10,7 @@ import { currentRuntime, RUNTIMES } from "./runtimes.ts";
 const GOOD = `import { describe, test } from "node:test";
 import assert from "node:assert/strict";
 import process from "node:process";
-test("is told its runtime", () => assert.ok(process.env.MUON_TEST_RUNTIME in { deno: 1, bun: 1, node: 1 }));
+test("gets the name of its runtime", () => assert.ok(process.env.MUON_TEST_RUNTIME in { deno: 1, bun: 1, node: 1 }));
 describe("group", () => { test("one", () => {}); test("two", () => {}); });
 `;
 

@@ -14,7 +14,7 @@ import { type BareSocket, dialSocket, serveSockets } from "../sockets.ts";
 const [role, beside] = process.argv.slice(2);
 
 const WINDOW = 1_048_576;
-/** Bytes of a message of the stream: a chunk of 64 kB and what stands around it. */
+/** Bytes of a message of the stream: a chunk of 64 kB and its framing. */
 const CHUNK = 65_560;
 /** Bytes that are sent in a turn. */
 const TURN = 262_144;

@@ -68,7 +68,7 @@ the others, or a binary with bytecode in it (\`bun build --compile --bytecode\`)
 Hono serves one route; muon reads the command line and the environment, listens, and registers in the file registry.
 The port is tried every millisecond; the first that it accepts is asked for a greeting by a POST of JSON. Median of
 the starts of each round, after two that fill what the runtime keeps of compiled code: Deno does so by itself, Bun only
-where it is told to, in a binary.
+with a flag, in a binary.
 
 Where a start goes, in ms, by \`performance.now()\` behind the imports and by the log at \`debug\` (one process, one core).
 Bun, when a first answer took 55 to 60: until muon is imported 29, where Hono takes 11 and its whole start 16; listening

@@ -21,7 +21,7 @@ const [what, mode] = process.argv.slice(2);
 const { address, inflight } = settings();
 const calls = what === "muon" ? await meshes() : await sockets(what === "cbor" ? greet : echo);
 await forEach(inflight, OPENED, (n) => calls[n]!(n));
-// Whoever is done makes way for the same client's next call: each has one in flight.
+// A client makes its next call when the last one has ended: each has one in flight.
 const idle = [...calls];
 await load(async (n) => {
   const call = idle.pop()!;

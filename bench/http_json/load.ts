@@ -1,5 +1,5 @@
 /**
- * A load of JSON over HTTP/1.1 that costs the same whoever answers: requests are made beforehand and written to sockets,
+ * A load of JSON over HTTP/1.1 that costs the same with any server: requests are made beforehand and written to sockets,
  * kept alive, one request at a time on each; of an answer its status and its body are looked at.
  *
  *   load.ts <path>       a POST with {"name"}

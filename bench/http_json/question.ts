@@ -38,7 +38,7 @@ const question: Question = {
   baseline: HONO,
   figures: perCall,
   notes:
-    `The load writes requests that were made beforehand to sockets, and costs the same whoever answers. Hono runs
+    `The load writes requests that were made beforehand to sockets, and costs the same with any server. Hono runs
 on each runtime's own server, on Node on \`@hono/node-server\`; it checks no input, where muon checks input and output,
 keeps deadlines and accepts cancellation.
 

@@ -1,5 +1,5 @@
 /**
- * The load of the publish question, whoever publishes: so many publications at a time, each of which every subscriber
+ * The load of the publish question, for any publisher: several publications at a time, each of which every subscriber
  * has to get once.
  *
  * @module

@@ -377,7 +377,7 @@ describe("a call", () => {
     assert.equal(call.settled, false);
     await bench.clock.advance(1);
     await failed;
-    assert.equal(bench.canceled.length, 1, "the node is told");
+    assert.equal(bench.canceled.length, 1, "the node gets the cancellation");
     await bench.client[Symbol.asyncDispose]();
     assert.equal(bench.clock.pending, 0);
   });
@@ -552,7 +552,7 @@ describe("interceptors of calls", () => {
       turn.resolve();
       assert.equal((await told.promise as MuonError).status, "canceled");
       assert.equal(bench.heads.length, 0);
-      assert.equal(bench.outcomes.length, bench.picks.length, "each pick is told its outcome, once");
+      assert.equal(bench.outcomes.length, bench.picks.length, "each pick gets its outcome, once");
     });
   }
 

@@ -28,7 +28,7 @@ export interface MetadataLimit {
 export function tooMuchMetadata(size: number, { limit, id, notProcessed = false }: MetadataLimit): MuonError {
   return new MuonError(
     "resource_exhausted",
-    `the metadata has ${size} bytes, and the other end takes ${limit} (its limit maxMetadata)`,
+    `the metadata has ${size} bytes, and the peer takes ${limit} (its limit maxMetadata)`,
     { id, notProcessed },
   );
 }
@@ -67,7 +67,7 @@ export function headersRefusal(metadata: Metadata, within: MetadataLimit): MuonE
 export function headTooLong(options: { readonly id: string }): MuonError {
   return new MuonError(
     "resource_exhausted",
-    "the other end answered HTTP 431: the request's headers, in which metadata travels, are more than its server reads: " +
+    "the server responded with HTTP 431: the request's headers, in which metadata travels, are more than its server reads: " +
       "call with less metadata, or raise that server's limit",
     { ...options, notProcessed: true },
   );

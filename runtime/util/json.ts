@@ -153,7 +153,7 @@ function hasLongInteger(text: string): boolean {
   return false;
 }
 
-/** Whether a character can stand beside an integer: white space, one of `,:-[]}`, or the end of the text. */
+/** Whether a character can be next to an integer: white space, one of `,:-[]}`, or the end of the text. */
 function isBoundary(unit: number): boolean {
   return !(unit > 0x20) || unit === 0x2c || unit === 0x3a || unit === 0x2d || unit === 0x5b ||
     unit === 0x5d ||

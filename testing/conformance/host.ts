@@ -231,7 +231,7 @@ export function testHost(name: string, subject: HostSubject): void {
       }
     });
 
-    test("terminates at once, and the other end hears of it", async () => {
+    test("terminates at once, and the peer notices", async () => {
       for (const side of ["near", "far"] as const) {
         await using ends = await pair();
         const near = new Ear(ends.near);

@@ -48,7 +48,7 @@ export function testMachineHost(name: string, subject: HostSubject): void {
       });
     });
 
-    test("tells whom it was told to of a protocol that throws, fetched or answered", async () => {
+    test("reports errors that a protocol throws in fetch or in answer", async () => {
       const told: string[] = [];
       await using host = await subject.serve({
         report: (message, error) => told.push(`${message}: ${(error as Error).message}`),

@@ -82,7 +82,7 @@ export class GoPeer implements AsyncDisposable {
   constructor(binary: string, args: readonly string[] = []) {
     this.#program = spawnProgram(binary, { args });
     this.#reading = this.#read();
-    // Whoever waits for an answer is told.
+    // Requests that wait for a response fail.
     this.#reading.catch(() => {});
   }
 

@@ -226,7 +226,7 @@ describe("Go Micro v5.12.0", { skip: withoutGo }, () => {
       assert.match(unknown.detail, /Greeter\.Nope/);
     });
 
-    test("is told what is not carried: streams", async () => {
+    test("gets an error for streams, which mucp does not carry", async () => {
       const stream = (await go.do<Answer>({
         do: "stream",
         service: "muon.greeter",
@@ -539,7 +539,7 @@ describe("Go Micro v5.12.0", { skip: withoutGo }, () => {
       assert.equal(header["x-note"], "grüß");
     });
 
-    test("shares a queue with muon: each event, whoever publishes it, goes to one of both", async () => {
+    test("shares a queue with muon: each event, from either side, goes to one of both", async () => {
       const byGo: string[] = [];
       const listener = (async () => {
         for (;;) {

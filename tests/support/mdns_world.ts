@@ -90,7 +90,7 @@ export class MdnsWorld implements AsyncDisposable {
     return heard;
   }
 
-  /** Turns the clock on, after whoever is turning it already. */
+  /** Advances the clock, after any advance that is in progress. */
   advance(ms: number): Promise<void> {
     return this.#turning = this.#turning.then(() => this.clock.advance(ms));
   }

@@ -52,7 +52,7 @@ export interface GatewayOptions {
   readonly cors?: readonly string[];
   /** Requests that each client may send, such as `50/s`. A client is an account, else an address. @default {no limit} */
   readonly rate?: string | undefined;
-  /** Number of proxies in front, whose `X-Forwarded-For` is believed. @default {0} */
+  /** Number of proxies in front, whose `X-Forwarded-For` is trusted. @default {0} */
   readonly trustedProxies?: number;
   /** Whether callers get the whole text of every error. @default {false} */
   readonly details?: boolean;

@@ -29,7 +29,7 @@ export class McpServer {
   readonly #running = new Map<unknown, AbortController>();
   readonly #notifies: boolean;
 
-  /** @param how `notifies`: whether the client is told when the tools have changed. */
+  /** @param how `notifies`: whether the client is notified when the tools have changed. */
   constructor(tools: Tools, { notifies }: { readonly notifies: boolean }) {
     this.#tools = tools;
     this.#notifies = notifies;

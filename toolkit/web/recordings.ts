@@ -12,7 +12,7 @@ import { callTo, type Place, processOf } from "./targets.ts";
 
 /** How long a node has to begin its stream, in ms. */
 const PATIENCE = 2_000;
-/** How often a node sends what is new, in ms: pages are told once a second. */
+/** How often a node sends what is new, in ms: pages are updated once a second. */
 const INTERVAL = 900;
 /** How many earlier calls, events and log lines to read of each node. */
 const LATEST = 500;

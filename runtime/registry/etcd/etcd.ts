@@ -17,7 +17,7 @@ import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 
 const ROOT = "/micro/registry/";
-/** Keys that are read at once. etcd allows 128 operations in a transaction, unless it is told otherwise. */
+/** Keys that are read at once. etcd allows 128 operations in a transaction by default. */
 const WIDTH = 100;
 /** Largest record, in bytes. etcd takes requests of 1.5 MiB, in which values are base64. */
 const MAX_RECORD = 1_000_000;

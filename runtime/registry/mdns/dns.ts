@@ -123,7 +123,7 @@ export function encodeDns(message: DnsMessage): Uint8Array {
 /**
  * Reads a message. Records of other types and classes are left out.
  *
- * @param data A datagram, of which nothing is believed.
+ * @param data An untrusted datagram.
  * @returns `undefined`, if it is no message of multicast DNS that this registry could mean: cut, malformed, with a
  * name that is no UTF-8 or has a dot within a label, truncated by its sender, of another operation, or an error.
  */

@@ -40,7 +40,7 @@ export interface Entry {
   readonly port: number;
   /** Its payload. */
   readonly texts: readonly string[];
-  /** Who is told of it: all on the link or, if it listens on loopback, the processes of its own machine. */
+  /** Who can see it: all on the link or, if it listens on loopback, the processes of its own machine. */
   readonly scope: "link" | "host";
 }
 

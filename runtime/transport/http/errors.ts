@@ -173,7 +173,7 @@ export function errorOfBody(body: Uint8Array, http: number, where: Where): MuonE
   const said = looseText(body.subarray(0, 500)).trim();
   return new MuonError(
     OF_HTTP[http] ?? "unknown",
-    `the other end answered HTTP ${http}${said === "" ? "" : `: ${said}`}`,
+    `the server responded with HTTP ${http}${said === "" ? "" : `: ${said}`}`,
     // With 404, there is no endpoint at the path, so no handler ran.
     { id: "muon.http", where, notProcessed: http === 404, ...(http === 404 ? { code: 404 } : {}) },
   );

@@ -232,7 +232,7 @@ describe("the mucp client", () => {
         status: "resource_exhausted",
         notProcessed: true,
         detail:
-          "the other end answered HTTP 431: the request's headers, in which metadata travels, are more than its " +
+          "the server responded with HTTP 431: the request's headers, in which metadata travels, are more than its " +
           "server reads: call with less metadata, or raise that server's limit",
       }],
       [() => ok("{}", { "x-micro-endpoint": "Greeter.Hello" }), { status: "unimplemented" }],

@@ -87,7 +87,7 @@ function read(
     const first = part(body, 0);
     const second = part(body, 4 + first.length);
     const more = body.length - 8 - first.length - second.length;
-    if (more > 0) throw new RangeError(`${more} bytes stand behind its two parts`);
+    if (more > 0) throw new RangeError(`${more} bytes follow its two parts`);
     return { envelope: readHeader(first), payload: second };
   } catch (cause) {
     throw unreadable(what, cause);

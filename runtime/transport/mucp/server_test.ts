@@ -373,7 +373,7 @@ describe("the mucp server", () => {
       ["000000ff0a", /5 bytes, and is cut/],
       ["00000000", /cut in the part that begins at 4/],
       ["0000000000000000", /it names no method/],
-      [`${REQUEST}00`, /1 bytes stand behind/],
+      [`${REQUEST}00`, /1 bytes follow/],
       ["000000020a05 00000000", /first part is cut/],
       ["000000021100 00000000", /first part is cut/],
       ["0000000180 00000000", /first part is cut/],

@@ -221,7 +221,7 @@ export class Outgoing {
     if (peer.maxStreams === 0) return noCalls();
     if (this.waiting < limits.queuedCalls && !full) return undefined;
     return exhausted(
-      `the other end takes ${peer.maxStreams} calls at a time, and ${this.waiting} wait already, with ` +
+      `the peer takes ${peer.maxStreams} calls at a time, and ${this.waiting} wait already, with ` +
         `${unsent} bytes to be sent on the connection (limits queuedCalls ${limits.queuedCalls}, unsent ${limits.unsent})`,
     );
   }
@@ -312,5 +312,5 @@ function unfitHead(head: RequestHeader): MuonError | undefined {
 }
 
 function noCalls(): MuonError {
-  return exhausted("the other end takes no calls (its limit maxStreams is 0)");
+  return exhausted("the peer takes no calls (its limit maxStreams is 0)");
 }

@@ -67,10 +67,10 @@ export abstract class Outbound extends WheelTimer {
   get expired(): MuonError {
     const { greeted, doubted, sender } = this.session;
     const why = doubted
-      ? "nothing has come from the other end for long"
+      ? "nothing has come from the peer for long"
       : greeted
-      ? `the other end takes ${sender.peer.maxStreams} calls at a time (its limit maxStreams)`
-      : "the other end has not said HELLO";
+      ? `the peer takes ${sender.peer.maxStreams} calls at a time (its limit maxStreams)`
+      : "the peer has not said HELLO";
     return unrun(late(`not sent within ${this.head.timeout} ms: ${why}`), this.where);
   }
 

@@ -31,13 +31,13 @@ export function tooMany(limit: number): MuonError {
 
 /** A message is larger than the peer accepts. */
 export function tooLarge(what: "input" | "output", size: number, limit: number): MuonError {
-  return exhausted(`the ${what} has ${size} bytes, and the other end takes ${limit} (its limit maxMessage)`);
+  return exhausted(`the ${what} has ${size} bytes, and the peer takes ${limit} (its limit maxMessage)`);
 }
 
 /** Too many bytes wait to be sent. */
 export function tooMuchUnsent(bytes: number, limit: number): MuonError {
   return exhausted(
-    `${bytes} bytes wait on the connection until the other end takes them, and no more may (limit unsent ${limit})`,
+    `${bytes} bytes wait on the connection until the peer takes them, and no more may (limit unsent ${limit})`,
   );
 }
 

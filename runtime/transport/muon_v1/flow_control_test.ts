@@ -22,7 +22,7 @@ describe("credit", () => {
   const item = new Uint8Array(1_000);
   const cost = item.length + 64;
 
-  /** Sends until it is told to wait. */
+  /** Sends until there is backpressure. */
   function fill(
     send: (body: Uint8Array) => Promise<void> | undefined,
   ): { sent: number; wait: Promise<void> } {

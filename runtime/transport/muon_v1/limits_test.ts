@@ -19,14 +19,14 @@ describe("limits", () => {
     const wait = exchange.send(new Uint8Array(2_001))!;
     await pair.settle();
     assert.equal(call.error!.status, "resource_exhausted");
-    assert.match(call.error!.detail, /the input has 2001 bytes, and the other end takes 2000/);
+    assert.match(call.error!.detail, /the input has 2001 bytes, and the peer takes 2000/);
     assert.equal(call.error!.notProcessed, true);
     assert.equal((await outcome(wait) as MuonError).status, "resource_exhausted");
     const answered = pair.dialler.call(hex("01"));
     await pair.settle();
     pair.listener.calls.at(-1)!.reply(new Uint8Array(1_001));
     await pair.settle();
-    assert.match(answered.error!.detail, /the output has 1001 bytes, and the other end takes 1000/);
+    assert.match(answered.error!.detail, /the output has 1001 bytes, and the peer takes 1000/);
     assert.equal(answered.error!.notProcessed, false);
   });
 
@@ -111,7 +111,7 @@ describe("limits", () => {
     const metadata = Metadata.from({ "x-a": "y".repeat(98) });
     const early = pair.dialler.call(hex("01"), { metadata });
     await pair.settle();
-    assert.match(early.error!.detail, /the metadata has 101 bytes, and the other end takes 100/);
+    assert.match(early.error!.detail, /the metadata has 101 bytes, and the peer takes 100/);
     const late = pair.dialler.call(hex("01"), { metadata });
     await pair.settle();
     assert.equal(late.error!.notProcessed, true);
@@ -119,7 +119,7 @@ describe("limits", () => {
     await pair.settle();
     pair.listener.calls[0]!.reply(hex("01"), Metadata.from({ "x-b": "z".repeat(48) }));
     await pair.settle();
-    assert.match(answered.error!.detail, /the metadata has 51 bytes, and the other end takes 50/);
+    assert.match(answered.error!.detail, /the metadata has 51 bytes, and the peer takes 50/);
     assert.equal(pair.dialler.session.over, false);
   });
 

@@ -152,7 +152,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     if (this.#closed) return undefined;
     if (this.#parts === undefined) {
       const { window } = this.#context.options;
-      if (this.#spent >= window) return exhausted(`the other end sent beyond its credit of ${window} bytes`);
+      if (this.#spent >= window) return exhausted(`the peer sent beyond its credit of ${window} bytes`);
       this.#spent += OVERHEAD;
     }
     this.#spent += body.length;

@@ -218,7 +218,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
       ? "this end stops"
       : this.#farewell?.orderly === false
       ? this.#farewell.text
-      : "the other end stops";
+      : "the peer stops";
     return unavailable(`the connection to ${this.peer.address} takes no more calls: ${why}`);
   }
 
@@ -249,7 +249,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     const { unread } = this.options;
     // Responses need no credit. A peer that makes calls and never reads the responses must not fill this side's memory.
     if (this.sender.congested && this.#wire.buffered > unread) {
-      return this.dead(`the other end sends and does not read: more than ${unread} bytes wait for it`);
+      return this.dead(`the peer sends and does not read: more than ${unread} bytes wait for it`);
     }
     this.now = this.clock.now();
     this.received++;
@@ -299,7 +299,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     const error = unavailable(
       this.#farewell === undefined
         ? `the connection to ${address} was lost (code ${code})${why}`
-        : `the other end, ${address}, closed the connection${why}`,
+        : `the peer ${address} closed the connection${why}`,
     );
     this.#end(error, this.#farewell?.orderly === true);
   }
@@ -529,7 +529,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     const status = reader.byte();
     const text = reader.text(Infinity, "a reason");
     this.#farewell = { text, orderly: status === 0 };
-    const error = unavailable(`the other end, ${this.peer.address}, takes no more calls: ${text}`);
+    const error = unavailable(`the peer ${this.peer.address} takes no more calls: ${text}`);
     this.#outgoing?.refuse(error, last);
   }
 
@@ -565,7 +565,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   #break(detail: string): void {
     this.sender.goaway(this.#lastIn, INTERNAL, detail);
     this.sender.flush();
-    this.#end(unavailable(`the other end, ${this.peer.address}, broke muon.v1: ${detail}`), false);
+    this.#end(unavailable(`the peer ${this.peer.address} broke muon.v1: ${detail}`), false);
     // A close reason must be short, and valid UTF-8.
     this.#wire.end(BROKEN, detail.replaceAll(/[^\x20-\x7e]/g, "?").slice(0, MAX_CLOSE));
   }

@@ -23,7 +23,7 @@ describe("GOAWAY and the end", () => {
     assert.equal(pair.dialler.session.accepting, false);
     const late = pair.dialler.call(hex("03"));
     await pair.settle();
-    assert.match(late.error!.detail, /takes no more calls: the other end stops/);
+    assert.match(late.error!.detail, /takes no more calls: the peer stops/);
     assert.equal(late.error!.notProcessed, true);
     assert.equal(over, false);
     pair.listener.calls[0]!.reply(new Uint8Array(100_000));

@@ -75,8 +75,8 @@ describe("calls beyond the peer's limit", () => {
     assert.deepEqual(await answerAll(pair), [1, 3]);
     const refused = ["resource_exhausted", true];
     assert.deepEqual(statuses(calls), [undefined, refused, refused, undefined]);
-    assert.match(calls[1]!.error!.detail, /the input has 10001 bytes, and the other end takes 10000/);
-    assert.match(calls[2]!.error!.detail, /the metadata has 203 bytes, and the other end takes 100/);
+    assert.match(calls[1]!.error!.detail, /the input has 10001 bytes, and the peer takes 10000/);
+    assert.match(calls[2]!.error!.detail, /the metadata has 203 bytes, and the peer takes 100/);
   });
 
   test("calls are not queued for a peer that takes no calls", async () => {
@@ -132,7 +132,7 @@ describe("calls beyond the peer's limit", () => {
     assert.deepEqual(statuses([late]), [["deadline_exceeded", true]]);
     assert.match(
       late.error!.message,
-      /not sent within 200 ms: the other end takes 1 calls at a time \(its limit maxStreams\).*Greeter.Hello/,
+      /not sent within 200 ms: the peer takes 1 calls at a time \(its limit maxStreams\).*Greeter.Hello/,
     );
     assert.equal((await outcome(stream.trailer) as MuonError).notProcessed, true);
     assert.equal(pair.dialler.session.waiting, 1);
@@ -165,7 +165,7 @@ describe("calls beyond the peer's limit", () => {
     const call = pair.dialler.call(hex("02"), { timeout: 100 });
     const other = pair.dialler.call(hex("03"));
     await pair.clock.advance(100);
-    assert.match(call.error!.detail, /not sent within 100 ms: the other end has not said HELLO/);
+    assert.match(call.error!.detail, /not sent within 100 ms: the peer has not said HELLO/);
     await pair.clock.advance(4_900);
     assert.deepEqual(statuses([other]), [["unavailable", true]]);
   });
@@ -209,7 +209,7 @@ describe("calls beyond the peer's limit", () => {
     const stream = pair.dialler.open();
     const empty = pair.dialler.open();
     const waits = stream.send(hex("05"));
-    assert.ok(waits !== undefined, "who sends is told to wait");
+    assert.ok(waits !== undefined, "the sender has to wait");
     void stream.send(new Uint8Array(40_000).fill(6));
     stream.end(Metadata.from({ "x-t": "1" }));
     empty.end();

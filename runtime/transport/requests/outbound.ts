@@ -53,7 +53,7 @@ export class OutboundCall implements CallHandle, ClientStream {
   readonly #abort = () =>
     this.cancel(MuonError.from(this.#signal!.reason, { status: "canceled", id: "muon.transport" }));
   #timer: Timer | undefined;
-  /** Whether the sink was told. */
+  /** Whether the sink has the result. */
   #answered = false;
   #over = false;
   #error: MuonError | undefined;

@@ -43,7 +43,7 @@ export interface SupervisorOptions {
   readonly runtimeArgs: readonly string[];
   /** Where their stdout goes: 1, or 2 for stderr. */
   readonly output: 1 | 2;
-  /** Is told what happens. */
+  /** Receives what happens. */
   report(event: DevEvent): void;
 }
 
