@@ -249,7 +249,7 @@ class VirtualHost implements Host {
     this.draining = true;
     this.#closed();
     for (const link of [...this.#links]) link.cut();
-    this.#gone.abort(new TypeError(`The connection to ${this.addresses[0]} was closed by the other side`));
+    this.#gone.abort(new TypeError(`The connection to ${this.addresses[0]} was closed by the peer`));
     return Promise.resolve();
   }
 }
