@@ -85,7 +85,7 @@ describe("GOAWAY and the end", () => {
     assert.equal(pair.dialler.wire.closed!.code, 1000);
     await pair.settle();
     pair.listener.session.lost(1000, "");
-    assert.match(pair.listener.calls[0]!.signal.reason.detail, /dialler:1, closed the connection: closes/);
+    assert.match(pair.listener.calls[0]!.signal.reason.detail, /dialler:1 closed the connection: closes/);
     assert.equal(await pair.listener.session.closed, undefined, "it was in order");
   });
 });
