@@ -36,6 +36,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   readonly notes: readonly string[];
   /** Clock, random numbers and the machine. */
   readonly system: System;
+  /** Returns a setting of resources, such as `kv`; `undefined` if it is not set. */
+  setting(name: string): string | undefined;
   /** Opens the registry, once. It loads nothing that calls. */
   registry(): Promise<Registry>;
   /** Opens a mesh, once. */
@@ -120,6 +122,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     options,
     notes: settings.notes,
     system,
+    setting: (name) => settings.resources.setting(name)?.value,
     registry: () =>
       registry ??= mesh?.then((made) => made.registry) ??
         openRegistry(options, { system, origins: settings.origins }).then(({ registry, closing }) => {
@@ -138,17 +141,10 @@ export async function readCommandLine<const F extends OwnFlags>(
         import("./assembler.ts"),
         import("./runtime/service/service_core.ts"),
       ]);
-      const { platform } = system;
-      // All is settled: a variable must not beat the flag that has beaten it.
-      const env = (name: string) => /^(?:MUON|MICRO)_/.test(name) ? undefined : platform.env(name);
-      const sealed = new Proxy(platform, {
-        get(target, key) {
-          const value = key === "env" ? env : Reflect.get(target, key, target);
-          return typeof value === "function" ? value.bind(target) : value;
-        },
+      const service = new ServiceCore(assembler, { ...code, system, ...own }, {
+        ...settings,
+        options: Object.fromEntries(Object.entries(settings.options).filter(([name]) => !(name in own))),
       });
-      const settled = { ...system, platform: sealed };
-      const service = new ServiceCore(assembler, { ...options, system: settled, ...own });
       opened.unshift(service);
       return service;
     },
@@ -160,10 +156,12 @@ export async function readCommandLine<const F extends OwnFlags>(
 
 export { isLoopback, parseAddress } from "./runtime/config/address.ts";
 export { asksForHelp, takesValue } from "./runtime/config/command_line.ts";
+export { SERVICE_DEFAULTS } from "./runtime/config/options.ts";
 export { UsageError } from "./runtime/config/usage_error.ts";
 export { checkServiceName, endpointOf } from "./runtime/model/definition.ts";
 export { MuonError } from "./runtime/model/errors.ts";
 export { BROKER_SERVICE, parseRecord } from "./runtime/model/record.ts";
+export type { ResourceReport } from "./runtime/model/resource.ts";
 export { applyChange } from "./runtime/model/record_set.ts";
 export { type CachedRegistry, createCachedRegistry } from "./runtime/registry/cache.ts";
 export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "./runtime/model/span.ts";

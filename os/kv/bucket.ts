@@ -122,6 +122,7 @@ export function kv<S extends StandardSchemaV1>(
     open: ({ use }) => new BucketCore({ name, schema, store: use(stores).of(name) }),
     ready: (bucket) => bucket.ready(),
     bind: (bucket, context) => bucket.within(context),
+    report: (bucket) => [{ name: "store", value: bucket.url }],
   };
   return resource as AnyResource;
 }
@@ -142,6 +143,11 @@ class BucketCore implements Bucket<unknown> {
   constructor(options: Options, call?: Context & Parent) {
     this.#options = options;
     this.#call = call;
+  }
+
+  /** URL of its store, without the password. */
+  get url(): string {
+    return this.#options.store.url;
   }
 
   get #signal(): AbortSignal | undefined {

@@ -181,4 +181,8 @@ export class Stores implements AsyncDisposable {
 }
 
 /** The stores, as a resource that other resources use. */
-export const stores: Resource<Stores> = { name: "kv", open: (context) => new Stores(context) };
+export const stores: Resource<Stores> = {
+  name: "kv",
+  open: (context) => new Stores(context),
+  ready: (all) => all.of("").use((kv) => kv.get("muon.kv/ready")),
+};

@@ -240,4 +240,21 @@ export interface Resource<T> {
    * @default {what `open` returned}
    */
   bind?(opened: T, context: Context): T;
+  /**
+   * Reports its state for `muon get SERVICE` and the dashboard, within a second. Only the user who runs the process, and
+   * callers with a client certificate, see it. Secrets are redacted as in log lines.
+   *
+   * @default {only its name and whether it is ready are shown}
+   */
+  report?(opened: Awaited<T>): readonly ResourceFact[] | Promise<readonly ResourceFact[]>;
+}
+
+/** One row of what a resource reports, such as a setting or the holder of a lock. */
+export interface ResourceFact {
+  /** What it is about: `discount`, `holder`. */
+  readonly name: string;
+  /** Its value, for people. */
+  readonly value: string;
+  /** More about it, such as who set it. */
+  readonly note?: string;
 }

@@ -4,10 +4,20 @@
  * @module
  */
 
-import type { Resource } from "./context.ts";
+import type { Resource, ResourceFact } from "./context.ts";
 import { textOf } from "./errors.ts";
 
-export type { PluginChoice, Resource, ResourceContext, ResourcePluginKind } from "./context.ts";
+export type { PluginChoice, Resource, ResourceContext, ResourceFact, ResourcePluginKind } from "./context.ts";
+
+/** The state of a resource, as `Debug.Resources` returns it. */
+export interface ResourceReport {
+  /** Name of the resource. */
+  readonly name: string;
+  /** Why it is not ready, or could not report. @default {it is ready} */
+  readonly problem?: string;
+  /** What it reports. */
+  readonly facts: readonly ResourceFact[];
+}
 
 /** A resource with any value. */
 // deno-lint-ignore no-explicit-any

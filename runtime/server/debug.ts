@@ -1,6 +1,6 @@
 /**
- * The endpoints that every service has: `Debug.Health`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent` and
- * `Debug.Explain`.
+ * The endpoints that every service has: `Debug.Health`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
+ * `Debug.Explain` and `Debug.Resources`.
  *
  * @module
  */
@@ -9,6 +9,7 @@ import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/defi
 import { describeEndpoint, type EndpointDescription } from "../model/description.ts";
 import type { Context } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
+import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
@@ -48,6 +49,8 @@ export interface DebugRecords {
   recent(request: RecentRequest, signal: AbortSignal): AsyncIterable<Recent>;
   /** Returns how a node for a call would be picked now. */
   explain(request: ExplainRequest): Promise<Decision>;
+  /** Returns the state of the resources that a service uses. */
+  resources(service: ServiceDefinition): Promise<readonly ResourceReport[]>;
 }
 
 /** Calls that a process made, and events that it published and handled. */
@@ -162,6 +165,10 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Explain: async (input, context) => {
       const records = await recordsFor(context, { service, info });
       return await records.explain(explainRequest(input));
+    },
+    Resources: async (_, context) => {
+      const records = await recordsFor(context, { service, info });
+      return { resources: await records.resources(service.definition) };
     },
   };
   for (const [member, respond] of Object.entries(responses)) {

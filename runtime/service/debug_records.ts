@@ -1,11 +1,13 @@
 /**
- * What `Debug.Recent` and `Debug.Explain` return, and who may see it.
+ * What `Debug.Recent`, `Debug.Explain` and `Debug.Resources` return, and who may see it.
  *
  * @module
  */
 
 import type { Context } from "../model/context.ts";
+import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
+import type { AnyResource, ResourceReport } from "../model/resource.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { DebugRecords } from "../server/debug.ts";
@@ -24,6 +26,8 @@ export interface RecordsOptions {
   readonly recorder: Recorder;
   /** Its selector responds to `Debug.Explain`. */
   readonly mesh: MeshCore;
+  /** Resources that the options of the process list, for all of its services. */
+  readonly uses: readonly AnyResource[];
 }
 
 /** The records of a service's process. */
@@ -54,7 +58,7 @@ export class Records implements DebugRecords {
     if (problem === undefined) return;
     throw new MuonError(
       "permission_denied",
-      `Only the user who runs this node, and callers with a client certificate, may see its log lines and calls: ${problem}. ` +
+      `Only the user who runs this node, and callers with a client certificate, may see its log lines, calls and resources: ${problem}. ` +
         "Run muon as that user on the same machine, copy the user's file muon/key, or set --tls_cert_file and --tls_key_file",
       { id: "muon.server" },
     );
@@ -66,5 +70,11 @@ export class Records implements DebugRecords {
 
   explain(request: ExplainRequest): Promise<Decision> {
     return this.#options.mesh.explain(request);
+  }
+
+  async resources(service: ServiceDefinition): Promise<readonly ResourceReport[]> {
+    const { reportResources } = await import("./resource_reports.ts");
+    const { mesh, uses, system: { clock } } = this.#options;
+    return await reportResources(mesh.resources, { listed: [...service.uses ?? [], ...uses], clock });
   }
 }

@@ -31,6 +31,8 @@ export interface LifecycleOptions {
   readonly declared: Declared;
   /** The service, for hooks. */
   readonly service: Service;
+  /** Settings that a command has read already. @default {the start reads them} */
+  readonly settings?: Settings | undefined;
 }
 
 /** Starts a service once, and stops it once. */
@@ -116,7 +118,7 @@ export class Lifecycle {
   async #start(line: Settings | undefined): Promise<void> {
     const { assembler, declared, service } = this.#options;
     const system = declared.options.system ?? await assembler.system();
-    const settings = line ?? await readSettings(system.platform, {
+    const settings = line ?? this.#options.settings ?? await readSettings(system.platform, {
       args: false,
       scope: "service",
       catalog: this.catalog(system.platform),

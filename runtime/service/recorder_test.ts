@@ -196,13 +196,13 @@ test("Debug.Recent returns log lines without secrets, and continues with new one
   }
 });
 
-test("Debug.Recent and Debug.Explain refuse callers that cannot read the key file of the node's user", async () => {
+test("Debug.Recent, Explain and Resources refuse callers that cannot read the key file of the node's user", async () => {
   await using system = await start({});
   const { mesh } = system;
   const request = { service: "records.stock", endpoint: "Stock.Take" };
   const explain = (metadata = {}) =>
     mesh.call<Decision>("records.shop", "Debug.Explain", request, { metadata });
-  for (const endpoint of ["Debug.Recent", "Debug.Explain"]) {
+  for (const endpoint of ["Debug.Recent", "Debug.Explain", "Debug.Resources"]) {
     await assert.rejects(mesh.call("records.shop", endpoint), {
       status: "permission_denied",
       message: /Run muon as that user/,

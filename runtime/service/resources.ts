@@ -79,7 +79,7 @@ export class Resources implements AsyncDisposable {
     await Promise.all(resources.map(async (resource) => {
       using deadline = deadlineIn(clock, READY_TIMEOUT);
       try {
-        await until(AbortSignal.any([signal, deadline.signal]), this.#check(resource));
+        await until(AbortSignal.any([signal, deadline.signal]), this.check(resource));
       } catch (error) {
         signal.throwIfAborted();
         const late = deadline.signal.aborted;
@@ -104,7 +104,7 @@ export class Resources implements AsyncDisposable {
       const other = checks[resource.name];
       checks[resource.name] = async () => {
         await other?.();
-        await this.#check(resource).catch((cause) => {
+        await this.check(resource).catch((cause) => {
           throw new Error(reasonOf(cause), { cause });
         });
       };
@@ -112,8 +112,13 @@ export class Resources implements AsyncDisposable {
     return checks;
   }
 
+  /** The resources that are open. */
+  get opened(): readonly AnyResource[] {
+    return [...this.#opened.keys()];
+  }
+
   /** Resolves if a resource is open and ready. */
-  #check(resource: AnyResource): Promise<void> {
+  check(resource: AnyResource): Promise<void> {
     let checking = this.#checking.get(resource);
     if (checking === undefined) {
       checking = this.#ready(resource).finally(() => this.#checking.delete(resource));
@@ -243,7 +248,7 @@ function isAway(error: unknown): boolean {
 }
 
 /** Returns the message of an error, without the parts that the caller adds itself. */
-function reasonOf(error: unknown): string {
+export function reasonOf(error: unknown): string {
   if (error instanceof OpenError) return reasonOf(error.cause);
   // Node tries all addresses of a host, and collects the errors in one without a message.
   if (error instanceof AggregateError && error.message === "") return reasonOf(error.errors[0]);

@@ -56,7 +56,8 @@ export class ServiceCore implements Service {
   readonly #routes: Routes[] = [];
   readonly #life: Lifecycle;
 
-  constructor(assembler: Assembler, given: ServiceOptions) {
+  /** @param settings Flags and variables that a command has read already. */
+  constructor(assembler: Assembler, given: ServiceOptions, settings?: Settings) {
     const options = withoutNull(given);
     checkOptions(options, { of: "createService", names: SERVICE_OPTIONS });
     if (options.name !== undefined) checkServiceName(options.name);
@@ -69,6 +70,7 @@ export class ServiceCore implements Service {
       assembler,
       declared: { options, handled: this.#handled, subscribed: this.#subscribed, routes: this.#routes },
       service: this,
+      settings,
     });
   }
 

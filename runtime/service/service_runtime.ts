@@ -104,7 +104,7 @@ export class Parts {
         }),
         ...(recorder === undefined
           ? {}
-          : { records: new Records({ system, log, recorder, mesh: this.mesh }) }),
+          : { records: new Records({ system, log, recorder, mesh: this.mesh, uses: options.uses ?? [] }) }),
       },
     });
     for (const { definition, implementation } of handled) this.server.handle(definition, implementation);

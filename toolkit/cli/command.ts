@@ -57,6 +57,8 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   readonly serviceFlags?: readonly string[];
   /** More for `muon help COMMAND`. @default {nothing} */
   readonly details?: string;
+  /** Lowest level that is logged unless a flag sets it. @default {"error"} */
+  readonly logLevel?: "info" | "warn" | "error";
   /** What it opens. */
   readonly needs: "nothing" | "registry" | "mesh";
   /** Whether it changes something, so that a bot or a page asks before it runs. @default {false} */

@@ -40,6 +40,7 @@ export const COMMANDS: readonly CommandEntry[] = [
   { name: "check", group: "Build", aliases: [], load: () => import("./commands/check.ts") },
   { name: "api", group: "Serve", aliases: [], load: () => import("./commands/api.ts") },
   { name: "mcp", group: "Serve", aliases: [], load: () => import("./commands/mcp.ts") },
+  { name: "os", group: "Serve", aliases: [], load: () => import("./commands/os.ts") },
   { name: "register", group: "Registry", aliases: [], load: () => import("./commands/register.ts") },
   { name: "deregister", group: "Registry", aliases: [], load: () => import("./commands/deregister.ts") },
   { name: "completion", aliases: [], load: () => import("./commands/completion.ts") },

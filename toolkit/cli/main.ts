@@ -70,10 +70,10 @@ async function run(
   options: MainOptions,
 ): Promise<number> {
   const { default: command } = await entry.load();
-  const { flags, serviceFlags = [] } = command;
+  const { flags, serviceFlags = [], logLevel = "error" } = command;
   return await withLine(
     args,
-    { flags: { ...COMMON_FLAGS, ...flags }, serviceFlags, ...options },
+    { flags: { ...COMMON_FLAGS, ...flags }, serviceFlags, ...options, code: { logLevel, ...options.code } },
     (line) => command.run(io, line),
   );
 }

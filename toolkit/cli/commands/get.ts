@@ -1,5 +1,6 @@
 /** `muon get` */
 import type { EndpointRecord } from "../../../plugin.ts";
+import { readUsage, type Usage } from "../../resources.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { type Described, describeRecord } from "../nodes.ts";
 import { findMethod, findService, memberOf, methodsOf, shortIds, withoutWord } from "../services.ts";
@@ -12,7 +13,7 @@ import { typeText, valueText } from "../view/type.ts";
 const NOT_LABELS = new Set(["muon", "protocol", "server", "transport", "broker", "registry", "secure"]);
 
 export default defineCommand({
-  summary: "Shows the nodes of a service, its methods with their types, and its subscriptions",
+  summary: "Shows the nodes of a service, its methods, its subscriptions, and what it uses",
   usage: "SERVICE [METHOD]",
   words: ["service", "method"],
   examples: ["get shop.orders", "get shop.orders place", "get shop.orders --json"],
@@ -25,10 +26,21 @@ export default defineCommand({
     }
     const records = await findService(await line.registry(), name, io.signal);
     const endpoint = method === undefined ? undefined : findMethod(records, method);
-    const described = await Promise.all(records.map((record) => describeRecord(line, record, io.signal)));
+    const described = await Promise.all(records.map(async (record) => {
+      const [found, uses] = await Promise.all([
+        describeRecord(line, record, io.signal),
+        endpoint === undefined ? readUsage(line, record, io.signal) : undefined,
+      ]);
+      return { ...found, uses };
+    }));
     if (io.json) io.out(`${jsonLine(described)}\n`);
     else if (endpoint !== undefined) showMethod(io, described, endpoint);
-    else for (const [at, one] of described.entries()) showService(io, one, at > 0);
+    else {
+      for (const [at, one] of described.entries()) {
+        showService(io, one, at > 0);
+        showUsage(io, one, one.uses!);
+      }
+    }
     return 0;
   },
 });
@@ -67,6 +79,29 @@ function showService(io: Io, record: Described, further: boolean): void {
       }\n`,
     );
   }
+}
+
+function showUsage(io: Io, record: Described, { node, resources, error }: Usage): void {
+  const { dim } = styleOf(io);
+  if (error !== undefined && record.describe?.uses !== undefined) {
+    io.out(`\n  uses ${clean(String(record.describe.uses))}\n  ${dim(clean(error))}\n`);
+  }
+  if (resources.length === 0) return;
+  const rows = resources.flatMap(({ name, problem, facts }) => {
+    const state = problem !== undefined
+      ? [["state", "not ready", problem]]
+      : facts.length === 0
+      ? [["state", "ready", ""]]
+      : [];
+    return [...state, ...facts.map(({ name, value, note = "" }) => [name, value, note])]
+      .map((row, at) => [at === 0 ? name : "", ...row]);
+  });
+  const columns = [{ title: "USES" }, { title: "NAME" }, { title: "VALUE", flexible: true }, {
+    title: "NOTE",
+    flexible: true,
+  }];
+  io.out(`\n${table(columns, rows, { io, indent: "  " })}`);
+  if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${clean(node!)}`)}\n`);
 }
 
 function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style) {

@@ -1,0 +1,40 @@
+/**
+ * The services of the OS, which `muon os` runs: `muon.kv`, `muon.discovery` and so on.
+ *
+ * @module
+ */
+
+import type { Service } from "../runtime/service/service.ts";
+import { kvDefinition, kvService } from "./kv/service.ts";
+
+/** For each part, what adds its service `muon.<part>` to a process. */
+const SERVICES = {
+  kv: (service) => service.handle(kvDefinition, kvService),
+} satisfies Record<string, (service: Service) => unknown>;
+
+/** A part of the OS. */
+export type OsPart = keyof typeof SERVICES;
+
+/** Names of all parts. */
+export const OS_PARTS: readonly OsPart[] = Object.keys(SERVICES) as OsPart[];
+
+/**
+ * Adds services of the OS to a service that has not started yet, and returns it.
+ *
+ * @param parts Which to add; by default all.
+ * @throws {TypeError} If a part is unknown.
+ *
+ * @example
+ * ```ts
+ * await serveOs(createService(), ["kv"]).run();
+ * ```
+ */
+export function serveOs(service: Service, parts: readonly OsPart[] = OS_PARTS): Service {
+  for (const part of new Set(parts)) {
+    if (!OS_PARTS.includes(part)) {
+      throw new TypeError(`The OS has no part ${JSON.stringify(part)}; it has ${OS_PARTS.join(", ")}`);
+    }
+    SERVICES[part](service);
+  }
+  return service;
+}

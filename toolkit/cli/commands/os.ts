@@ -1,0 +1,68 @@
+/** `muon os` */
+import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../../command_line.ts";
+import { OS_PARTS, type OsPart, serveOs } from "../../../os/services.ts";
+import { checked, defineCommand, wrongUse } from "../command.ts";
+import { jsonLine } from "../view/json.ts";
+import { styleOf } from "../view/style.ts";
+
+export default defineCommand({
+  summary: "Runs the services of the OS: store, locks, settings, discovery and more",
+  usage: "[PART...]",
+  words: ["any"],
+  examples: ["os", "os kv --kv redis://10.0.0.2:6379", "os --server_address :8090"],
+  details:
+    "Each part is the service muon.PART. Without names, it runs all of them. Beyond this machine it needs --auth,\n" +
+    "and TLS or --insecure.",
+  serviceFlags: [
+    "server_address",
+    "server_advertise",
+    "server_id",
+    "server_metadata",
+    "max_concurrent_calls",
+    "register_ttl",
+    "register_interval",
+    "stop_timeout",
+    "tls_client_ca_file",
+    "insecure",
+  ],
+  logLevel: "warn",
+  needs: "mesh",
+  changes: true,
+  async run(io, line) {
+    const parts = line.words.length === 0 ? OS_PARTS : [...new Set(line.words)] as OsPart[];
+    const service = await line.service({});
+    await checked(() => serveOs(service, parts), "muon help os");
+    checkSettings(line, parts);
+    io.endWithin?.((line.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) + 1_000);
+    const stopped = new Promise((resolve) =>
+      io.signal.addEventListener("abort", () => resolve(service.stop()))
+    );
+    io.signal.throwIfAborted();
+    await service.start();
+    const { address = "" } = service;
+    const services = parts.map((part) => `muon.${part}`);
+    io.out(
+      io.json
+        ? `${jsonLine({ address, services })}\n`
+        : `muon os on ${styleOf(io).bold(address)}\n${services.map((name) => `  ${name}\n`).join("")}`,
+    );
+    await stopped;
+    throw io.signal.reason;
+  },
+});
+
+/** @throws {CommandError} If strangers could reach the services, or one of them would call itself. */
+function checkSettings(line: Pick<CommandLine, "options" | "setting">, parts: readonly string[]): void {
+  const { address = "" } = line.options;
+  if (!isLoopback(parseAddress(address).hostname) && line.setting("auth") === undefined) {
+    throw wrongUse(
+      `muon os does not listen on ${address} without --auth, which says whose tokens it accepts`,
+      "add --auth https://your.issuer",
+    );
+  }
+  for (const part of ["kv", "db"]) {
+    if (parts.includes(part) && /(^|[,=])\s*muon:?\s*(,|$)/.test(line.setting(part) ?? "")) {
+      throw wrongUse(`muon.${part} cannot use the store muon:, which is itself`, `muon os --${part} sqlite:`);
+    }
+  }
+}

@@ -1,0 +1,56 @@
+/**
+ * Reads what a service uses: its settings, locks, buckets and other resources.
+ *
+ * @module
+ */
+
+import { type CommandLine, MuonError, type ResourceReport } from "../command_line.ts";
+import type { ServiceRecord } from "../plugin.ts";
+import { toNode } from "./cli/nodes.ts";
+
+/** How long a node has to respond, in ms. It gives its resources one second. */
+const TIMEOUT = 2_000;
+
+/** What one node of a service uses. */
+export interface Usage {
+  /** Id of the node that responded. Another node may have other variables or files. */
+  readonly node?: string;
+  /** Its resources. */
+  readonly resources: readonly ResourceReport[];
+  /** Why no node shows them. */
+  readonly error?: string;
+}
+
+/** Asks up to three nodes of a record, one after the other, until one responds. Nodes of Go Micro use nothing. */
+export async function readUsage(
+  line: Pick<CommandLine, "mesh" | "proofFor">,
+  record: ServiceRecord,
+  signal: AbortSignal,
+): Promise<Usage> {
+  const mesh = await line.mesh();
+  let usage: Usage = { resources: [] };
+  for (const node of record.nodes.filter(({ metadata }) => metadata.server === "muon").slice(0, 3)) {
+    try {
+      const options = { ...toNode(node), timeout: TIMEOUT, signal, metadata: await line.proofFor(node.id) };
+      const { resources } = await mesh.call<Usage>(record.name, "Debug.Resources", undefined, options);
+      return { node: node.id, resources: resources.map(asReport) };
+    } catch (error) {
+      signal.throwIfAborted();
+      usage = { resources: [], error: MuonError.from(error).detail };
+    }
+  }
+  return usage;
+}
+
+/** Any program can be a node, and respond with anything. */
+function asReport({ name, problem, facts }: ResourceReport): ResourceReport {
+  return {
+    name: String(name),
+    ...(problem === undefined ? {} : { problem: String(problem) }),
+    facts: facts.map(({ name, value, note }) => ({
+      name: String(name),
+      value: String(value),
+      ...(note === undefined ? {} : { note: String(note) }),
+    })),
+  };
+}
