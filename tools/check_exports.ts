@@ -21,8 +21,8 @@ interface Manifest {
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
-/** Folders without circular imports, also of types. The same holds for the files beside them. */
-const ACYCLIC = ["adapters", "decorators", "os", "runtime", "testing", "toolkit"];
+/** Folders that are not checked for circular imports. In the examples, services that call each other import each other's types. */
+const MAY_HAVE_CYCLES = /^(\..*|node_modules|dist|examples)$/;
 
 /** Files that pin a version of Deno, besides package.json. */
 const PINNING = ["deno.json", "README.md", "CONTRIBUTING.md", ".ci/run"];
@@ -134,7 +134,9 @@ function withoutComments(text: string): string {
 }
 
 if (import.meta.main) {
-  const sources = (await readdir(ROOT)).filter((name) => name.endsWith(".ts") || ACYCLIC.includes(name));
+  const sources = (await readdir(ROOT, { withFileTypes: true }))
+    .filter((entry) => entry.isDirectory() ? !MAY_HAVE_CYCLES.test(entry.name) : entry.name.endsWith(".ts"))
+    .map(({ name }) => name);
   const cycles = await importCycles(ROOT, sources);
   const found = [
     ...await disagreements(ROOT),

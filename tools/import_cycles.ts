@@ -53,6 +53,7 @@ async function sourcesOf(root: string, folders: readonly string[]): Promise<stri
     else {
       for (const entry of await readdir(join(root, folder), { recursive: true, withFileTypes: true })) {
         if (!entry.isFile() || !entry.name.endsWith(".ts") || entry.name.endsWith("_test.ts")) continue;
+        if (entry.parentPath.includes("node_modules")) continue;
         files.push(posix(relative(root, join(entry.parentPath, entry.name))));
       }
     }
