@@ -1,0 +1,51 @@
+/**
+ * The broker `jetstream` for the conformance suite.
+ *
+ * @module
+ */
+import { system as machine } from "../../mod.ts";
+import type { DeadLetter } from "../../runtime/broker/broker.ts";
+import { createJetStreamBroker } from "../../runtime/broker/jetstream/jetstream.ts";
+import { openJetStream } from "../../runtime/broker/jetstream/streams.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { SILENT } from "../../runtime/system/log.ts";
+import { connectNats } from "../../runtime/util/nats.ts";
+import type { BrokerHarness } from "../../testing/conformance/broker.ts";
+
+/** Connects brokers to a NATS server. Disposing them deletes all its streams. */
+export async function jetStreamHarness(
+  address: string,
+  { attempts }: { readonly attempts: number },
+): Promise<BrokerHarness> {
+  const system = await machine();
+  const retry = { attempts, backoff: 5, maxBackoff: 20 };
+  const connect = () =>
+    // Each has its own clock, and so its own connection.
+    connectNats({ address, clock: { ...system.clock }, log: SILENT });
+  const nats = await connect();
+  const { manager } = await openJetStream(nats);
+  const broker = async () =>
+    await createJetStreamBroker({ nats: await connect(), system, retry, lease: 2_000 });
+  const [here, there, other, operator] = [await broker(), await broker(), await broker(), await broker()];
+  let letters: DeadLetter[] = [];
+  return {
+    here,
+    there,
+    other,
+    counts: false,
+    minute: 4_500,
+    async advance(ms) {
+      await sleep(system.clock, ms);
+      await operator.deadLetters.count();
+      if (operator.deadLetters.size !== letters.length) {
+        letters = await Array.fromAsync(operator.deadLetters);
+      }
+    },
+    deadLetters: () => letters,
+    async [Symbol.asyncDispose]() {
+      for (const broker of [here, there, other, operator]) await broker[Symbol.asyncDispose]();
+      for await (const stream of manager.streams.names()) await manager.streams.delete(stream);
+      await nats[Symbol.asyncDispose]();
+    },
+  };
+}
