@@ -11,7 +11,7 @@ import type { Question } from "./question.ts";
 /**
  * Loads questions, in the page's order.
  *
- * @param names Which; none: all.
+ * @param names Questions, or groups of them: `publish` stands for every `publish_*`. None: all.
  * @throws {RangeError} When there is no such question, naming those there are.
  */
 export async function questions(names: readonly string[] = []): Promise<Question[]> {
@@ -20,11 +20,14 @@ export async function questions(names: readonly string[] = []): Promise<Question
     .filter((entry) => entry.isDirectory() && existsSync(new URL(`${entry.name}/question.ts`, root)))
     .map(({ name }) => name)
     .sort();
-  const unknown = names.find((name) => !all.includes(name));
-  if (unknown !== undefined) {
-    throw new RangeError(`No question is called "${unknown}". There are: ${all.join(", ")}`);
-  }
-  const loaded = await Promise.all((names.length === 0 ? all : names).map(async (name) => {
+  const chosen = names.flatMap((name) => {
+    const found = all.includes(name) ? [name] : all.filter((one) => one.startsWith(`${name}_`));
+    if (found.length === 0) {
+      throw new RangeError(`No question is called "${name}". There are: ${all.join(", ")}`);
+    }
+    return found;
+  });
+  const loaded = await Promise.all((names.length === 0 ? all : chosen).map(async (name) => {
     const { default: question } = await import(new URL(`${name}/question.ts`, root).href) as {
       default: Question;
     };

@@ -8,7 +8,7 @@ import type { Figures, Goal, Measure, Question, Threshold, Who } from "./questio
 import type { Result, RuntimeResult } from "./results.ts";
 
 /** What a goal came to. */
-export interface DeliveryResult {
+export interface Verdict {
   /** The goal. */
   readonly goal: Goal;
   /** The bound on this runtime, as `≤ 1.25`. */
@@ -76,7 +76,7 @@ function quotient(
 }
 
 /** What the goals of a question came to on one runtime; those that ask nothing of it are left out. */
-export function judge(question: Question, runtime: Runtime, result: RuntimeResult): DeliveryResult[] {
+export function judge(question: Question, runtime: Runtime, result: RuntimeResult): Verdict[] {
   return question.goals.flatMap((goal) => {
     const atMost = bound(goal.atMost, runtime);
     const atLeast = bound(goal.atLeast, runtime);
@@ -114,7 +114,9 @@ export function table(question: Question, result: RuntimeResult): string[][] {
     const { rounds, error } = result.variants[name]!;
     if (error !== undefined) return [name, ...shown.map(() => "–"), `does not run: ${firstLine(error)}`];
     const cells = measures.flatMap((measure) => {
-      const value = figureOf(rounds, measure)!;
+      const value = figureOf(rounds, measure);
+      // A stored result can be older than a column.
+      if (value === undefined) return measure.ratio ? ["–", "–"] : ["–"];
       const cell = number(value, measure.digits);
       if (!measure.ratio) return [cell];
       const base = best(question.baseline, { question, result, measure });
@@ -164,7 +166,7 @@ export function markdown(rows: readonly (readonly string[])[]): string {
 }
 
 /** A goal's result: `✓ 1.08`. */
-export function mark({ met, value }: DeliveryResult): string {
+export function mark({ met, value }: Verdict): string {
   return met === undefined ? "not measured" : `${met ? "✓" : "✗"} ${number(value!)}`;
 }
 

@@ -36,6 +36,7 @@ await stop();
 
 await measure(async () => ({
   together: await coresOf((i) => [String(i), String(i ^ 1), join(directory, "nodes")]),
+  subscribed: await coresOf((i) => [String(i), String(i ^ 1), join(directory, "subscribers"), "bench.event"]),
   alone: await coresOf((i) => [String(i)]),
 }));
 

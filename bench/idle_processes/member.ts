@@ -1,7 +1,7 @@
 /**
  * A service that has called another one, or is alone, and then does nothing.
  *
- *   member.ts <number> <number of the one it calls> <directory of the registry>
+ *   member.ts <number> <number of the one it calls> <directory of the registry> [topic to subscribe to]
  *   member.ts <number>
  */
 import process from "node:process";
@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { serve } from "../load.ts";
 
-const [number, other, registryAddress] = process.argv.slice(2);
+const [number, other, registryAddress, topic] = process.argv.slice(2);
 
 @Service(`bench.idle${number}`)
 class Idle {
@@ -22,6 +22,7 @@ class Idle {
 
 const registry = registryAddress === undefined ? { registry: "memory" } : { registryAddress };
 const service = createService({ ...registry, log: SILENT }).handle(Idle);
+if (topic !== undefined) service.subscribe(topic, () => {}, { queue: `idle${number}` });
 await service.start();
 while (other !== undefined) {
   try {

@@ -18,12 +18,14 @@ const question: Question = {
     { key: "together", title: "all that find each other", unit: "cores", digits: 3 },
     { key: "alone", title: "all that are alone", unit: "cores", digits: 3 },
     { key: "more", title: "more", unit: "cores", digits: 3 },
+    { key: "subscriptions", title: "more with a subscription each", unit: "cores", digits: 3 },
   ],
   baseline: MUON,
-  figures: ({ load: { together, alone } }) => ({
+  figures: ({ load: { together, alone, subscribed } }) => ({
     together: together!,
     alone: alone!,
     more: together! - alone!,
+    subscriptions: subscribed! - together!,
   }),
   notes:
     `Each of the first has called one other, with the default registry (\`file\`); those that are alone have the
@@ -32,6 +34,12 @@ registry \`memory\`. Their CPU time is measured for 20.5 seconds, in which each 
     {
       says: "50 idle services that find each other take ≤ 0.1 cores more than 50 that are alone",
       measure: "more",
+      divide: MUON,
+      atMost: 0.1,
+    },
+    {
+      says: "a subscription each on the broker sqlite takes ≤ 0.1 cores more",
+      measure: "subscriptions",
       divide: MUON,
       atMost: 0.1,
     },

@@ -3,6 +3,6 @@ import { withoutServer } from "../../tools/servers/server.ts";
 import { smoke } from "../smoke.ts";
 import question from "./question.ts";
 
-const missing = withoutServer("nats");
+const missing = withoutServer("redis");
 if (missing === false) smoke(question);
-else test("bench publish_stored", { skip: missing }, () => {});
+else test("bench publish_redis", { skip: missing }, () => {});

@@ -2,8 +2,7 @@
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import { settings } from "../load.ts";
-import { checkEvent, type Event, TOPIC } from "../publish/deliveries.ts";
-import { publishAndHandle } from "./events.ts";
+import { EVENT, handle, publishAndHandle, TOPIC } from "../events/events.ts";
 
 const connection = await connect({ servers: settings().address });
 const manager = await jetstreamManager(connection);
@@ -12,15 +11,10 @@ await manager.streams.add({ name, subjects: [TOPIC] });
 await manager.consumers.add(name, { durable_name: name, ack_policy: "explicit" });
 const client = jetstream(connection);
 
-let handled = 0;
 await (await client.consumers.get(name, name)).consume({
   callback: (message) => {
-    checkEvent(message.json<Event>());
+    handle(message.json());
     message.ack();
-    handled++;
   },
 });
-await publishAndHandle({
-  publish: async (event) => void await client.publish(TOPIC, JSON.stringify(event)),
-  handled: () => handled,
-});
+await publishAndHandle(() => client.publish(TOPIC, JSON.stringify(EVENT)));

@@ -16,7 +16,7 @@ const pair = (script: string) => ({
 });
 
 const question: Question = {
-  name: "publish",
+  name: "publish_http",
   asks:
     `What does a delivery cost, ${SUBSCRIBERS} subscribers to each publication, ${INFLIGHT} publications at a time?`,
   order: 85,
@@ -25,7 +25,7 @@ const question: Question = {
   inflight: INFLIGHT,
   variants: [
     { name: HONO, kind: "peer", ...pair("peers/hono_publish.ts") },
-    { name: MUON, kind: "muon", ...pair("publish/muon.ts") },
+    { name: MUON, kind: "muon", ...pair("publish_http/muon.ts") },
   ],
   measures: [
     { key: "publisher", title: "publisher", unit: "µs" },
@@ -72,19 +72,6 @@ Connections are those that Linux has open, or has seen closed within the last mi
 Most of a delivery is the runtime's fetch and its server, which muon has as Hono does. What it adds is what makes an event of
 it: warm and in process, to read a delivery and to queue it takes 3.5 µs on Deno and 1.7 on Bun; then there are a handler's
 context and interceptors, and at the publisher a signal that ends a post which is not answered: garbage is a tenth of
-the publisher's time on Deno, twice of bare Hono's (\`--cpu-prof\`).
-
-The broker that keeps events on the disk: broker \`sqlite\`, events of 200 bytes, Node 24, on a machine that others used at the same time. The bare loop
-inserts into one table by \`node:sqlite\` with \`synchronous=FULL\`, and commits as many events together as are
-published at once.
-
-| question                                                      | muon            | bare loop       | ratio      |
-| ------------------------------------------------------------- | --------------- | --------------- | ---------- |
-| durable publications a second, 64 at once                     | 38,000          | 13,000          | 3.0        |
-| the same, 512 at once                                         | 31,000 - 36,000 | 52,000 - 55,000 | 0.6 - 0.66 |
-| from \`publish\` to the handler in another process, p50         | 1.3 ms          |                 |            |
-| events a second that one subscriber handles from a full queue | 14,000          |                 |            |
-
-An idle process with a subscription uses 0.5 ms of CPU a second more than one without: 50 of them 0.03 cores.`,
+the publisher's time on Deno, twice of bare Hono's (\`--cpu-prof\`).`,
 };
 export default question;

@@ -1,0 +1,19 @@
+/**
+ * A service that publishes events, and handles them in a queue.
+ *
+ *   muon.ts <broker>
+ */
+import process from "node:process";
+import { createService, SILENT } from "../../mod.ts";
+import { settings } from "../load.ts";
+import { EVENT, handle, publishAndHandle, TOPIC } from "./events.ts";
+
+const service = createService({
+  name: "bench",
+  registry: "memory",
+  transport: "memory",
+  broker: `${process.argv[2]}://${settings().address}`,
+  log: SILENT,
+}).subscribe(TOPIC, handle, { queue: "bench" });
+await service.start();
+await publishAndHandle(() => service.publish(TOPIC, EVENT));
