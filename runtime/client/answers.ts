@@ -29,6 +29,7 @@ export function decodeAnswers(
   // count as unhandled.
   trailer.catch(() => {});
   return {
+    header: () => exchange.header,
     trailer,
     cancel: (error) => exchange.cancel(error),
     [Symbol.asyncIterator]: () =>

@@ -60,6 +60,8 @@ export class Attempt implements ReplySink {
   readonly route: Route;
   /** The response, if it is a stream. */
   answers: Answers | undefined = undefined;
+  /** The headers of a single response. */
+  header: Metadata = Metadata.EMPTY;
   /** The trailer of a single response. */
   trailer: Metadata = Metadata.EMPTY;
   /** Whether the input was sent and is a stream, which can be read only once. */
@@ -241,6 +243,7 @@ export class Attempt implements ReplySink {
       let value: unknown;
       for await (const item of answers) value = item;
       this.trailer = await answers.trailer;
+      this.header = await exchange.header;
       this.answers = undefined;
       return value;
     } catch (error) {

@@ -301,13 +301,13 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   /** The call has succeeded. The caller gets the output. */
   #deliver(output: unknown): void {
     const { client, pending } = this.#plan;
-    const { answers, answered, trailer = Metadata.EMPTY } = this.#current ?? {};
+    const { answers, answered, header, trailer = Metadata.EMPTY } = this.#current ?? {};
     if (answers === undefined || !isStream(output)) {
       answers?.cancel(canceled());
       if (pending.settled) return;
       this.#life.end();
       this.#count(client.aroundCall === undefined ? answered! : this.#now());
-      return pending.succeed(output, trailer);
+      return pending.succeed(output, trailer, header);
     }
     this.#life.unwatch();
     answers.trailer
@@ -316,6 +316,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     // An interceptor may have returned another iterable. `cancel` and the trailer still belong to the original stream.
     pending.stream(
       output === answers ? answers : {
+        header: answers.header,
         trailer: answers.trailer,
         cancel: (error) => answers.cancel(error),
         [Symbol.asyncIterator]: () => output[Symbol.asyncIterator](),

@@ -14,6 +14,8 @@ import { addAwaiting } from "./callers.ts";
 
 /** The decoded response stream of a call. */
 export interface Answers extends AsyncIterable<unknown> {
+  /** Returns the metadata that comes before the first item. */
+  readonly header: () => Promise<Metadata>;
   /** Metadata that follows the last item. */
   readonly trailer: Promise<Metadata>;
   /** Ends the call. */
@@ -52,6 +54,7 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   readonly #unobserved: (call: PendingCall<unknown>, error: MuonError) => void;
   #state: 0 | 1 | 2 | 3 = PENDING;
   #observed = false;
+  #header: Metadata = Metadata.EMPTY;
   #trailer: Metadata = Metadata.EMPTY;
   #stream: AnswerStream | undefined = undefined;
   #handle: CallHandle | undefined = undefined;
@@ -107,9 +110,10 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   }
 
   /** Resolves the call with one value. */
-  succeed(value: unknown, trailer: Metadata): void {
+  succeed(value: unknown, trailer: Metadata, header: Metadata = Metadata.EMPTY): void {
     if (this.#state !== PENDING) return;
     this.#state = VALUE;
+    this.#header = header;
     this.#trailer = trailer;
     this.#span?.end();
     this.#resolve(value as never);
@@ -157,6 +161,10 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   /** Prevents an unhandled rejection, without marking the call as observed. */
   #handleRejection(): void {
     super.then(undefined, ignore);
+  }
+
+  get header(): Promise<Metadata> {
+    return this.then(() => this.#stream === undefined ? this.#header : this.#stream.header);
   }
 
   get trailer(): Promise<Metadata> {
@@ -254,6 +262,10 @@ class AnswerStream implements Stream<unknown> {
 
   constructor(answers: Answers) {
     this.#answers = answers;
+  }
+
+  get header(): Promise<Metadata> {
+    return this.#answers.header();
   }
 
   get trailer(): Promise<Metadata> {

@@ -20,6 +20,7 @@ function call(): { pending: PendingCall<number>; canceled: () => number } {
 function answers(source: AsyncIterable<number>, options: { readonly plain?: boolean } = {}) {
   const canceled: MuonError[] = [];
   const made: Answers = {
+    header: () => Promise.resolve(Metadata.EMPTY),
     trailer: Promise.resolve(Metadata.EMPTY),
     cancel: (error) => canceled.push(error),
     [Symbol.asyncIterator]: () =>

@@ -68,12 +68,16 @@ export interface ClientOptions extends Omit<CallOptions, "signal"> {
 
 /** A call with a single response. It is sent immediately, not when it is awaited. */
 export interface UnaryCall<T> extends Promise<T> {
-  /** Metadata of the response. Settles when the call does. */
+  /** Headers of the response. Settles when the call does. */
+  readonly header: Promise<Metadata>;
+  /** Trailers of the response. Settles when the call does. */
   readonly trailer: Promise<Metadata>;
 }
 
 /** A stream of values. Leaving the loop cancels the call. */
 export interface Stream<T> extends AsyncIterable<T>, AsyncDisposable {
+  /** Metadata that the server sent before the first value. */
+  readonly header: Promise<Metadata>;
   /** Metadata that the server sent after the last value. */
   readonly trailer: Promise<Metadata>;
   /** Cancels the call, also on the server. */

@@ -158,7 +158,14 @@ export interface Context extends Caller {
   readonly values: Values;
   /** Logger that adds `service`, `method` (for an event, `topic`) and `trace` (the trace id) to each line. */
   readonly log: Logger;
-  /** Adds metadata to the response. The caller reads it from `trailer`. */
+  /**
+   * Adds headers to the response. They are sent before the output, or the first item of a stream. The caller reads
+   * them from `header` of the call or of its error.
+   *
+   * @throws {TypeError} If the headers have been sent, or a protocol reserves a key, such as `content-type`.
+   */
+  setHeader(metadata: MetadataInit): void;
+  /** Adds trailers to the response. The caller reads them from `trailer` of the call or of its error. */
   setTrailer(metadata: MetadataInit): void;
 }
 

@@ -1,114 +1,13 @@
 /**
- * muon's error class, its statuses, and Go Micro's code for each status.
+ * muon's error class, and helpers for thrown values.
  *
  * @module
  */
 
-/**
- * Status of an error: gRPC's status codes, spelt as in Connect.
- * Source: {@link https://connectrpc.com/docs/protocol#error-codes | Connect's error codes}.
- */
-export type Status =
-  | "canceled"
-  | "unknown"
-  | "invalid_argument"
-  | "deadline_exceeded"
-  | "not_found"
-  | "already_exists"
-  | "permission_denied"
-  | "resource_exhausted"
-  | "failed_precondition"
-  | "aborted"
-  | "out_of_range"
-  | "unimplemented"
-  | "internal"
-  | "unavailable"
-  | "data_loss"
-  | "unauthenticated";
+import { Metadata } from "./metadata.ts";
+import { codeOf, type Status, STATUSES } from "./status.ts";
 
-/**
- * The statuses in the order of gRPC's numbers: `STATUSES[n]` is the status with number `n + 1`.
- *
- * @example
- * ```ts
- * STATUSES[4]; // "not_found", which is gRPC's 5
- * ```
- */
-export const STATUSES: readonly Status[] = [
-  "canceled",
-  "unknown",
-  "invalid_argument",
-  "deadline_exceeded",
-  "not_found",
-  "already_exists",
-  "permission_denied",
-  "resource_exhausted",
-  "failed_precondition",
-  "aborted",
-  "out_of_range",
-  "unimplemented",
-  "internal",
-  "unavailable",
-  "data_loss",
-  "unauthenticated",
-];
-
-const CODES: Partial<Record<Status, number>> = {
-  invalid_argument: 400,
-  failed_precondition: 400,
-  out_of_range: 400,
-  unauthenticated: 401,
-  permission_denied: 403,
-  not_found: 404,
-  deadline_exceeded: 408,
-  already_exists: 409,
-  aborted: 409,
-  resource_exhausted: 429,
-  canceled: 499,
-  unimplemented: 501,
-  unavailable: 503,
-};
-
-const STATUS_OF_CODE: Readonly<Record<number, Status>> = {
-  400: "invalid_argument",
-  401: "unauthenticated",
-  403: "permission_denied",
-  404: "not_found",
-  405: "unimplemented",
-  408: "deadline_exceeded",
-  409: "aborted",
-  429: "resource_exhausted",
-  499: "canceled",
-  501: "unimplemented",
-  503: "unavailable",
-  504: "deadline_exceeded",
-};
-
-/**
- * Returns Go Micro's code for a status; 500 if there is no special code.
- *
- * @example
- * ```ts
- * codeOf("not_found"); // 404
- * codeOf("data_loss"); // 500
- * ```
- */
-export function codeOf(status: Status): number {
-  return CODES[status] ?? 500;
-}
-
-/**
- * Returns the status for a code of Go Micro; `internal` for an unknown code.
- *
- * @example
- * ```ts
- * statusOf(404); // "not_found"
- * statusOf(418); // "internal"
- * ```
- */
-export function statusOf(code: number): Status {
-  return STATUS_OF_CODE[code] ?? "internal";
-}
+export { codeOf, type Status, STATUSES, statusOf } from "./status.ts";
 
 /** Machine-readable information about an error. */
 export interface ErrorDetail {
@@ -199,6 +98,10 @@ export class MuonError extends Error {
   readonly notProcessed: boolean;
   /** Whether the called node sent this error itself. `false`: this process created it. */
   readonly answered: boolean;
+  /** Response headers of the failed call, which its handler set with `ctx.setHeader`. Not logged or passed on. */
+  declare readonly header: Metadata;
+  /** Trailers of the failed call, which its handler set with `ctx.setTrailer`. Not logged or passed on. */
+  declare readonly trailer: Metadata;
 
   /**
    * Creates an error.
@@ -229,6 +132,7 @@ export class MuonError extends Error {
   static {
     // A bundler may rename the class. Node would then print the new name in front of the message.
     Object.defineProperty(this, "name", { value: "MuonError" });
+    setMetadata(this.prototype, { header: Metadata.EMPTY, trailer: Metadata.EMPTY });
   }
 
   /** Whether a value is a MuonError, from this or another copy of muon. */
@@ -274,6 +178,7 @@ export class MuonError extends Error {
       cause: this.cause,
       ...(this.details === undefined ? {} : { details: this.details }),
     });
+    if (Object.hasOwn(this, "header")) setMetadata(copy, this);
     stackFrom(copy, () => this.stack?.replace(this.message, () => copy.message));
     return isOfCall(this) ? ofCall(copy) : copy;
   }
@@ -288,6 +193,34 @@ export class MuonError extends Error {
       ...(this.details === undefined ? {} : { details: this.details }),
     };
   }
+}
+
+/** Metadata of a response. */
+export interface ResponseMetadata {
+  /** Metadata that comes before the output. */
+  readonly header: Metadata;
+  /** Metadata that comes after the output. */
+  readonly trailer: Metadata;
+}
+
+/** Returns an error with the headers and trailers of its call. The given error is not changed: calls may share it. */
+export function withMetadata(
+  error: MuonError,
+  { header = error.header, trailer = error.trailer }: {
+    readonly header?: Metadata | undefined;
+    readonly trailer?: Metadata | undefined;
+  },
+): MuonError {
+  if (header === error.header && trailer === error.trailer) return error;
+  return setMetadata(error.at({}), { header, trailer });
+}
+
+/** The properties are not enumerable, so that logs do not show them: metadata may contain secrets. */
+function setMetadata(error: MuonError, { header, trailer }: ResponseMetadata): MuonError {
+  return Object.defineProperties(error, {
+    header: { value: header, configurable: true },
+    trailer: { value: trailer, configurable: true },
+  });
 }
 
 /** Builds the stack only when it is read: building it is expensive, and few stacks are read. */

@@ -209,6 +209,16 @@ export function isValue(value: string): boolean {
   return !CONTROL.test(value);
 }
 
+const RESERVED_HEADER = new RegExp(
+  "^(?:(?:connect|grpc|trailer|proxy|access-control|micro|x-micro)-.*|content-(?:type|length|encoding)|" +
+    "accept-encoding|connection|date|host|keep-alive|muon-error|te|trailer|transfer-encoding|upgrade|user-agent)$",
+);
+
+/** Whether HTTP, Connect, gRPC or Go Micro uses a response header itself, so that a handler cannot set it. */
+export function isReservedHeader(key: string): boolean {
+  return RESERVED_HEADER.test(key);
+}
+
 function lowerKey(key: string): string {
   const lower = String(key).toLowerCase();
   if (!KEY.test(lower)) throw new TypeError(`Metadata key must be an HTTP token: ${JSON.stringify(key)}`);

@@ -215,6 +215,7 @@ export function createServer(options: ServerOptions): Server {
       return fail(call, entry, { error: unencodable(entry.definition.name, error), started, context });
     }
     if (call.over || calls.verbose) beforeAnswer(call, context);
+    context.sendHeader(call);
     if (typeof body === "string") call.replyText!(body, context.trailer);
     else call.reply(body, context.trailer);
     done(entry, context, started);
@@ -225,6 +226,7 @@ export function createServer(options: ServerOptions): Server {
     try {
       const sent = await sendStream(call, { context, marshal, output: output as AsyncIterable<unknown> });
       if (call.over || calls.verbose) beforeAnswer(call, context);
+      context.sendHeader(call);
       call.end(context.trailer);
       done(entry, context, started, sent);
     } catch (error) {
@@ -306,6 +308,7 @@ export function createServer(options: ServerOptions): Server {
         error: isFault || inner ? error : undefined,
       }));
     }
+    context?.sendHeader(call);
     try {
       call.fail(failure, context?.trailer);
     } catch (cause) {

@@ -23,12 +23,12 @@ import type { Status } from "../model/errors.ts";
 import type { Peer } from "../system/host.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
-import { Metadata, type MetadataInit } from "../model/metadata.ts";
+import { isReservedHeader, Metadata, type MetadataInit } from "../model/metadata.ts";
 import type { Resource } from "../model/resource.ts";
 import type { RunInContext } from "../system/platform.ts";
 import type { StandardSchemaV1 } from "../model/schema.ts";
 import type { OpenSpan } from "../model/span.ts";
-import type { CallWatcher } from "../transport/transport.ts";
+import type { CallWatcher, IncomingCall } from "../transport/transport.ts";
 import type { SignalCalls } from "../client/signal_calls.ts";
 import { fitsBinary, newTraceparent, type Traced, traceIdOf, TRACEPARENT } from "../model/trace.ts";
 
@@ -141,6 +141,8 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   #retraced = false;
   #values: Values | undefined;
   #forwarded: Metadata | undefined;
+  /** Headers of the response; `undefined` once they are sent. */
+  #header: Metadata | undefined = Metadata.EMPTY;
   #trailer: Metadata = Metadata.EMPTY;
 
   /**
@@ -249,6 +251,11 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     return this.#host.log.with({ service, [kind === "event" ? "topic" : "method"]: endpoint, trace });
   }
 
+  /** Headers of the response that are not sent yet. */
+  get header(): Metadata {
+    return this.#header ?? Metadata.EMPTY;
+  }
+
   /** Metadata that the caller gets with the response. */
   get trailer(): Metadata {
     return this.#trailer;
@@ -268,6 +275,30 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   remaining(): number {
     const deadline = this.deadline;
     return deadline === undefined ? Infinity : Math.max(0, deadline - this.#host.clock.now());
+  }
+
+  setHeader(metadata: MetadataInit): void {
+    if (this.#header === undefined) {
+      throw new TypeError(
+        `The headers of ${this.endpoint} have been sent: call setHeader before the first output, or use setTrailer`,
+      );
+    }
+    const added = Metadata.from(metadata);
+    for (const [key] of added) {
+      if (isReservedHeader(key)) {
+        throw new TypeError(`Cannot set header "${key}": a protocol reserves this name`);
+      }
+    }
+    this.#header = this.#header.with(added);
+  }
+
+  /** Passes the headers to the transport, once. */
+  sendHeader(call: IncomingCall): void {
+    const header = this.#header;
+    this.#header = undefined;
+    if (header === undefined || header === Metadata.EMPTY) return;
+    if (call.header === undefined) this.#trailer = header.with(this.#trailer);
+    else call.header(header);
   }
 
   setTrailer(metadata: MetadataInit): void {

@@ -319,7 +319,7 @@ describe("a call with one answer", () => {
     assert.equal((await call(new FakeCall("Greeter.Hello", 0, { items: [{ n: 7 }] }))).value, 7);
     for (const [items, sent] of [[[], "none"], [[{ n: 1 }, { n: 2 }], "several"]] as const) {
       const { error } = await call(new FakeCall("Greeter.Hello", 0, { items }));
-      assert.equal(error!.status, "invalid_argument");
+      assert.equal(error!.status, "unimplemented");
       assert.match(error!.detail, new RegExp(`takes one input, and the caller sent ${sent}`));
     }
   });

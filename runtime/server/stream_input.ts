@@ -56,8 +56,9 @@ export async function onlyItem(call: IncomingCall, endpoint: string): Promise<Ui
   return only;
 }
 
+/** gRPC and Connect specify `unimplemented` for the wrong number of inputs. */
 function notOne(endpoint: string, sent: string): MuonError {
-  return new MuonError("invalid_argument", `${endpoint} takes one input, and the caller sent ${sent}`);
+  return new MuonError("unimplemented", `${endpoint} takes one input, and the caller sent ${sent}`);
 }
 
 /** Decodes the items of an input stream. */

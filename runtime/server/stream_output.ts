@@ -51,7 +51,7 @@ export async function sendStream(
   try {
     items = output[Symbol.asyncIterator]();
     if (signal.aborted) void stop();
-    call.begin?.();
+    call.begin?.(context.header);
     // Reads the source of `Items` directly and transforms the items here, which saves a promise for each item. `stop`
     // still closes the `Items`.
     const mapped = items instanceof Items && !items.places ? items as Items<unknown, unknown> : undefined;
@@ -73,6 +73,7 @@ export async function sendStream(
       } catch (error) {
         throw unencodable(context.endpoint, error);
       }
+      if (sent === 0) context.sendHeader(call);
       const credit = call.send(body);
       if (credit !== undefined) await credit;
       giveBack(body);

@@ -45,12 +45,14 @@ export interface ReplySink {
   readonly deadline?: number | undefined;
   /** Whether the sink ends the call at its deadline itself. @default {false} */
   readonly timed?: boolean;
+  /** Headers of a single response. The connection sets them before it calls `reply`. @default {none} */
+  header?: Metadata;
   /**
    * The response arrived: `body` is the output, or `undefined` if it is a `stream`. The receiver may keep the bytes.
    * `at` is when it arrived, in ms on the steady clock, if the connection knows.
    */
   reply(body: Uint8Array | undefined, trailer: Metadata, stream: ClientStream | undefined, at?: number): void;
-  /** The call failed. */
+  /** The call failed. The error has the headers and trailers that arrived. */
   fail(error: MuonError): void;
 }
 
@@ -149,13 +151,20 @@ export interface IncomingCall {
   /** Whether the call is over: a response would be dropped. */
   readonly over: boolean;
   /**
+   * Sets the headers of the response. Called at most once, just before the first `send`, `reply`, `end` or `fail`, and
+   * only if there are any. If they cannot be sent, the transport fails the call.
+   *
+   * @default {the server sends them as trailers}
+   */
+  header?(metadata: Metadata): void;
+  /**
    * Sends a single value, and ends the call. Do not change the bytes after that: they may still wait to be sent.
    */
   reply(body: Uint8Array, trailer?: Metadata): void;
   /** The same with text, if the transport sends text. */
   replyText?(body: string, trailer?: Metadata): void;
-  /** Tells the caller that the output is a stream, before its first message. */
-  begin?(): void;
+  /** Tells the caller that the output is a stream, before its first message. Gets the headers that are set so far. */
+  begin?(header?: Metadata): void;
   /** Sends a message of an output stream, as {@link ClientStream.send}. */
   send(body: Uint8Array): Promise<void> | undefined;
   /** Ends an output stream. */

@@ -115,6 +115,11 @@ export function toBase64(bytes: Uint8Array): string {
   return encoded;
 }
 
+/** Encodes bytes as standard base64 without padding, as Connect and gRPC send it. */
+export function toUnpaddedBase64(bytes: Uint8Array): string {
+  return toBase64(bytes).slice(0, Math.ceil(bytes.length * 4 / 3));
+}
+
 /**
  * Decodes standard base64. Padding may be missing, and ASCII white space is skipped.
  *

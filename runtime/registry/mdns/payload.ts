@@ -5,7 +5,8 @@
  * @module
  */
 
-import { concat, text, utf8 } from "../../util/bytes.ts";
+import { compress, decompress } from "../../util/compression.ts";
+import { text, utf8 } from "../../util/bytes.ts";
 import type { ServiceRecord } from "../../model/record.ts";
 
 /** The largest JSON that is written or read, in bytes: as much as the backends of other registries take. */
@@ -24,8 +25,12 @@ export interface Zlib {
 
 /** zlib as the web platform has it. */
 export const webZlib: Zlib = {
-  deflate: (bytes) => through(bytes, new CompressionStream("deflate"), Number.POSITIVE_INFINITY),
-  inflate: (bytes, limit) => through(bytes, new DecompressionStream("deflate"), limit),
+  deflate: (bytes) => compress(bytes, "deflate"),
+  async inflate(bytes, limit) {
+    const inflated = await decompress(bytes, { format: "deflate", limit });
+    if (inflated === undefined) throw new RangeError(`More than ${limit} bytes come out`);
+    return inflated;
+  },
 };
 
 /** A node's payload: a service record without the node's id and address. */
@@ -87,26 +92,6 @@ export async function decodePayload(joined: string, zlib: Zlib): Promise<Payload
     service,
     record: (node) => ({ name: service, version, metadata: own, endpoints, nodes: [{ ...node, metadata }] }),
   };
-}
-
-async function through(
-  bytes: Uint8Array,
-  stream: CompressionStream | DecompressionStream,
-  limit: number,
-): Promise<Uint8Array> {
-  const reader = new Blob([bytes as Uint8Array<ArrayBuffer>]).stream().pipeThrough(stream).getReader();
-  const parts: Uint8Array[] = [];
-  let length = 0;
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return parts.length === 0 ? new Uint8Array(0) : concat(parts);
-    length += value.length;
-    if (length > limit) {
-      await reader.cancel().catch(() => {});
-      throw new RangeError(`More than ${limit} bytes come out`);
-    }
-    parts.push(value);
-  }
 }
 
 function toHex(bytes: Uint8Array): string {

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { fromBase64, text, toBase64, utf8 } from "../../util/bytes.ts";
+import { decodeValue, encodeValue } from "../header_values.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { BareHeaders } from "../../system/host.ts";
-import { isKey, isValue, Metadata } from "../../model/metadata.ts";
+import { isKey, Metadata } from "../../model/metadata.ts";
 import { isTrace, TRACEPARENT } from "../../model/trace.ts";
 import { countedBytes } from "../metadata_limit.ts";
 
@@ -190,39 +190,6 @@ export function answerMetadata(headers: Headers): { readonly header: Metadata; r
     else if (!isTransport(key)) header.set(key, decodeValue(value));
   }
   return { header: Metadata.trusted(header), trailer: Metadata.trusted(trailer) };
-}
-
-/** Header values that no proxy or runtime changes. */
-const SAFE = /^(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?$/;
-const ENCODED = /^=\?utf-8\?b\?([A-Za-z0-9+/=]*)\?=$/i;
-
-/**
- * Encodes a metadata value for a header. Only ASCII is safe there. A value with other characters, or with white space
- * at its start or end, becomes one encoded word of RFC 2047. The limit of 75 characters for such words is ignored.
- * Source: {@link https://www.rfc-editor.org/rfc/rfc2047#section-4.1 | RFC 2047 §4.1}, the "B" encoding.
- *
- * @example
- * ```ts
- * encodeValue("acme"); // "acme"
- * encodeValue("grüß dich"); // "=?UTF-8?B?Z3LDvMOfIGRpY2g=?="
- * ```
- */
-export function encodeValue(value: string): string {
-  return SAFE.test(value) && !ENCODED.test(value) ? value : `=?UTF-8?B?${toBase64(utf8(value))}?=`;
-}
-
-/**
- * Decodes a header value. Returns it unchanged if it is not an encoded word, or if the result is not valid metadata.
- */
-export function decodeValue(value: string): string {
-  const encoded = value.startsWith("=?") ? ENCODED.exec(value) : null;
-  if (encoded === null) return value;
-  try {
-    const decoded = text(fromBase64(encoded[1]!));
-    return isValue(decoded) ? decoded : value;
-  } catch {
-    return value;
-  }
 }
 
 /** A parsed content type. */

@@ -9,8 +9,6 @@ import {
   accepts,
   answerMetadata,
   CallHeaders,
-  decodeValue,
-  encodeValue,
   mediaType,
   timeoutOf,
   trailerOf,
@@ -18,6 +16,7 @@ import {
   writeMetadata,
   writeTrailer,
 } from "./headers.ts";
+import { decodeValue, encodeValue } from "../header_values.ts";
 import { pathOf, routeOf } from "./paths.ts";
 
 function streamOf(...chunks: Uint8Array[]): ReadableStream<Uint8Array> {

@@ -5,7 +5,7 @@
  */
 
 import { readBody } from "../../util/body.ts";
-import { isError, MuonError, textOf } from "../../model/errors.ts";
+import { isError, MuonError, textOf, withMetadata } from "../../model/errors.ts";
 import { neverConnected } from "../../system/fetch.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import { headersRefusal, headTooLong } from "../metadata_limit.ts";
@@ -131,11 +131,12 @@ export class OutboundCall extends WheelTimer implements CallHandle {
       const answer = await readBody(response, { limit: maxMessage, what: "answer", id: "muon.mucp" });
       if (this.#over) return;
       const error = errorOf(response, { answer, head: this.#head, where: this.#where() });
-      if (error !== undefined) throw error;
+      const trailer = readTrailer(response.headers);
+      if (error !== undefined) throw withMetadata(error, { trailer });
       const output = envelope === undefined ? answer : this.#takeOut(answer, envelope);
       this.#over = true;
       this.#host.leave(this, undefined);
-      this.#sink.reply(output, readTrailer(response.headers), undefined);
+      this.#sink.reply(output, trailer, undefined);
     } catch (thrown) {
       // An error from before the first `await` must not reach the sink before `unary` has returned.
       await undefined;

@@ -9,6 +9,7 @@
  */
 
 import { concat, EMPTY, text, utf8 } from "../../util/bytes.ts";
+import { bytesField, fieldsOf } from "../../util/protobuf_fields.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { PROTO_RPC_TYPE, PROTOBUF_TYPE } from "./content_types.ts";
 import type { RpcEnvelope } from "./envelope.ts";
@@ -52,25 +53,16 @@ const ERROR = 3 << 3 | 2;
 
 function write({ method, seq, error }: Header, payload: Uint8Array): Uint8Array {
   const fields: Uint8Array[] = [];
-  if (method !== "") fields.push(...stringField(METHOD, method));
+  if (method !== "") fields.push(bytesField(METHOD, utf8(method)));
   if (seq !== "0") {
     const field = new Uint8Array(9);
     field[0] = SEQ;
     new DataView(field.buffer).setBigUint64(1, BigInt(seq), true);
     fields.push(field);
   }
-  if (error !== "") fields.push(...stringField(ERROR, error));
+  if (error !== "") fields.push(bytesField(ERROR, utf8(error)));
   const header = concat(fields);
   return concat([lengthOf(header), header, lengthOf(payload), payload]);
-}
-
-function stringField(key: number, value: string): readonly [Uint8Array, Uint8Array] {
-  const bytes = utf8(value);
-  const head = [key];
-  let rest = bytes.length;
-  for (; rest > 0x7f; rest >>>= 7) head.push(rest & 0x7f | 0x80);
-  head.push(rest);
-  return [Uint8Array.from(head), bytes];
 }
 
 function lengthOf(part: Uint8Array): Uint8Array {
@@ -107,37 +99,13 @@ function cut(body: Uint8Array, at: number): RangeError {
 }
 
 function readHeader(bytes: Uint8Array): Header {
-  let at = 0;
-  let method = "";
-  let seq = "0";
-  let error = "";
-  const varint = (): number => {
-    let value = 0;
-    for (let scale = 1;; scale *= 128) {
-      const byte = take(1)[0]!;
-      value += (byte & 0x7f) * scale;
-      if (byte < 0x80) return value;
-      // A number in protobuf has at most ten bytes.
-      if (scale >= 128 ** 9) throw new RangeError("a number of its first part has no end");
-    }
+  const fields = new Map(fieldsOf(bytes, "its first part"));
+  const seq = fields.get(SEQ);
+  return {
+    method: text(fields.get(METHOD) ?? EMPTY),
+    seq: seq === undefined ? "0" : String(viewOf(seq).getBigUint64(0, true)),
+    error: text(fields.get(ERROR) ?? EMPTY),
   };
-  const take = (length: number): Uint8Array => {
-    if (at + length > bytes.length) throw new RangeError("its first part is cut");
-    return bytes.subarray(at, at += length);
-  };
-  while (at < bytes.length) {
-    const key = varint();
-    if (key === METHOD) method = text(take(varint()));
-    else if (key === SEQ) seq = String(viewOf(take(8)).getBigUint64(0, true));
-    else if (key === ERROR) error = text(take(varint()));
-    // Skip fields of future versions.
-    else if ((key & 7) === 0) varint();
-    else if ((key & 7) === 1) take(8);
-    else if ((key & 7) === 2) take(varint());
-    else if ((key & 7) === 5) take(4);
-    else throw new RangeError(`its first part has a field of wire type ${key & 7}`);
-  }
-  return { method, seq, error };
 }
 
 function viewOf(bytes: Uint8Array): DataView {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError, type Where } from "../../model/errors.ts";
+import { MuonError, type Where, withMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
@@ -172,7 +172,7 @@ export class UnaryCall extends Outbound implements CallHandle {
       body = whole;
       this.#inbox.close();
     }
-    if (this.headed !== undefined) trailer = this.headed.with(trailer);
+    if (this.headed !== undefined) this.#sink.header = this.headed;
     this.over = true;
     // The response may arrive before the whole input is sent.
     if (this.outbox !== undefined) this.outbox.close(new MuonError("canceled", "the call is over"));
@@ -188,11 +188,11 @@ export class UnaryCall extends Outbound implements CallHandle {
     this.#upgrade()?.onEnd(trailer);
   }
 
-  onError(error: MuonError): void {
+  onError(error: MuonError, trailer: Metadata): void {
     if (this.over) return;
     this.#inbox?.close();
     this.finish(error);
-    this.#sink.fail(error);
+    this.#sink.fail(withMetadata(error, { header: this.headed, trailer }));
   }
 
   /** Replaces this call by an {@link OpenCall}, because the response is a stream. */
@@ -298,6 +298,7 @@ export class OpenCall extends Outbound implements ClientStream {
   written(): void {}
 
   override onHeader(metadata: Metadata): void {
+    super.onHeader(metadata);
     this.#header.resolve(metadata);
   }
 
@@ -322,8 +323,9 @@ export class OpenCall extends Outbound implements ClientStream {
     this.#finish(trailer);
   }
 
-  onError(error: MuonError): void {
+  onError(failure: MuonError, trailer: Metadata): void {
     if (this.over) return;
+    const error = withMetadata(failure, { header: this.headed, trailer });
     this.#inbox.close(error);
     this.#header.reject(error);
     this.#streaming.reject(error);
@@ -333,7 +335,7 @@ export class OpenCall extends Outbound implements ClientStream {
 
   override stop(error: MuonError): void {
     this.#inbox.drop(error);
-    this.onError(error);
+    super.stop(error);
   }
 
   #begin(answer: "items" | "reply"): void {

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { type ErrorDetail, MuonError, type Status, STATUSES } from "../../model/errors.ts";
+import { type ErrorDetail, MuonError, type Status, STATUSES, withMetadata } from "../../model/errors.ts";
+import { Metadata, type MetadataInit } from "../../model/metadata.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { readJson, writeJson } from "../../util/json.ts";
 
@@ -24,9 +25,16 @@ const MAX_DETAILS = 262_144;
  */
 export function stringifyError(thrown: unknown): string {
   const error = MuonError.from(thrown);
-  const { status, id, code, details } = error;
+  const { status, id, code, details, header, trailer } = error;
   const detail = error.detail.length > MAX_TEXT ? `${error.detail.slice(0, MAX_TEXT)}…` : error.detail;
-  const fields = { status, detail, id, code, ...(error.notProcessed ? { notProcessed: true } : {}) };
+  const fields = {
+    status,
+    detail,
+    id,
+    code,
+    ...(error.notProcessed ? { notProcessed: true } : {}),
+    ...(header.size + trailer.size === 0 ? {} : { header, trailer }),
+  };
   if (details === undefined) return JSON.stringify(fields);
   let why = `they are longer than ${MAX_DETAILS} characters`;
   try {
@@ -57,13 +65,23 @@ export function parseError(text: string): MuonError {
   if (!(STATUSES as readonly unknown[]).includes(status)) {
     return new MuonError("unknown", text.slice(0, MAX_TEXT), { id: "muon.transport", answered: true });
   }
-  return new MuonError(status as Status, typeof detail === "string" ? detail : "", {
+  const error = new MuonError(status as Status, typeof detail === "string" ? detail : "", {
     answered: true,
     notProcessed: notProcessed === true,
     ...(typeof id === "string" ? { id } : {}),
     ...(Number.isSafeInteger(code) ? { code: code as number } : {}),
     ...(Array.isArray(details) ? { details: details.filter(isDetail) } : {}),
   });
+  return withMetadata(error, { header: metadataOf(fields.header), trailer: metadataOf(fields.trailer) });
+}
+
+/** Invalid metadata must not hide the error. */
+function metadataOf(field: unknown): Metadata {
+  try {
+    return Metadata.from(field as MetadataInit | undefined);
+  } catch {
+    return Metadata.EMPTY;
+  }
 }
 
 function isDetail(detail: unknown): detail is ErrorDetail {

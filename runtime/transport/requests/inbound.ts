@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
+import { MuonError, withMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
@@ -52,6 +52,7 @@ export class InboundCall implements IncomingCall {
   #input: MessageQueue | undefined;
   #timer: Timer | undefined;
   #output: MessageQueue | undefined;
+  #header: Metadata = Metadata.EMPTY;
   #trailer: Metadata = Metadata.EMPTY;
   #over = false;
 
@@ -96,10 +97,14 @@ export class InboundCall implements IncomingCall {
     return this.#input ?? one(this.body!);
   }
 
+  header(metadata: Metadata): void {
+    if (!this.#over && !this.#refuses(metadata)) this.#header = metadata;
+  }
+
   reply(body: Uint8Array, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over || this.#refuses(trailer)) return;
     this.#end();
-    this.#response.resolve({ headers: {}, body, trailers: trailer.toJSON() });
+    this.#response.resolve({ headers: this.#header.toJSON(), body, trailers: trailer.toJSON() });
   }
 
   send(message: Uint8Array): Promise<void> | undefined {
@@ -114,8 +119,11 @@ export class InboundCall implements IncomingCall {
     this.#end();
   }
 
-  fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
+  fail(failure: MuonError, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over) return;
+    // A trailer that cannot be sent must not hide the error.
+    if (this.#refusal(trailer) !== undefined) trailer = Metadata.EMPTY;
+    const error = withMetadata(failure, { header: this.#header, trailer });
     this.#trailer = trailer;
     this.#output?.end(error);
     this.#end();
@@ -145,7 +153,7 @@ export class InboundCall implements IncomingCall {
     });
     const trailers = () => this.#trailer.toJSON();
     this.#response.resolve({
-      headers: {},
+      headers: this.#header.toJSON(),
       body: output,
       get trailers() {
         return trailers();
@@ -171,10 +179,13 @@ export class InboundCall implements IncomingCall {
     }
   }
 
-  /** Fails the call if its trailer is larger than this process would accept. */
-  #refuses(trailer: Metadata): boolean {
-    const { maxMetadata } = this.#options.limits;
-    const refusal = headersRefusal(trailer, { limit: maxMetadata, id: "muon.transport" });
+  #refusal(metadata: Metadata): MuonError | undefined {
+    return headersRefusal(metadata, { limit: this.#options.limits.maxMetadata, id: "muon.transport" });
+  }
+
+  /** Fails the call if its headers or trailers are larger than this process would accept. */
+  #refuses(metadata: Metadata): boolean {
+    const refusal = this.#refusal(metadata);
     if (refusal === undefined) return false;
     this.watcher?.ended(refusal.status, refusal.detail);
     this.fail(refusal);

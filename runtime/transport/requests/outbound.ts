@@ -160,7 +160,9 @@ export class OutboundCall implements CallHandle, ClientStream {
     this.#streaming.resolve(false);
     this.#trailer.resolve(trailer);
     this.#answered = true;
-    this.#sink?.reply(plainBytes(body), trailer, undefined);
+    if (this.#sink === undefined) return;
+    this.#sink.header = header;
+    this.#sink.reply(plainBytes(body), trailer, undefined);
   }
 
   async *#messages(): AsyncGenerator<Uint8Array, void> {

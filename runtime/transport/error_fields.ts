@@ -1,0 +1,61 @@
+/**
+ * What the errors of Connect and gRPC have in common.
+ *
+ * @module
+ */
+
+import { codeOf, type MuonError, type MuonErrorOptions, type Status, textOf } from "../model/errors.ts";
+import { LIMITS } from "../model/policy.ts";
+import { writeJson } from "../util/json.ts";
+
+/** Name of the metadata for the fields of an error that Connect and gRPC do not have. */
+export const MUON_ERROR = "muon-error";
+
+/** Most characters of an error's id that are sent. */
+const MAX_ID = 256;
+
+/** Source: {@link https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md | gRPC's mapping}. */
+const STATUS_OF_HTTP: Readonly<Record<number, Status>> = {
+  400: "internal",
+  401: "unauthenticated",
+  403: "permission_denied",
+  404: "unimplemented",
+  429: "unavailable",
+  502: "unavailable",
+  503: "unavailable",
+  504: "unavailable",
+};
+
+/** Returns the status for an HTTP response that has no error of the protocol, as proxies send it. */
+export function statusOfHttp(http: number): Status {
+  return STATUS_OF_HTTP[http] ?? "unknown";
+}
+
+/** Returns the value of {@link MUON_ERROR}, a query string such as `id=greeter&code=404&notProcessed=true`. */
+export function writeErrorFields({ status, id, code, notProcessed }: MuonError): string {
+  const fields = new URLSearchParams({ id: id.slice(0, MAX_ID) });
+  if (code !== codeOf(status)) fields.set("code", String(code));
+  if (notProcessed) fields.set("notProcessed", "true");
+  return fields.toString();
+}
+
+/** Reads the value of {@link MUON_ERROR}. Fields that it does not have are left out. */
+export function readErrorFields(value: string | null | undefined): MuonErrorOptions {
+  const fields = new URLSearchParams(value ?? "");
+  const id = fields.get("id");
+  const code = Number(fields.get("code") ?? NaN);
+  return {
+    ...(id === null ? {} : { id }),
+    ...(Number.isFinite(code) ? { code } : {}),
+    ...(fields.get("notProcessed") === "true" ? { notProcessed: true } : {}),
+  };
+}
+
+/** Returns the value of an error detail as JSON. A value that JSON cannot write becomes text, so the error is not lost. */
+export function detailJson(value: unknown): string {
+  try {
+    return writeJson(value, LIMITS.maxDepth) ?? "null";
+  } catch {
+    return JSON.stringify(textOf(value));
+  }
+}

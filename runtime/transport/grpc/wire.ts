@@ -1,0 +1,244 @@
+/**
+ * What gRPC and gRPC-Web share: content types, timeouts, metadata, and the status at the end of a call.
+ * Source: {@link https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md | gRPC over HTTP2}.
+ *
+ * @module
+ */
+
+import { type ErrorDetail, MuonError, STATUSES, type Where } from "../../model/errors.ts";
+import { isKey, isValue, Metadata } from "../../model/metadata.ts";
+import {
+  concat,
+  EMPTY,
+  fromBase64,
+  isBytes,
+  looseText,
+  text,
+  toUnpaddedBase64,
+  utf8,
+} from "../../util/bytes.ts";
+import { readJson } from "../../util/json.ts";
+import { bytesField, fieldsOf } from "../../util/protobuf_fields.ts";
+import { detailJson, MUON_ERROR, readErrorFields, writeErrorFields } from "../error_fields.ts";
+import { codecName, contentTypeOfCodec, decodeValue, encodeValue } from "../header_values.ts";
+
+/** Headers or trailers: alternating names, in lower case, and values. */
+export type HeaderFields = readonly string[];
+
+const ID = "muon.grpc";
+
+/**
+ * Parses a `content-type` header. Returns `undefined` if it is not one of gRPC or gRPC-Web.
+ *
+ * @example
+ * ```ts
+ * parseContentType("application/grpc"); // { contentType: "application/protobuf", web: false }
+ * ```
+ */
+export function parseContentType(
+  header: string,
+): { readonly contentType: string; readonly web: boolean } | undefined {
+  const parts = /^application\/grpc(-web)?(?:\+([a-z0-9._-]+))?\s*(?:;|$)/.exec(header.toLowerCase());
+  if (parts === null) return undefined;
+  return { contentType: contentTypeOfCodec(parts[2] ?? "proto"), web: parts[1] !== undefined };
+}
+
+/** Returns gRPC's `content-type` for messages of a content type, or `undefined` if gRPC has none. */
+export function formatContentType(contentType: string): string | undefined {
+  const name = codecName(contentType);
+  return name === undefined ? undefined : `application/grpc+${name}`;
+}
+
+/** The units of a timeout, in ms. */
+const UNITS: Readonly<Record<string, number>> = { n: 1e-6, u: 1e-3, m: 1, S: 1_000, M: 60_000, H: 3_600_000 };
+const MAX_TIMEOUT_VALUE = 99_999_999;
+
+/**
+ * Parses a `grpc-timeout` header. Returns whole ms, at least 1.
+ *
+ * @throws {MuonError} `invalid_argument` if it is malformed.
+ */
+export function parseTimeout(header: string): number {
+  const parts = /^(\d{1,8})([HMSmun])$/.exec(header);
+  if (parts !== null) return Math.max(1, Math.round(Number(parts[1]) * UNITS[parts[2]!]!));
+  throw new MuonError(
+    "invalid_argument",
+    `grpc-timeout must be at most eight digits and a unit, such as 500m: current value is ${
+      JSON.stringify(header.slice(0, 40))
+    }`,
+    { id: ID, notProcessed: true },
+  );
+}
+
+/** Returns the `grpc-timeout` header for a timeout in ms. */
+export function formatTimeout(ms: number): string {
+  for (const unit of "mSMH") {
+    const value = Math.ceil(ms / UNITS[unit]!);
+    if (value <= MAX_TIMEOUT_VALUE) return `${value}${unit}`;
+  }
+  return `${MAX_TIMEOUT_VALUE}H`;
+}
+
+const RESERVED: ReadonlySet<string> = new Set([
+  "accept-encoding",
+  "connection",
+  "content-encoding",
+  "content-length",
+  "content-type",
+  "date",
+  "host",
+  "keep-alive",
+  "proxy-connection",
+  "te",
+  "trailer",
+  "transfer-encoding",
+  "upgrade",
+  "user-agent",
+  MUON_ERROR,
+]);
+
+/** Whether HTTP/2 or gRPC uses a header itself, so that it is not metadata. */
+export function isReserved(name: string): boolean {
+  return name.startsWith(":") || name.startsWith("grpc-") || RESERVED.has(name);
+}
+
+/** Returns the first value of a header. */
+export function fieldValue(fields: HeaderFields, name: string): string | undefined {
+  for (let i = 0; i < fields.length; i += 2) if (fields[i] === name) return fields[i + 1];
+  return undefined;
+}
+
+/** Returns the metadata in headers or trailers. The values of a repeated name are joined by `, `. */
+export function readMetadata(fields: HeaderFields): Metadata {
+  let entries: Map<string, string> | undefined;
+  for (let i = 0; i < fields.length; i += 2) {
+    const name = fields[i]!;
+    if (isReserved(name) || !isKey(name) || !isValue(fields[i + 1]!)) continue;
+    const value = decodeValue(fields[i + 1]!);
+    const before = (entries ??= new Map()).get(name);
+    entries.set(name, before === undefined ? value : `${before}, ${value}`);
+  }
+  return entries === undefined ? Metadata.EMPTY : Metadata.trusted(entries);
+}
+
+/** Returns an error if metadata has a key that gRPC cannot carry. */
+export function reservedKeyError(metadata: Metadata, notProcessed: boolean): MuonError | undefined {
+  for (const [key] of metadata) {
+    if (!isReserved(key)) continue;
+    return new MuonError(
+      notProcessed ? "invalid_argument" : "internal",
+      `metadata "${key}" cannot be sent over gRPC, which reserves that header: rename it`,
+      { id: ID, notProcessed },
+    );
+  }
+  return undefined;
+}
+
+/** Returns metadata as headers or trailers. Check it with {@link reservedKeyError} first. */
+export function metadataFields(metadata: Metadata): string[] {
+  const fields: string[] = [];
+  for (const [key, value] of metadata) {
+    // grpc-go cannot decode several binary values in one header.
+    const values = key.endsWith("-bin") ? value.split(/, ?/) : [value];
+    for (const one of values) fields.push(key, encodeValue(one));
+  }
+  return fields;
+}
+
+/** Percent-encodes a text for `grpc-message`. HTTP/2 allows no space at either end of a value. */
+export function encodeMessage(message: string): string {
+  return message.toWellFormed().replace(/[^\x20-\x24\x26-\x7e]+|^ | $/g, encodeURIComponent);
+}
+
+/** Decodes `grpc-message`. Invalid escapes stay as they are. */
+export function decodeMessage(message: string): string {
+  return message.replace(
+    /(?:%[0-9a-f]{2})+/gi,
+    (escapes) => looseText(Uint8Array.from(escapes.slice(1).split("%"), (hex) => parseInt(hex, 16))),
+  );
+}
+
+const OK: HeaderFields = Object.freeze(["grpc-status", "0"]);
+const DETAILS = "grpc-status-details-bin";
+
+/**
+ * Returns the trailers that end a call: its status, and for an error its message and details.
+ *
+ * @param error The error; `undefined` if the call succeeded.
+ * @param limit Most characters of message and details together. A message is cut at half of this. Details that do not
+ * fit are left out, and the message says so.
+ */
+export function statusFields(error: MuonError | undefined, limit: number): HeaderFields {
+  if (error === undefined) return OK;
+  const code = STATUSES.indexOf(error.status) + 1;
+  let message = error.detail;
+  for (let keep = limit >> 1; keep > 0 && encodeMessage(message).length > limit / 2; keep >>= 1) {
+    message = `${message.slice(0, keep - 1)}…`;
+  }
+  const fields = ["grpc-status", String(code), MUON_ERROR, writeErrorFields(error)];
+  if (error.details !== undefined && error.details.length > 0) {
+    const details = toUnpaddedBase64(writeStatus(code, message, error.details));
+    if (details.length + encodeMessage(message).length <= limit) fields.push(DETAILS, details);
+    else message += ` (its details were left out: they have ${details.length} bytes, too many for a trailer)`;
+  }
+  if (message !== "") fields.push("grpc-message", encodeMessage(message));
+  return fields;
+}
+
+/** Returns the error that the trailers of a call report; `undefined` if the call succeeded. Never throws. */
+export function readStatus(trailers: HeaderFields, where: Where): MuonError | undefined {
+  const code = fieldValue(trailers, "grpc-status");
+  if (code === "0") return undefined;
+  if (code === undefined) {
+    return new MuonError("unknown", "the response ended without grpc-status", { id: ID, where });
+  }
+  let message = decodeMessage(fieldValue(trailers, "grpc-message") ?? "");
+  let details: readonly ErrorDetail[] = [];
+  try {
+    details = readDetails(fromBase64(fieldValue(trailers, DETAILS) ?? ""));
+  } catch {
+    message += ` (its details were left out: ${DETAILS} is malformed)`;
+  }
+  return new MuonError(STATUSES[Number(code) - 1] ?? "unknown", message, {
+    id: ID,
+    where,
+    answered: true,
+    ...readErrorFields(fieldValue(trailers, MUON_ERROR)),
+    ...(details.length === 0 ? {} : { details }),
+  });
+}
+
+// Keys of the fields of google.rpc.Status and google.protobuf.Any: number << 3 | wire type.
+const STATUS_CODE = 1 << 3;
+const STATUS_MESSAGE = 2 << 3 | 2;
+const STATUS_DETAIL = 3 << 3 | 2;
+const ANY_TYPE = 1 << 3 | 2;
+const ANY_VALUE = 2 << 3 | 2;
+const PROTOBUF_DETAIL = "type.googleapis.com/";
+/** Start of the type URL of a detail whose value is JSON instead of a protobuf message. */
+const JSON_DETAIL = "muon.json/";
+
+function writeStatus(code: number, message: string, details: readonly ErrorDetail[]): Uint8Array {
+  return concat([
+    Uint8Array.of(STATUS_CODE, code),
+    bytesField(STATUS_MESSAGE, utf8(message)),
+    ...details.map(({ type, value }) => {
+      const [prefix, bytes] = isBytes(value)
+        ? [PROTOBUF_DETAIL, value]
+        : [JSON_DETAIL, utf8(detailJson(value))];
+      const any = concat([bytesField(ANY_TYPE, utf8(prefix + type)), bytesField(ANY_VALUE, bytes)]);
+      return bytesField(STATUS_DETAIL, any);
+    }),
+  ]);
+}
+
+function readDetails(status: Uint8Array): ErrorDetail[] {
+  return [...fieldsOf(status, "the status")].filter(([key]) => key === STATUS_DETAIL).map(([, detail]) => {
+    const any = new Map(fieldsOf(detail, "a detail"));
+    const url = text(any.get(ANY_TYPE) ?? EMPTY);
+    const value = any.get(ANY_VALUE) ?? EMPTY;
+    return url.startsWith(JSON_DETAIL)
+      ? { type: url.slice(JSON_DETAIL.length), value: readJson(text(value)) }
+      : { type: url.slice(url.lastIndexOf("/") + 1), value };
+  });
+}
