@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { ServiceDefinition } from "../runtime/model/definition.ts";
 import type { AnySchema } from "../runtime/model/schema.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
@@ -19,6 +20,8 @@ const NOTES = Symbol.for("muon.notes.v1");
 export interface ServiceNote extends ServiceOptions {
   /** The service's name, not checked yet. */
   readonly name: string;
+  /** The definition that the class implements, not checked yet. @default {its `@Method`s define the service} */
+  readonly definition?: ServiceDefinition;
 }
 
 /** The arguments of one `@Method`. */

@@ -26,6 +26,7 @@ import { type Interceptor, interceptorsProblem } from "../runtime/model/intercep
 import { isKey, isValue } from "../runtime/model/metadata.ts";
 import { parseHttpRoute } from "../runtime/model/http_route.ts";
 import { type AnyResource, usesProblem } from "../runtime/model/resource.ts";
+import { implementationProblems, implemented } from "./implemented.ts";
 import { readable } from "./readable.ts";
 import { schemaProblem } from "../runtime/model/schema.ts";
 import { type MemberNote, type MethodNote, ownNotes, type ServiceNote, type SubscribeNote } from "./bag.ts";
@@ -175,14 +176,17 @@ function read(cls: Class, target: object): ServiceDefinition {
     }
   }
   checkNames(endpoints, problems);
+  const { definition } = service;
+  if (definition !== undefined) problems.list.push(...implementationProblems(definition, endpoints));
   problems.throwAny(cls, service.name);
-  return readable({
+  const own = {
     ...head,
     endpoints,
     subscriptions,
     ...(interceptors.length === 0 ? {} : { interceptors: Object.freeze(interceptors) }),
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
-  });
+  };
+  return readable(definition === undefined ? own : implemented(definition, own));
 }
 
 /** Returns a class and its base classes, the topmost first. */
@@ -221,7 +225,9 @@ function readService(note: ServiceNote, problems: Problems) {
   if (typeof version !== "string" || version === "") {
     problems.add(`version must be a string that is not empty: current value is ${JSON.stringify(version)}`);
   }
-  const handler = typeof note.handler === "string" ? pascalCase(note.handler) : handlerOf(String(name));
+  const handler = typeof note.handler === "string"
+    ? pascalCase(note.handler)
+    : note.definition?.handler ?? handlerOf(String(name));
   problems.try(() => checkHandlerName(handler, String(name)));
   checkStrings(metadata, { at: `metadata of @Service("${name}")`, problems });
   for (const key of forward) {

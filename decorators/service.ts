@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ImplementedBy, ServiceDefinition } from "../runtime/model/definition.ts";
 import { given, isStandard, notesOfClass, notesOfContext } from "./bag.ts";
 import type { ServiceOptions } from "./options.ts";
 import type { ServiceDecorator } from "./types.ts";
@@ -30,7 +31,28 @@ import type { ServiceDecorator } from "./types.ts";
  * }
  * ```
  */
-export function Service(name: string, options: ServiceOptions = {}): ServiceDecorator {
+export function Service(name: string, options?: ServiceOptions): ServiceDecorator;
+/**
+ * Makes a class the implementation of a definition, such as one from a `.proto` file. A missing or wrong method is a type
+ * error. The definition lists the endpoints, so the class has no `@Method`. It may have `@Subscribe`.
+ *
+ * @example
+ * ```ts
+ * @Service(ShopService, { version: "1.0.0" })
+ * class Shop {
+ *   getItem({ id }: GetItemRequest) {
+ *     return { id, name: "thing" };
+ *   }
+ * }
+ * ```
+ */
+export function Service<T, I = T>(
+  definition: ImplementedBy<T, I>,
+  options?: Omit<ServiceOptions, "handler">,
+): ServiceDecorator<I & object>;
+export function Service(service: string | ServiceDefinition, options: ServiceOptions = {}): ServiceDecorator {
+  const definition = typeof service === "object" && Array.isArray(service?.endpoints) ? service : undefined;
+  const name = definition?.name ?? service as string;
   if (typeof name === "function") {
     throw new TypeError(
       `@Service at class "${(name as { name: string }).name}" must say the service's name: ` +
@@ -50,6 +72,7 @@ export function Service(name: string, options: ServiceOptions = {}): ServiceDeco
     const notes = standard ? notesOfContext(context) : notesOfClass(target);
     notes.services.push({
       name,
+      definition,
       version,
       metadata,
       handler,

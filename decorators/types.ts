@@ -205,10 +205,10 @@ export interface SubscribeDecoratorOf<E> {
 // deno-lint-ignore no-explicit-any
 export type AnyClass<T = object> = abstract new (...args: any[]) => T;
 
-/** A class decorator, standard and legacy. */
-export interface ServiceDecorator {
+/** A class decorator, standard and legacy, for classes whose instances have the type `T`. */
+export interface ServiceDecorator<T = object> {
   /** Legacy decorators receive only the class, standard ones also a context. */
-  <C extends AnyClass>(value: C, context?: ClassDecoratorContext<C>): void;
+  <C extends AnyClass<T>>(value: C, context?: ClassDecoratorContext<C>): void;
 }
 
 /** The instance type of a class; an instance's own type. */

@@ -5,10 +5,10 @@
  * | --- | --- |
  * | 7 | `examples/`, `tests/`, `bench/`, `docs/`, `tools/`, `testing/conformance/`, every `*_test.ts`: not part of the package |
  * | 6 | `toolkit/` |
- * | 5 | `os/` |
+ * | 5 | `os/`, `protobuf/` |
  * | 4 | `mod.ts`, `preset.ts`, `assembler.ts`, `plugin.ts`, `edge.ts`, `testing.ts`, `command_line.ts`: the entry files; `testing/` |
  * | 3 | `decorators/` |
- * | 2 | `runtime/service`, `runtime/server`, `runtime/client`, `runtime/config` |
+ * | 2 | `runtime/service`, `runtime/server`, `runtime/client`, `runtime/config`, `runtime/protobuf` |
  * | 1 | `runtime/registry`, `selector`, `transport`, `broker`, `codec`, `plugin`: the concepts |
  * | 0 | `runtime/model`, `runtime/system`, `runtime/util` |
  * | leaf | `adapters/`: imported only by `preset.ts`, and `adapters/workers/` by `edge.ts` |
@@ -25,7 +25,7 @@ export interface Place {
 }
 
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
-const COMPOSITION = new Set(["service", "server", "client", "config", "rest"]);
+const COMPOSITION = new Set(["service", "server", "client", "config", "rest", "protobuf"]);
 const SHARED = new Set(["model", "system", "util"]);
 const ENTRIES = new Set([
   "mod.ts",
@@ -61,7 +61,7 @@ export function placeOf(file: string): Place {
   if (ENTRIES.has(file) || top === "testing") return { floor: 4 };
   if (top === "adapters") return { floor: "leaf" };
   if (top === "decorators") return { floor: 3 };
-  if (top === "os") return { floor: 5 };
+  if (top === "os" || top === "protobuf") return { floor: 5 };
   if (top === "toolkit") return { floor: 6 };
   if (top === "runtime") {
     if (rest.length > 0 && SHARED.has(second)) return { floor: 0 };
@@ -154,6 +154,8 @@ export function strays(
   if (/^(node|bun|deno|cloudflare):|^(ws|bun)(\/|$)/.test(specifier)) {
     return `"${specifier}" names a runtime, which adapters/ alone may: take what you need from Platform or Host (runtime/system/platform.ts, runtime/system/host.ts)`;
   }
+  // Only programs with generated code import this folder, and that code imports the package, too.
+  if (from.startsWith("protobuf/") && /^@bufbuild\/protobuf(\/|$)/.test(specifier)) return undefined;
   if (!options.lazy && !options.type && !CORE_PACKAGES.test(specifier)) {
     return `"${specifier}" is not a dependency of the core: load it with import(), with an error that names the package, and let it be injected`;
   }

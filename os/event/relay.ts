@@ -4,6 +4,7 @@
  * @module
  */
 
+import { PROTOBUF } from "../../runtime/codec/codec.ts";
 import type { Caller } from "../../runtime/model/context.ts";
 import { MuonError, type Status } from "../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
@@ -193,6 +194,8 @@ export class Relay implements AsyncDisposable {
         id,
         metadata: metadataOf(header),
         signal: timeout.signal,
+        // Without its type, a protobuf message is decoded as bytes. They are published unchanged.
+        ...(header["Content-Type"] === PROTOBUF ? { contentType: PROTOBUF } : {}),
         ...(key === undefined ? {} : { key }),
       });
     } finally {

@@ -68,7 +68,7 @@ export function encodeWaiting(
 ): Omit<WaitingEvent, "position"> {
   const own = Metadata.from(options.metadata);
   const metadata = how.parent === undefined ? own : how.parent.forwarded.with(own);
-  const { header, body } = encodeEvent(event, how.codecs, topic.name);
+  const { header, body } = encodeEvent(event, how.codecs, topic);
   return {
     id: options.id ?? how.newId(),
     topic: topic.name,

@@ -205,9 +205,9 @@ export class Attempt implements ReplySink {
         notProcessed: true,
       });
     }
-    const contentType = options?.contentType ?? client.contentType ?? connection.contentType ?? CONTENT_TYPE;
-    this.#marshal = client.codecs.find(contentType);
-    if (this.#marshal === undefined) throw client.codecs.unknown(contentType);
+    const contentType = options?.contentType ?? client.contentType ?? target.contentType ??
+      connection.contentType ?? CONTENT_TYPE;
+    this.#marshal = target.marshal(contentType, client.codecs);
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
     // Without the trace in its metadata, calls of different traces can share one request header.
     const beside = connection.derivesTrace === true && !isStream(call.input);

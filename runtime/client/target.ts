@@ -4,6 +4,10 @@
  * @module
  */
 
+import { type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
+import type { Codecs } from "../codec/codecs.ts";
+import type { Endpoint } from "../model/endpoint.ts";
+import { packageOf } from "../model/proto_file.ts";
 import type { CallOptions } from "../model/call.ts";
 import { endpointOf, type Kind, type ServiceDefinition } from "../model/definition.ts";
 import { valueText, type Where } from "../model/errors.ts";
@@ -44,6 +48,11 @@ export class Target {
   stats: MadeStats | undefined;
   /** Says which versions are compatible with the caller, if the caller has a definition. */
   readonly versions: EndpointCompatibility | undefined;
+  /** Content type that the endpoint's types prefer, if they have their own codec. */
+  readonly contentType: string | undefined;
+  readonly #defined: Endpoint | undefined;
+  readonly #package: string | undefined;
+  #codec: { readonly contentType: string; readonly marshal: Marshal } | undefined;
   /** Context for the selector, for calls without options of their own. */
   readonly #pick: PickContext;
   readonly #member: string | undefined;
@@ -79,7 +88,12 @@ export class Target {
         listed: true,
       };
     }
-    this.versions = what.compatibility?.endpoint(this.endpoint);
+    this.#defined = defined;
+    this.#package = what.definition?.type === undefined ? undefined : packageOf(what.definition);
+    const isProtobuf = typeOf(defined?.input) !== undefined && typeOf(defined?.output) !== undefined;
+    this.contentType = isProtobuf ? PROTOBUF : undefined;
+    // In protobuf, field numbers decide what is compatible. JSON Schemas do not have them.
+    this.versions = isProtobuf ? undefined : what.compatibility?.endpoint(this.endpoint);
     this.#pick = { service: this.service, endpoint: this.endpoint, filters: [], tried: [] };
   }
 
@@ -112,6 +126,22 @@ export class Target {
     return { ...pick, filters, tried: tried ?? pick.tried, weights, strategy, ejection, explain, fits };
   }
 
+  /**
+   * Returns the encoder of inputs and decoder of outputs.
+   *
+   * @throws {MuonError} If there is no codec for the content type.
+   */
+  marshal(contentType: string, codecs: Codecs): Marshal {
+    if (this.#codec?.contentType === contentType) return this.#codec.marshal;
+    const marshal = codecs.between(contentType, {
+      reads: this.#defined?.output,
+      writes: this.#defined?.input,
+    });
+    if (marshal === undefined) throw codecs.unknown(contentType);
+    this.#codec = { contentType, marshal };
+    return marshal;
+  }
+
   /** Converts the metadata that a caller passed. Returns the previous object if nothing changed. */
   metadata(init: MetadataInit): Metadata {
     return this.#metadata = Metadata.from(init, this.#metadata);
@@ -132,6 +162,7 @@ export class Target {
     }
     return this.#head = {
       service: this.service,
+      package: this.#package,
       endpoint: route.endpoint,
       metadata,
       contentType,

@@ -4,6 +4,12 @@
  * @module
  */
 
+import type { ProtoFile } from "../model/proto_file.ts";
+import type { AnySchema } from "../model/schema.ts";
+
+/** Content type of protobuf's binary format. */
+export const PROTOBUF = "application/protobuf";
+
 /** Encodes and decodes values. */
 export interface Marshal {
   /**
@@ -39,6 +45,35 @@ export interface Codec {
   readonly contentType: string;
   /** Returns the encoder and decoder. muon calls it once, when the process starts. */
   bind(): Marshal;
+}
+
+/** A type that has its own codec, such as a protobuf message. A schema has it in the property `~codec`. */
+export interface TypeInfo {
+  /** Full name of the type: `acme.shop.v1.Item`. */
+  readonly name: string;
+  /** Returns the file that declares it. */
+  file(): ProtoFile;
+  /**
+   * Returns the encoder and decoder for a content type.
+   *
+   * @param plain The codec of that content type for values without a type.
+   */
+  marshal(contentType: string, plain: Marshal): Marshal;
+}
+
+/** Returns the type of a schema that has its own codec; `undefined` for other schemas. */
+export function typeOf(schema: AnySchema | undefined): TypeInfo | undefined {
+  return (schema as { readonly "~codec"?: TypeInfo } | undefined)?.["~codec"];
+}
+
+/** Returns a marshal that decodes with `reader` and encodes with `writer`. */
+export function joinMarshals(reader: Marshal, writer: Marshal): Marshal {
+  return reader === writer ? reader : {
+    decode: reader.decode.bind(reader),
+    encode: writer.encode.bind(writer),
+    encodeToSend: writer.encodeToSend?.bind(writer),
+    text: writer.text?.bind(writer),
+  };
 }
 
 /** Codecs of muon that need a package. They are chosen by name. */

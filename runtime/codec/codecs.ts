@@ -5,7 +5,8 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { Codec, Marshal } from "./codec.ts";
+import type { AnySchema } from "../model/schema.ts";
+import { type Codec, joinMarshals, type Marshal, typeOf } from "./codec.ts";
 
 /**
  * Finds codecs by content type.
@@ -54,9 +55,20 @@ export class Codecs {
    * Returns the encoder and decoder for a content type; `undefined` if there is no codec for it.
    *
    * @param contentType Value of a `Content-Type` header.
+   * @param schema Schema of the values. If it has its own codec, that one is used.
    */
-  find(contentType: string): Marshal | undefined {
-    return this.#marshals.get(contentType) ?? this.#marshals.get(essence(contentType));
+  find(contentType: string, schema?: AnySchema): Marshal | undefined {
+    const plain = this.#marshals.get(contentType) ?? this.#marshals.get(essence(contentType));
+    return plain && (typeOf(schema)?.marshal(essence(contentType), plain) ?? plain);
+  }
+
+  /** As {@link Codecs.find}, for one side of a call: it decodes values of one schema and encodes values of another. */
+  between(
+    contentType: string,
+    { reads, writes }: { readonly reads: AnySchema | undefined; readonly writes: AnySchema | undefined },
+  ): Marshal | undefined {
+    const reader = this.find(contentType, reads);
+    return reader && joinMarshals(reader, this.find(contentType, writes)!);
   }
 
   /** Returns the error for a content type without a codec: `invalid_argument`, with the list of known types. */

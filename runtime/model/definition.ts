@@ -10,6 +10,7 @@ import { textOf, valueText } from "./errors.ts";
 import { fromProblem, type ReadFrom } from "./event.ts";
 import type { Interceptor } from "./interceptor.ts";
 import { type RetryPolicy, retryPolicyOf } from "./policy.ts";
+import type { ProtoFile } from "./proto_file.ts";
 import { type AnyResource, usesProblem } from "./resource.ts";
 import type { AnySchema } from "./schema.ts";
 
@@ -64,6 +65,10 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   readonly version: string;
   /** First part of its endpoints' names: `Greeter`. */
   readonly handler: string;
+  /** Full name of the service in its `.proto` file: `acme.shop.v1.Shop`. @default {it has no such file} */
+  readonly type?: string;
+  /** Returns its `.proto` file. @default {one is derived from the schemas} */
+  readonly file?: () => ProtoFile;
   /** Metadata of the service and its node in the registry. */
   readonly metadata: Readonly<Record<string, string>>;
   /** Metadata keys that are forwarded from an incoming call to the calls that its handler makes. */
@@ -77,6 +82,9 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   /** Resources that are opened before the service listens. */
   readonly uses?: readonly AnyResource[];
 }
+
+/** A definition whose implementation has the type `I`. For a `.proto` file, that differs from what clients see. */
+export type ImplementedBy<T, I> = ServiceDefinition<T> & { readonly "~implementation"?: I };
 
 /** Version of a service that sets none, as in Go Micro. */
 export const DEFAULT_VERSION = "latest";

@@ -6,10 +6,13 @@
 
 import type { Marshal } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import { isDebug } from "../model/definition.ts";
+import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
+import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
+import { packageOf } from "../model/proto_file.ts";
 import type { RequestHeader } from "../transport/transport.ts";
 import { didYouMean } from "../util/suggest.ts";
+import { debugEntries, type DebugInfo } from "./debug.ts";
 import type { ServiceEntry, TableEntry } from "./table.ts";
 
 /** An endpoint, and the codec for its input and output. */
@@ -26,6 +29,12 @@ export interface FoundEndpoint {
 export class EndpointLookup {
   readonly #codecs: Codecs;
   readonly #services = new Map<string, ServiceEntry>();
+  /** Definitions as they were added, before they were merged. */
+  readonly #definitions: ServiceDefinition[] = [];
+  /** Endpoints by protobuf package, for services whose name is not their package. */
+  readonly #packages = new Map<string, ReadonlyMap<string, TableEntry>>();
+  /** The codec of each endpoint's last call. */
+  readonly #marshals = new Map<TableEntry, { readonly contentType: string; readonly marshal: Marshal }>();
   /** The last result: connections pass the same header object for calls with equal headers. */
   #last: FoundEndpoint | undefined;
 
@@ -38,10 +47,33 @@ export class EndpointLookup {
     return this.#services;
   }
 
-  /** Adds a service. */
-  add(service: ServiceEntry): void {
-    this.#services.set(service.definition.name, service);
+  /**
+   * Adds a service and its `Debug` endpoints. If there is a service of that name already, the two become one.
+   *
+   * @throws {TypeError} If they cannot be one service.
+   */
+  add({ definition, endpoints: own, unknown }: ServiceEntry, debug: DebugInfo): void {
+    const { name } = definition;
+    checkMergeable(definition, this.#definitions);
+    this.#definitions.push(definition);
+    const endpoints = new Map([...this.#services.get(name)?.endpoints ?? [], ...own]);
+    const [merged] = mergeDefinitions(this.#definitions.filter((one) => one.name === name));
+    const service = { definition: merged!, endpoints, unknown };
+    for (const [endpoint, entry] of debugEntries(service, debug)) endpoints.set(endpoint, entry);
+    this.#services.set(name, service);
+    const alias = packageOf(definition);
+    if (alias !== name) this.#packages.set(alias, new Map([...this.#packages.get(alias) ?? [], ...own]));
     this.#last = undefined;
+  }
+
+  /** Whether a service has this name or this protobuf package. */
+  serves(service: string): boolean {
+    return this.#services.has(service) || this.#packages.has(service);
+  }
+
+  /** Returns an endpoint. `service` is the name of its service, or its protobuf package. */
+  entry(service: string, endpoint: string): TableEntry | undefined {
+    return this.#services.get(service)?.endpoints.get(endpoint) ?? this.#packages.get(service)?.get(endpoint);
   }
 
   /**
@@ -52,12 +84,20 @@ export class EndpointLookup {
   find(head: RequestHeader): FoundEndpoint {
     if (this.#last?.head === head) return this.#last;
     const service = head.service === "" ? this.serviceOf(head.endpoint) : head.service;
-    const entry = this.#services.get(service)?.endpoints.get(head.endpoint);
+    const entry = this.entry(service, head.endpoint);
     if (entry === undefined) throw this.#unknown(service, head.endpoint);
     if (head.idempotentOnly === true && !entry.definition.idempotent) throw notIdempotent(head.endpoint);
-    const marshal = this.#codecs.find(head.contentType);
-    if (marshal === undefined) throw this.#codecs.unknown(head.contentType);
-    return this.#last = { head, entry, marshal };
+    return this.#last = { head, entry, marshal: this.#marshal(entry, head.contentType) };
+  }
+
+  #marshal(entry: TableEntry, contentType: string): Marshal {
+    const last = this.#marshals.get(entry);
+    if (last?.contentType === contentType) return last.marshal;
+    const { input, output } = entry.definition;
+    const marshal = this.#codecs.between(contentType, { reads: input, writes: output });
+    if (marshal === undefined) throw this.#codecs.unknown(contentType);
+    this.#marshals.set(entry, { contentType, marshal });
+    return marshal;
   }
 
   /**

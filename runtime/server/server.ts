@@ -21,7 +21,7 @@ import type { SpanEnd, SpanRecorder } from "../model/span.ts";
 import type { CallHandler, IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { CallLog, type LoggedCall } from "./call_log.ts";
 import { spanOf } from "./call_span.ts";
-import { debugEntries, type DebugInfo } from "./debug.ts";
+import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint } from "./endpoint_lookup.ts";
 import { asReply, isOfInnerCall } from "./reply_error.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
@@ -78,7 +78,7 @@ export interface Server {
   /**
    * Adds a service.
    *
-   * @throws {TypeError} If a service with this name was already added, or the implementation lacks a member.
+   * @throws {TypeError} If a service with this name and handler was already added, or the implementation lacks a member.
    */
   handle(definition: ServiceDefinition, implementation: object): void;
   /** Logs the failures that were counted but not logged yet. Call it when the service stops. */
@@ -320,7 +320,7 @@ export function createServer(options: ServerOptions): Server {
   /** Counts and logs a call that ended before its handler. */
   function ended(context: ServerCall, status: Status, detail: string): void {
     const { service, endpoint, arrived = clock.now() } = context;
-    const { stats } = services.get(service)!.endpoints.get(endpoint)!;
+    const { stats } = endpoints.entry(service, endpoint)!;
     const ms = clock.now() - arrived;
     if (status === "canceled" || status === "deadline_exceeded") stats.canceled++;
     stats.fail(status, ms);
@@ -342,7 +342,7 @@ export function createServer(options: ServerOptions): Server {
     const { endpoint, error: { status, detail } } = call;
     const service = call.service === "" ? endpoints.serviceOf(endpoint) : call.service;
     const known = services.get(service);
-    const stats = known?.endpoints.get(endpoint)?.stats;
+    const stats = endpoints.entry(service, endpoint)?.stats;
     if (stats !== undefined) stats.requests++;
     (stats ?? known?.unknown ?? unknown).fail(status);
     const cut = { ...call, service: service.slice(0, MAX_NAME), endpoint: endpoint.slice(0, MAX_NAME) };
@@ -382,7 +382,7 @@ export function createServer(options: ServerOptions): Server {
   return {
     accept: Object.assign(
       (call: IncomingCall) => call.ownContext === true ? accept(call) : inOwnContext(accept, call),
-      { serves: (service: string) => services.has(service), refused },
+      { serves: (service: string) => endpoints.serves(service), refused },
     ),
     debug: options.debug,
     unknown,
@@ -394,19 +394,11 @@ export function createServer(options: ServerOptions): Server {
       return [...services.values()];
     },
     handle(definition, implementation) {
-      if (services.has(definition.name)) {
-        throw new TypeError(
-          `Cannot serve "${definition.name}" twice in one process: give one of them another name or version of its own process`,
-        );
-      }
       const entry = serviceEntry(definition, implementation, {
         interceptors: options.interceptors ?? [],
         platform,
       });
-      const withDebug = new Map(entry.endpoints);
-      const service = { ...entry, endpoints: withDebug };
-      for (const [name, debug] of debugEntries(service, options.debug)) withDebug.set(name, debug);
-      endpoints.add(service);
+      endpoints.add(entry, options.debug);
     },
   };
 }

@@ -11,6 +11,7 @@ import {
   interceptorsProblem,
   type Invocation,
 } from "../model/interceptor.ts";
+import { typeOf } from "../codec/codec.ts";
 import { CallStats } from "../model/call_stats.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import { isPromise, isStream } from "../util/async.ts";
@@ -130,7 +131,10 @@ function checked(
   method: (input: unknown, context: Context) => unknown,
   platform: Pick<Platform, "captureContext"> = {},
 ): Handler {
-  const { input, output } = endpoint;
+  // A type with its own codec is checked when it is decoded or encoded.
+  const [input, output] = [endpoint.input, endpoint.output].map((schema) =>
+    typeOf(schema) ? undefined : schema
+  );
   const inputName = `input of ${endpoint.name}`;
   const outputName = `output of ${endpoint.name}`;
   const takesStream = endpoint.kind === "client" || endpoint.kind === "bidi";

@@ -231,7 +231,7 @@ export class EdgeCore {
     }
     this.#records = place === undefined
       ? []
-      : services.map(({ definition }) =>
+      : server.services.map(({ definition }) =>
         recordOf({ ...definition, subscriptions: [] }, {
           id: node,
           address: place.address,

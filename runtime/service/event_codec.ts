@@ -5,10 +5,13 @@
  */
 
 import type { Message } from "../broker/broker.ts";
+import { PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
+import type { Topic } from "../model/context.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
+import type { AnySchema } from "../model/schema.ts";
 import { fromBase64, toBase64 } from "../util/bytes.ts";
 import { isJsonValue } from "../util/json.ts";
 
@@ -23,15 +26,19 @@ const EXACT = "Muon-Event";
 /** Maximum size of the CBOR in that header, in bytes. A larger event is sent as CBOR only, without JSON. */
 const MAX_EXACT = 24_576;
 
+/** The topic of an event, with its schema if it has one. */
+export type EventTopic = Pick<Topic, "name"> & Partial<Pick<Topic, "schema">>;
+
 /** An encoded event: the body, and the headers that say how to decode it. */
 export type EncodedEvent = Pick<Message, "header" | "body">;
 
 /**
  * Encodes an event as JSON, which Go Micro's subscribers can read. If JSON would change a value, such as a `Date`, the
  * event is also sent as CBOR, for muon's subscribers. If JSON cannot encode it, or the CBOR is too large for a header,
- * the event is sent as CBOR only.
+ * the event is sent as CBOR only. A protobuf message is sent as protobuf.
  */
-export function encodeEvent(event: unknown, codecs: Codecs, topic: string): EncodedEvent {
+export function encodeEvent(event: unknown, codecs: Codecs, topic: EventTopic): EncodedEvent {
+  if (typeOf(topic.schema) !== undefined) return encodeAs(PROTOBUF, event, codecs, topic);
   const { maxDepth } = LIMITS;
   const exact = codecs.find("application/cbor");
   if (exact === undefined || isJsonValue(event, maxDepth)) {
@@ -55,19 +62,24 @@ export function encodeEvent(event: unknown, codecs: Codecs, topic: string): Enco
  *
  * @throws {MuonError} `invalid_argument`, if the codec cannot encode the event.
  */
-export function encodeAs(contentType: string, event: unknown, codecs: Codecs, topic: string): EncodedEvent {
-  const marshal = codecs.find(contentType);
+export function encodeAs(
+  contentType: string,
+  event: unknown,
+  codecs: Codecs,
+  topic: EventTopic,
+): EncodedEvent {
+  const marshal = codecs.find(contentType, topic.schema);
   if (marshal === undefined) throw codecs.unknown(contentType);
   return { header: { "Content-Type": contentType }, body: encode(() => marshal.encode(event), topic) };
 }
 
 /** Returns a copy: brokers keep bodies, and codecs may reuse their buffers. */
-function encode(write: () => Uint8Array, topic: string): Uint8Array {
+function encode(write: () => Uint8Array, topic: EventTopic): Uint8Array {
   try {
     return write().slice();
   } catch (cause) {
     const message = messageOf(cause);
-    throw new MuonError("invalid_argument", `Cannot encode the event for ${topic}: ${message}`, {
+    throw new MuonError("invalid_argument", `Cannot encode the event for ${topic.name}: ${message}`, {
       id: "muon.client",
       cause,
     });
@@ -75,14 +87,14 @@ function encode(write: () => Uint8Array, topic: string): Uint8Array {
 }
 
 /** Decodes the event in a message: the exact one, if the message has it, otherwise the body. */
-export function decodeEvent(message: Message, codecs: Codecs): unknown {
+export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema): unknown {
   const exact = message.header[EXACT];
   if (exact !== undefined) {
-    const marshal = codecs.find("application/cbor");
+    const marshal = codecs.find("application/cbor", schema);
     if (marshal !== undefined) return marshal.decode(fromBase64(exact));
   }
   const contentType = contentTypeOf(message.header) ?? EVENT_CONTENT_TYPE;
-  const marshal = codecs.find(contentType);
+  const marshal = codecs.find(contentType, schema);
   if (marshal === undefined) throw codecs.unknown(contentType);
   return marshal.decode(message.body);
 }

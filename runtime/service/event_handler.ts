@@ -114,7 +114,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
         subscription,
         endpoint: delivery.topic,
         kind: "event",
-        input: decodeEvent(delivery.message, codecs),
+        input: decodeEvent(delivery.message, codecs, input),
         metadata,
         carrier,
       });

@@ -186,7 +186,7 @@ export class Lifecycle {
       throw error;
     }
     phases.done("started", {
-      services: handled.map(({ definition: { name, version } }) => `${name} ${version}`),
+      services: [...new Set(handled.map(({ definition: { name, version } }) => `${name} ${version}`))],
       address: parts.address,
       ...(parts.publicAddress === undefined ? {} : { public: parts.publicAddress }),
     });

@@ -212,7 +212,7 @@ export class Publisher {
     for await (const { position, time, message } of stored) {
       let event: unknown;
       try {
-        event = decodeEvent(message, this.#options.codecs);
+        event = decodeEvent(message, this.#options.codecs, schema);
         if (schema !== undefined) event = await validate(schema, event, `event on ${name}`);
       } catch (cause) {
         throw new MuonError(
@@ -247,8 +247,8 @@ export class Publisher {
     const metadata = invocation.metadata.traced(traces(system.entropy));
     for (const [key] of metadata) if (isReservedHeader(key)) throw clash(key);
     const { header, body } = options.contentType === undefined
-      ? encodeEvent(invocation.input, codecs, name)
-      : encodeAs(options.contentType, invocation.input, codecs, name);
+      ? encodeEvent(invocation.input, codecs, { name, schema })
+      : encodeAs(options.contentType, invocation.input, codecs, { name, schema });
     const message: Message = {
       id,
       header: { ...metadata.toJSON(), ...header, "Micro-Topic": name, "Micro-Id": id },
@@ -260,7 +260,7 @@ export class Publisher {
       // every subscriber would refuse it, so fail here.
       await validate(
         schema,
-        decodeEvent(message, codecs),
+        decodeEvent(message, codecs, schema),
         `event for ${name}, as its subscribers would read it,`,
       );
     }

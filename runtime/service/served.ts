@@ -61,7 +61,7 @@ export function servedBy(
     implementation,
   }));
   if (named !== undefined && handled.length > 0) {
-    if (handled.length > 1) {
+    if (handled.some(({ definition }) => definition.name !== handled[0]!.definition.name)) {
       throw options.origins.wrong(
         ["name"],
         `${options.origins.nameOf("name")} names one service, and this process serves ${
@@ -69,7 +69,7 @@ export function servedBy(
         }`,
       );
     }
-    handled[0] = { ...handled[0]!, definition: { ...handled[0]!.definition, name: named } };
+    for (const one of handled) one.definition = { ...one.definition, name: named };
   }
   if (given.subscribed.length === 0) {
     if (handled.length > 0) return handled;
@@ -103,7 +103,8 @@ function withSubscriptions(
     return { ...subscription, member };
   });
   const name = options.name ?? `${first!.definition.name}.events`;
-  if (!handled.some(({ definition }) => definition.name === name)) {
+  const owner = handled.find(({ definition }) => definition.name === name);
+  if (owner === undefined) {
     return [...handled, {
       definition: {
         name,
@@ -119,7 +120,7 @@ function withSubscriptions(
   }
   // A class has this name already: its record gets these subscriptions, too.
   return handled.map((one) =>
-    one.definition.name === name
+    one === owner
       ? {
         definition: {
           ...one.definition,

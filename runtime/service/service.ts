@@ -6,7 +6,7 @@
 
 import type { DeadLetters } from "../broker/broker.ts";
 import type { Caller, Context, Topic } from "../model/context.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
+import type { ImplementedBy } from "../model/definition.ts";
 import type { ReadFrom } from "../model/event.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { RetryPolicy } from "../model/policy.ts";
@@ -98,7 +98,7 @@ export interface Service extends Mesh {
   /** Serves a decorated class or an instance of one. */
   handle(service: object): this;
   /** Serves a definition with an object that has its members. */
-  handle<T>(definition: ServiceDefinition<T>, implementation: T & object): this;
+  handle<T, I = T>(definition: ImplementedBy<T, I>, implementation: NoInfer<I> & object): this;
   /** Handles the events of a topic with a schema. */
   subscribe<S extends StandardSchemaV1>(
     topic: Topic<S>,

@@ -20,6 +20,7 @@ import type { ReadOptions, StoredEvent } from "../model/event.ts";
 import type { Context, Topic } from "../model/context.ts";
 import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
+import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { loggerFor } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -77,11 +78,7 @@ export class ServiceCore implements Service {
   handle(target: object, implementation?: object): this {
     this.#mustBeIdle("handle");
     const handled = handledOf(target, { implementation, scan: this.#assembler.scan });
-    if (this.#handled.some(({ definition }) => definition.name === handled.definition.name)) {
-      throw new TypeError(
-        `Cannot serve "${handled.definition.name}" twice in one process; a second version needs a process of its own`,
-      );
-    }
+    checkMergeable(handled.definition, this.#handled.map(({ definition }) => definition));
     this.#handled.push(handled);
     return this;
   }
@@ -206,7 +203,9 @@ export class ServiceCore implements Service {
     }
     if (asksForDescription(platform.args)) {
       const { describeService } = await import("../server/debug.ts");
-      const services = this.#handled.map(({ definition }) => describeService(definition));
+      const services = mergeDefinitions(this.#handled.map(({ definition }) => definition)).map(
+        describeService,
+      );
       platform.write(`${JSON.stringify(services)}\n`);
       return platform.exit(0);
     }

@@ -293,7 +293,7 @@ export class Parts {
   }
 
   async #register(signal: AbortSignal): Promise<void> {
-    const { system, options, origins, tls, handled } = this.#how;
+    const { system, options, origins, tls } = this.#how;
     const { clock, random } = system;
     const { registry, transports, broker, log } = this.components;
     const { recordAddress: address, publicUrl } = this.#ports;
@@ -307,7 +307,7 @@ export class Parts {
       secure: String(tls !== undefined),
       ...(publicUrl === undefined ? {} : { public: publicUrl }),
     };
-    this.#records = handled.map(({ definition }) =>
+    this.#records = this.server.services.map(({ definition }) =>
       recordOf(definition, { id: this.#id, address, metadata })
     );
     const registration = new Registration({

@@ -18,6 +18,8 @@ import type { Traced } from "../model/trace.ts";
 export interface RequestHeader {
   /** Service that is called. */
   readonly service: string;
+  /** Protobuf package of the service. gRPC and Connect send it instead of the name. @default {service} */
+  readonly package?: string | undefined;
   /** Endpoint that is called. */
   readonly endpoint: string;
   /** Metadata of the call. */

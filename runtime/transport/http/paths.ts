@@ -26,7 +26,9 @@ const routes = new Map<string, Route>();
  * pathOf({ service: "acme.greeter", endpoint: "Greeter.Hello" }); // "/acme.greeter.Greeter/Hello"
  * ```
  */
-export function pathOf({ service, endpoint }: Route): string {
+export function pathOf(route: Route & { readonly package?: string | undefined }): string {
+  const { endpoint } = route;
+  const service = route.package || route.service;
   const dot = endpoint.lastIndexOf(".");
   const handler = endpoint.slice(0, Math.max(0, dot));
   return `/${encodeURIComponent(service)}.${encodeURIComponent(handler)}/${

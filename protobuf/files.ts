@@ -1,0 +1,32 @@
+/**
+ * Reads the `.proto` files that generated code contains.
+ *
+ * @module
+ */
+
+import { createRegistry, type DescFile, type Registry, toBinary } from "@bufbuild/protobuf";
+import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
+import type { ProtoFile } from "../runtime/model/proto_file.ts";
+
+const files = new WeakMap<DescFile, ProtoFile>();
+
+/** Returns a file and its imports for gRPC reflection. */
+export function fileOf(desc: DescFile): ProtoFile {
+  let file = files.get(desc);
+  if (file === undefined) {
+    file = {
+      name: desc.proto.name,
+      descriptor: toBinary(FileDescriptorProtoSchema, desc.proto),
+      imports: desc.dependencies.map(fileOf),
+    };
+    files.set(desc, file);
+  }
+  return file;
+}
+
+/** Returns the types of a file and of all files that it imports, directly or not. */
+export function registryOf(desc: DescFile): Registry {
+  const all = new Set([desc]);
+  for (const file of all) for (const imported of file.dependencies) all.add(imported);
+  return createRegistry(...all);
+}

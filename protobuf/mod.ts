@@ -1,0 +1,26 @@
+/**
+ * Typed services, clients and topics from `.proto` files. Needs the package `@bufbuild/protobuf`, and code that
+ * `muon gen` or `protoc-gen-es` generated.
+ *
+ * @example
+ * ```ts
+ * import { proto } from "@muon/muon/protobuf";
+ * import { Shop } from "./proto/shop_pb.ts";
+ *
+ * const ShopService = proto(Shop);
+ * createService().handle(ShopService, { getItem: ({ id }) => ({ id, name: "thing" }) });
+ * await mesh.client(ShopService).getItem({ id: 5n });
+ * ```
+ *
+ * @module
+ */
+
+export { message, type MessageOptions, type MessageSchema } from "./message.ts";
+export {
+  proto,
+  type ProtoCalls,
+  type ProtoHandlers,
+  type ProtoMethodOptions,
+  type ProtoOptions,
+  type ProtoService,
+} from "./proto.ts";

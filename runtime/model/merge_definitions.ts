@@ -1,0 +1,74 @@
+/**
+ * Definitions with the same name and different handlers are one service. The services of one `.proto` package are an
+ * example.
+ *
+ * @module
+ */
+
+import { pascalCase, type ServiceDefinition } from "./definition.ts";
+
+/**
+ * Checks that a process can serve a definition in addition to others.
+ *
+ * @throws {TypeError} If one of them has the same name, and the two cannot be one service.
+ */
+export function checkMergeable(definition: ServiceDefinition, served: readonly ServiceDefinition[]): void {
+  for (const other of served) {
+    const problem = other.name === definition.name ? conflictOf(definition, other) : undefined;
+    if (problem !== undefined) {
+      throw new TypeError(`Cannot serve "${definition.name}" twice in one process${problem}`);
+    }
+  }
+}
+
+function conflictOf(one: ServiceDefinition, other: ServiceDefinition): string | undefined {
+  if (one.handler === other.handler || one.version !== other.version) {
+    return "; a second version needs a process of its own";
+  }
+  const both = `: ${other.handler} and ${one.handler}`;
+  for (const [key, value] of Object.entries(one.metadata)) {
+    if ((other.metadata[key] ?? value) !== value) {
+      return `${both} have different values for the metadata "${key}"`;
+    }
+  }
+  // A client that has only the type of a class finds endpoints by member. Clients of a .proto have its definition.
+  const key = one.type === undefined || other.type === undefined ? "member" : "name";
+  const clash = one.endpoints.find((a) =>
+    other.endpoints.some((b) => a[key] === b[key] || a.name === b.name)
+  );
+  return clash && `${both} both have "${clash.member}". Rename one of them`;
+}
+
+/**
+ * Returns one definition for each name, for records and descriptions. If two handlers have a member of the same name,
+ * the handler's name is added to both: `shopGet` and `cartGet`.
+ *
+ * Do not serve the result: each handler has its own interceptors and implementation.
+ */
+export function mergeDefinitions(definitions: readonly ServiceDefinition[]): ServiceDefinition[] {
+  return [...Map.groupBy(definitions, ({ name }) => name).values()].map(merge);
+}
+
+function merge(parts: readonly ServiceDefinition[]): ServiceDefinition {
+  if (parts.length === 1) return parts[0]!;
+  const { name, version, handler } = parts[0]!;
+  const byMember = Map.groupBy(parts.flatMap(({ endpoints }) => endpoints), ({ member }) => member);
+  const uses = [...new Set(parts.flatMap((part) => part.uses ?? []))];
+  return {
+    name,
+    version,
+    handler,
+    metadata: Object.fromEntries(parts.flatMap(({ metadata }) => Object.entries(metadata))),
+    forward: [],
+    endpoints: parts.flatMap(({ handler, endpoints }) =>
+      endpoints.map((endpoint) =>
+        byMember.get(endpoint.member)!.length === 1 ? endpoint : {
+          ...endpoint,
+          member: handler.charAt(0).toLowerCase() + handler.slice(1) + pascalCase(endpoint.member),
+        }
+      )
+    ),
+    subscriptions: parts.flatMap(({ subscriptions }) => subscriptions),
+    ...(uses.length === 0 ? {} : { uses }),
+  };
+}

@@ -1,0 +1,36 @@
+/**
+ * What the core knows about `.proto` files.
+ *
+ * @module
+ */
+
+/** A compiled `.proto` file, as gRPC reflection sends it. */
+export interface ProtoFile {
+  /** Its path in `import` statements: `acme/shop.proto`. */
+  readonly name: string;
+  /** The encoded `google.protobuf.FileDescriptorProto`. */
+  readonly descriptor: Uint8Array;
+  /** The files that it imports. */
+  readonly imports: readonly ProtoFile[];
+}
+
+/**
+ * Returns the protobuf package of a service: the one of its `.proto` file, otherwise its name as a protobuf identifier.
+ *
+ * @example
+ * ```ts
+ * packageOf({ name: "shop", type: "acme.shop.v1.Shop" }); // "acme.shop.v1"
+ * packageOf({ name: "acme.user-ledger" }); // "acme.user_ledger"
+ * ```
+ */
+export function packageOf(
+  { name, type }: { readonly name: string; readonly type?: string | undefined },
+): string {
+  if (type !== undefined) return type.slice(0, Math.max(0, type.lastIndexOf(".")));
+  return name.split(".").map(identifierOf).join(".");
+}
+
+/** Converts a name to a protobuf identifier: ASCII letters, digits and `_`, with no digit at the start. */
+export function identifierOf(name: string): string {
+  return name.replace(/\W/g, "_").replace(/^(?=\d|$)/, "_");
+}

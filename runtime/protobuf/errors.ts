@@ -1,0 +1,20 @@
+/**
+ * Errors of the protobuf codecs.
+ *
+ * @module
+ */
+
+import { messageOf, MuonError } from "../model/errors.ts";
+
+/** Returns the error for received data that is not a message of the type `name`. */
+export function unreadable(name: string, cause: unknown): MuonError {
+  return new MuonError("invalid_argument", `cannot read ${name}: ${messageOf(cause)}`, {
+    id: "muon.codec",
+    cause,
+  });
+}
+
+/** Returns the error for a value that is not a message of the type `name`. */
+export function unwritable(name: string, cause: unknown): TypeError {
+  return new TypeError(`cannot write ${name}: ${messageOf(cause)}`, { cause });
+}
