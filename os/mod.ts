@@ -16,3 +16,16 @@ export {
   type PostgresTransaction,
   type SqliteDatabase,
 } from "./event/outbox.ts";
+export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
+export type {
+  Account,
+  AuthProvider,
+  IssuedToken,
+  IssueOptions,
+  Login,
+  NewAccount,
+  VerifiedToken,
+} from "./auth/auth.ts";
+export { type Auth, auth } from "./auth/authenticator.ts";
+export { osCredentials, serviceToken, type ServiceTokenOptions } from "./auth/credentials.ts";
+export type { Rule } from "./auth/rules.ts";

@@ -74,6 +74,8 @@ export class Attempt implements ReplySink {
   /** Learns the outcome, once. */
   #pick: Pick | undefined;
   #marshal: Marshal | undefined = undefined;
+  /** Not part of the call's metadata, so that a retry does not send them to another node. */
+  #credentials: Metadata | undefined = undefined;
   #handle: CallHandle | undefined = undefined;
   /** Settles with the response, if `run` waits for it. */
   #response: PromiseWithResolvers<unknown> | undefined = undefined;
@@ -111,6 +113,11 @@ export class Attempt implements ReplySink {
   async run(): Promise<unknown> {
     const call = this.#call;
     const connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
+    const { options, target: { service } } = this.#plan;
+    if (options?.credentials !== undefined) {
+      const asked = Promise.resolve(options.credentials({ service, address: this.node.address }));
+      this.#credentials = Metadata.from(await untilAborted(asked, call.signal));
+    }
     if (call.ended !== undefined) throw call.ended;
     const timeout = call.deadline === undefined ? Infinity : Math.ceil(call.deadline - this.#now());
     if (isStream(call.input)) return await this.#exchange(connection, { input: call.input, timeout });
@@ -211,10 +218,11 @@ export class Attempt implements ReplySink {
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
     // Without the trace in its metadata, calls of different traces can share one request header.
     const beside = connection.derivesTrace === true && !isStream(call.input);
+    const metadata = beside ? call.metadata.bare : call.metadata;
     return target.head(this.route, {
       contentType,
       timeout: timeout === Infinity ? 0 : timeout,
-      metadata: beside ? call.metadata.bare : call.metadata,
+      metadata: this.#credentials?.with(metadata) ?? metadata,
     });
   }
 

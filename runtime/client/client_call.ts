@@ -171,7 +171,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   #isPlain(): boolean {
     const { client: { aroundAttempt, near, choosers }, options } = this.#plan;
     return aroundAttempt === undefined && near === undefined && !choosers && !isStream(this.input) &&
-      (options === undefined || (options.address === undefined && !choosesNode(options)));
+      (options === undefined ||
+        (options.address === undefined && options.credentials === undefined && !choosesNode(options)));
   }
 
   /** Makes one attempt. */

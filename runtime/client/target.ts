@@ -245,6 +245,9 @@ export function checkOptions(options: CallOptions): CallOptions {
   if (strategy !== undefined && typeof strategy !== "string" && typeof strategy?.pick !== "function") {
     throw new TypeError(`Call option "strategy" must be a name or a strategy: current value is ${strategy}`);
   }
+  if (options.credentials !== undefined && typeof options.credentials !== "function") {
+    throw new TypeError(`Call option "credentials" must be a function that returns metadata`);
+  }
   checkList("filters", filters, "keep");
   checkList("weights", weights, "of");
   if (ejection !== undefined && ejection !== false) {
@@ -262,6 +265,7 @@ const EVERY: Readonly<Record<keyof CallOptions, true>> = {
   timeout: true,
   signal: true,
   metadata: true,
+  credentials: true,
   retries: true,
   address: true,
   filters: true,

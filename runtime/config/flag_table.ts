@@ -25,6 +25,8 @@ export type Extra =
   | "kv"
   | "db"
   | "auth"
+  | "authAudience"
+  | "authId"
   | "unused";
 
 /** One of muon's flags. */
@@ -250,7 +252,26 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: "Store of keys and values: URL, as redis://10.0.0.2:6379",
   },
   db: { sets: "db", kind: "text", mesh: true, help: "Store that can be searched: URL" },
-  auth: { sets: "auth", kind: "text", mesh: true, help: "Who checks callers: URL" },
+  auth: {
+    sets: "auth",
+    kind: "text",
+    mesh: true,
+    help: "Issuer of tokens: URL of an OpenID provider",
+    initial: "store:",
+  },
+  auth_audience: {
+    sets: "authAudience",
+    kind: "text",
+    mesh: true,
+    help: "Audience that tokens must have",
+    initial: "muon",
+  },
+  auth_id: {
+    sets: "authId",
+    kind: "text",
+    mesh: true,
+    help: "Account of this process; its secret is MUON_AUTH_SECRET",
+  },
   setting: {
     sets: "settings",
     kind: "pairs",

@@ -122,6 +122,8 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     kv: _kv,
     db: _db,
     auth: _auth,
+    authAudience: _audience,
+    authId: _id,
     settings: _settings,
     ...plain
   } = rest;

@@ -114,6 +114,8 @@ describe("each flag", () => {
     const below = Object.keys(FLAGS).filter((name) => !(name in OPTIONS));
     assert.deepEqual(below.toSorted(), [
       "auth",
+      "auth_audience",
+      "auth_id",
       "client",
       "client_pool_size",
       "client_pool_ttl",

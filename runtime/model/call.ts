@@ -20,6 +20,8 @@ export interface CallOptions {
   readonly signal?: AbortSignal;
   /** Metadata that is sent with the call. */
   readonly metadata?: MetadataInit;
+  /** Returns metadata that proves who calls. Called for each attempt, when its node is known. */
+  readonly credentials?: Credentials;
   /** Maximum number of retries. A call is retried only if that is safe. @default {2} */
   readonly retries?: number;
   /**
@@ -188,3 +190,8 @@ export interface Receipt {
    */
   readonly accepted: number;
 }
+
+/** Returns the metadata that authenticates one attempt of a call. `address` is that of the node, `host:port`. */
+export type Credentials = (
+  to: { readonly service: string; readonly address: string },
+) => MetadataInit | Promise<MetadataInit>;

@@ -204,6 +204,8 @@ export interface ResourceContext {
   readonly log: Logger;
   /** Clock, random numbers and the machine. */
   readonly system: System;
+  /** Returns the address of this node in the registry; `undefined` in a mesh, and before the service listens. */
+  address(): string | undefined;
   /** Creates the implementation that a URL names. The resource must close it. */
   plugin<T>(kind: ResourcePluginKind, choice: PluginChoice): Promise<T>;
 }

@@ -67,6 +67,12 @@ export type Handler = (invocation: Invocation) => unknown;
  */
 export type Interceptor = (next: Handler) => Handler;
 
+/** An interceptor that checks callers. A service warns at its start if only some of its methods have one. */
+export interface Guard extends Interceptor {
+  /** The resource that it checks callers with. The service opens it before it listens. */
+  readonly checksWith: Resource<unknown>;
+}
+
 /**
  * Wraps a handler in a list of interceptors.
  *

@@ -34,7 +34,7 @@ export interface PluginKinds {
   readonly kv: object;
   /** Stores values that can be searched: `--db`. */
   readonly db: object;
-  /** Checks who calls: `--auth`. */
+  /** Checks who calls: `--auth`. Its interface is `AuthProvider` of `@muon/muon/os`. */
   readonly auth: object;
 }
 

@@ -56,6 +56,14 @@ const MAX_TARGETS = 10_000;
 const DESCRIBE = `${RESERVED_HANDLER}.Describe`;
 const HEALTH = `${RESERVED_HANDLER}.Health`;
 
+/** What the mesh of a service knows about the service. */
+interface Serving {
+  /** Handles incoming calls. */
+  readonly accept?: CallHandler;
+  /** Returns the address of the node in the registry. */
+  readonly address?: () => string | undefined;
+}
+
 /** Implements {@link Mesh}. Every service contains one, too. */
 export class MeshCore implements Mesh, Outgoing {
   readonly #components: Components;
@@ -65,7 +73,11 @@ export class MeshCore implements Mesh, Outgoing {
   readonly resources: Resources;
   readonly #compatibility = new WeakMap<ServiceDefinition, Compatibility>();
 
-  constructor(components: Components, options: MeshOptions, accept?: CallHandler) {
+  constructor(
+    components: Components,
+    options: MeshOptions,
+    { accept, address = () => undefined }: Serving = {},
+  ) {
     this.#components = components;
     const use = <T>(resource: Resource<T>) => this.resources.use(resource);
     const { system, codecs, broker, log, recorder } = components;
@@ -96,6 +108,7 @@ export class MeshCore implements Mesh, Outgoing {
     this.resources = new Resources({
       settings: components.resources ?? settingsOfCode(options),
       caller: this.#plainCaller(),
+      address,
       plugins: {
         system,
         log,

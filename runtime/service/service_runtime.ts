@@ -13,6 +13,7 @@ import { createServer, type Server } from "../server/server.ts";
 import { checkAbilities } from "./abilities.ts";
 import type { Components } from "./components.ts";
 import { subscriptionMetrics } from "./event_stats.ts";
+import { checkGuards } from "./guards.ts";
 import { MeshCore } from "./mesh.ts";
 import { type OpsOptions, scrape } from "./ops.ts";
 import { Neighbour } from "./neighbours.ts";
@@ -76,10 +77,18 @@ export class Parts {
     const { origins, options: { plugins = [] } } = how;
     for (const { definition } of handled) checkAbilities(definition, { broker, plugins, origins });
     this.#uses = [
-      ...new Set([...handled.flatMap(({ definition }) => definition.uses ?? []), ...options.uses ?? []]),
+      ...new Set([
+        ...handled.flatMap((
+          { definition },
+        ) => [...definition.uses ?? [], ...checkGuards(definition, { ...options, log })]),
+        ...options.uses ?? [],
+      ]),
     ];
     this.#id = options.id ?? uuid(system.entropy);
-    this.mesh = new MeshCore(this.components, options, (call) => this.server.accept(call));
+    this.mesh = new MeshCore(this.components, options, {
+      accept: (call) => this.server.accept(call),
+      address: () => this.#records[0]?.nodes[0]?.address,
+    });
     this.#closing.push(this.mesh);
     this.server = createServer({
       clock,

@@ -21,8 +21,11 @@ const FORM = /^(\d{1,15})\.([A-Za-z\d+/]{43}=)$/;
 /** The key file of the user who runs this process. */
 export class UserKey {
   readonly #system: Pick<System, "clock" | "entropy" | "platform">;
+  readonly #purpose: string;
 
-  constructor(system: Pick<System, "clock" | "entropy" | "platform">) {
+  /** @param purpose One word. A proof for one purpose is not valid for another. */
+  constructor(system: Pick<System, "clock" | "entropy" | "platform">, purpose = "muon") {
+    this.#purpose = purpose;
     this.#system = system;
   }
 
@@ -35,7 +38,7 @@ export class UserKey {
   async proofFor(node: string): Promise<string> {
     const time = String(Math.round(this.#system.clock.wall()));
     const key = await this.#read() ?? await this.#create();
-    const mac = await subtle().sign("HMAC", await imported(key), messageOfProof(node, time));
+    const mac = await subtle().sign("HMAC", await imported(key), messageOfProof(this.#purpose, node, time));
     return `${time}.${toBase64(new Uint8Array(mac))}`;
   }
 
@@ -53,7 +56,7 @@ export class UserKey {
       "HMAC",
       await imported(key),
       bytesOf(mac),
-      messageOfProof(node, time),
+      messageOfProof(this.#purpose, node, time),
     );
     if (!valid) return "the proof was made with another key, or for another node";
     const apart = Math.abs(this.#system.clock.wall() - Number(time));
@@ -119,8 +122,8 @@ function bytesOf(encoded: string): Uint8Array<ArrayBuffer> {
   return new Uint8Array(fromBase64(encoded));
 }
 
-function messageOfProof(node: string, time: string): Uint8Array<ArrayBuffer> {
-  return new Uint8Array(utf8(`muon ${time} ${node}`));
+function messageOfProof(purpose: string, node: string, time: string): Uint8Array<ArrayBuffer> {
+  return new Uint8Array(utf8(`${purpose} ${time} ${node}`));
 }
 
 function unusable(why: string, todo: string, cause?: unknown): MuonError {

@@ -1,5 +1,6 @@
 /** `muon call`, also as `query` and `stream` */
 import { formatDecision } from "../../../command_line.ts";
+import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision } from "../../../plugin.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { readInput, readItems } from "../input.ts";
@@ -55,6 +56,7 @@ export default defineCommand({
       ...(timeout === undefined ? {} : { timeout }),
       ...(metadata === undefined ? {} : { metadata }),
       ...(why ? { explain: (made: Decision) => void (decision = made) } : {}),
+      credentials: mesh.use(osCredentials),
       signal: io.signal,
     });
     const isStream = stream === "true" && kind !== "client";

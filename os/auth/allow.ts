@@ -1,0 +1,116 @@
+/**
+ * Guards: interceptors that check the caller's token before a handler runs.
+ *
+ * @module
+ */
+
+import { type Context, valueKey } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
+import { type Account, checkScopes, isOsService } from "./auth.ts";
+import { authenticator, withRules } from "./authenticator.ts";
+import { OWNER, OWNER_PROOF } from "./owner.ts";
+import type { Rule } from "./rules.ts";
+
+const ACCOUNT = valueKey<Account | undefined>("account", undefined);
+const PROOF_PROBLEM = valueKey<string | undefined>("proof problem", undefined);
+
+/** Returns the caller's account; `undefined` if the call has no token, or the method has no {@link allow}. */
+export function accountOf(context: Pick<Context, "values">): Account | undefined {
+  return context.values.get(ACCOUNT);
+}
+
+/**
+ * Admits callers whose token has all of these scopes; `"*"` admits any valid token. Without scopes, the rules decide.
+ * Other callers get `unauthenticated` if they have no valid token, else `permission_denied`.
+ *
+ * @throws {TypeError} If a scope is not valid.
+ *
+ * @example
+ * ```ts
+ * class Orders {
+ *   @Method({ interceptors: [allow("orders:write")] })
+ *   place(_: void, ctx: Context) {
+ *     return accountOf(ctx)!.id;
+ *   }
+ * }
+ * ```
+ */
+export function allow(...scopes: readonly string[]): Interceptor {
+  checkScopes(scopes);
+  if (scopes.length === 0) return guard(withRules, byRules);
+  const needed = scopes.filter((scope) => scope !== "*");
+  return guard(authenticator, (account, call, next) => {
+    if (account !== undefined && needed.every((scope) => account.scopes.includes(scope))) return next(call);
+    const missing = needed.filter((scope) => !account?.scopes.includes(scope));
+    throw refusal(
+      account,
+      call,
+      missing.length === 0 ? "it needs an account" : `it needs the scope ${missing.join(" and ")}`,
+    );
+  });
+}
+
+/** Marks a method as public. If a call has a token, it must be valid, and {@link accountOf} returns its account. */
+export const allowAnyone: Interceptor = /* @__PURE__ */ guard(authenticator, (_, call, next) => next(call));
+
+/** Calls `next`, or throws. */
+type Authorize = (account: Account | undefined, call: Invocation, next: Handler) => unknown;
+
+/** Creates a guard. A call with a known token passes it without a promise. */
+function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
+  const interceptor: Interceptor = (next) => {
+    const enter = (account: Account | undefined, call: Invocation) => {
+      call.values.set(ACCOUNT, account);
+      return account === OWNER ? next(call) : authorize(account, call, next);
+    };
+    return (call) => {
+      const proof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
+      const account = proof === undefined ? byToken(call) : byProof(call, proof);
+      return account instanceof Promise ? account.then((found) => enter(found, call)) : enter(account, call);
+    };
+  };
+  return Object.assign(interceptor, { checksWith });
+}
+
+function byToken(call: Invocation): Account | Promise<Account> | undefined {
+  const authorization = call.metadata.get("authorization");
+  return authorization === undefined ? undefined : call.use(authenticator).authenticate(authorization);
+}
+
+async function byProof(call: Invocation, proof: string): Promise<Account | undefined> {
+  const problem = await call.use(authenticator).proofProblem(proof, call.service);
+  if (problem === undefined) return OWNER;
+  // A client on another machine has another key file, and may have a token.
+  call.values.set(PROOF_PROBLEM, problem);
+  return await byToken(call);
+}
+
+function byRules(account: Account | undefined, call: Invocation, next: Handler): unknown {
+  const follow = (rule: Rule | undefined) => {
+    if (rule?.access === "granted") return next(call);
+    throw refusal(
+      account,
+      call,
+      rule === undefined ? "no rule grants it" : `the rule "${rule.id}" denies it`,
+    );
+  };
+  const rule = call.use(authenticator).decide(account, call);
+  return rule instanceof Promise ? rule.then(follow) : follow(rule);
+}
+
+function refusal(account: Account | undefined, { endpoint, values }: Invocation, why: string): MuonError {
+  const options = { id: "muon.auth" };
+  if (account !== undefined) {
+    return new MuonError("permission_denied", `"${account.id}" may not call ${endpoint}: ${why}`, options);
+  }
+  const problem = values.get(PROOF_PROBLEM);
+  const advice = problem === undefined
+    ? "Send one as authorization: Bearer TOKEN"
+    : `The key file was not accepted: ${problem}. Call the node's advertised address as the user who runs it, or set MUON_AUTH_TOKEN`;
+  return new MuonError(
+    "unauthenticated",
+    `Cannot call ${endpoint} without a token: ${why}. ${advice}`,
+    options,
+  );
+}

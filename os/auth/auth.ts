@@ -1,0 +1,113 @@
+/**
+ * The interface of auth providers: they verify tokens, and may issue them. `--auth` chooses one.
+ *
+ * @module
+ */
+
+import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+
+/** A person or a service whose token was verified. */
+export interface Account {
+  /** Its id: the claim `sub` of the token. */
+  readonly id: string;
+  /** What the token permits, such as `orders:write`. */
+  readonly scopes: readonly string[];
+  /** All claims of the token, such as `email`. */
+  readonly claims: Readonly<Record<string, unknown>>;
+}
+
+/** The account that a new token is for. */
+export type NewAccount = Pick<Account, "id"> & Partial<Account>;
+
+/** Options of a new token. */
+export interface IssueOptions {
+  /** Time after which it expires, in ms; at least 1000. @default {3_600_000} */
+  readonly ttl?: number | undefined;
+}
+
+/** The result of {@link AuthProvider.verify}. */
+export interface VerifiedToken {
+  /** The token's account. */
+  readonly account: Account;
+  /** When the token expires, in ms since 1970. muon caches the result until then. */
+  readonly expires: number;
+  /** Called at each use of the cached result. `false`: verify the token again. @default {always true} */
+  isCurrent?(): boolean;
+}
+
+/** The credentials of a service. */
+export interface Login {
+  /** Id of its account. */
+  readonly id: string;
+  /** Secret of its account. */
+  readonly secret: string;
+  /** Scopes to ask for; none: the provider's default. */
+  readonly scopes: readonly string[];
+}
+
+/** The result of {@link AuthProvider.login}. */
+export interface IssuedToken {
+  /** The access token. */
+  readonly token: string;
+  /** Time until it expires, in ms. */
+  readonly ttl: number;
+}
+
+/** What a plugin of the kind `auth` creates. */
+export interface AuthProvider extends Partial<AsyncDisposable> {
+  /**
+   * Verifies a token.
+   *
+   * @throws {MuonError} `unauthenticated` if it is not valid. Callers see any other error as `unavailable`.
+   */
+  verify(token: string): Promise<VerifiedToken>;
+  /** Rejects if tokens cannot be verified now: at the start, and for `/readyz`. @default {always ready} */
+  ready?(): Promise<void>;
+  /** Signs a token. @default {the provider cannot} */
+  issue?(account: NewAccount, options?: IssueOptions): Promise<string>;
+  /** Revokes a token. @default {the provider cannot} */
+  revoke?(token: string): Promise<void>;
+  /**
+   * Exchanges the credentials of a service for a token.
+   *
+   * @throws {MuonError} `unauthenticated` if they are wrong.
+   * @default {the provider cannot}
+   */
+  login?(login: Login): Promise<IssuedToken>;
+}
+
+/** Default lifetime of a token, in ms. */
+export const TOKEN_TTL = 3_600_000;
+
+/** The audience that tokens must have: `--auth_audience`. */
+export const audience: Resource<string> = {
+  name: "auth audience",
+  open: ({ setting }) => setting("auth_audience", "muon"),
+};
+
+/** A scope, by {@link https://www.rfc-editor.org/rfc/rfc6749#section-3.3 | RFC 6749 §3.3}. */
+export const SCOPE = /^[!#-[\]-~]{1,256}$/;
+
+/** @throws {TypeError} If a scope is not valid. With a space in it, one scope would become two in a token. */
+export function checkScopes(scopes: readonly unknown[]): void {
+  if (!Array.isArray(scopes)) {
+    throw new TypeError(`scopes must be an array: current value is ${valueText(scopes)}`);
+  }
+  for (const scope of scopes) {
+    if (typeof scope === "string" && SCOPE.test(scope)) continue;
+    throw new TypeError(
+      `A scope must be ASCII text without spaces, as "orders:write": current value is ${valueText(scope)}`,
+    );
+  }
+}
+
+/** Returns the error for a token that is not valid. */
+export function invalidToken(why: string, cause?: unknown): MuonError {
+  return new MuonError("unauthenticated", `the token is not valid: ${why}`, { id: "muon.auth", cause });
+}
+
+/** Whether a service is one of muon's own. */
+export function isOsService(name: string): boolean {
+  return name.startsWith("muon.");
+}

@@ -1,0 +1,222 @@
+/**
+ * The resource `auth`: verifies tokens with the provider, caches the results, and watches the rules.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import { deepFreeze } from "../freeze.ts";
+import { Documents } from "../kv/documents.ts";
+import { Mirror } from "../kv/mirror.ts";
+import { stores } from "../kv/stores.ts";
+import {
+  type Account,
+  audience,
+  invalidToken,
+  type IssueOptions,
+  type NewAccount,
+  type VerifiedToken,
+} from "./auth.ts";
+import { BUCKET, RULES } from "./layout.ts";
+import { subjectOf } from "./owner.ts";
+import { DEFAULT_AUTH, provider, unsupported } from "./provider.ts";
+import { type Called, decide, parseRule, type Rule, sortRules } from "./rules.ts";
+
+/** Tokens and rules. */
+export interface Auth {
+  /**
+   * Returns the account of a token.
+   *
+   * @throws {MuonError} `unauthenticated` if the token is not valid; `unavailable` if the issuer's keys are not known.
+   */
+  verify(token: string): Promise<Account>;
+  /**
+   * Signs a token with the key in the store.
+   *
+   * @throws {MuonError} `unimplemented` if `--auth` names an OpenID provider.
+   */
+  issue(account: NewAccount, options?: IssueOptions): Promise<string>;
+  /** Revokes a token of {@link Auth.issue} in all processes. Does nothing if it is not valid. */
+  revoke(token: string): Promise<void>;
+  /** Returns the rule that decides about a call. Without one, the call is denied. */
+  decide(account: Account | undefined, called: Called): Rule | undefined | Promise<Rule | undefined>;
+  /** Creates or replaces a rule. It applies in each process as soon as its watch of the store reports it. */
+  setRule(rule: Rule): Promise<void>;
+  /** Deletes a rule. Does nothing if there is none. */
+  deleteRule(id: string): Promise<void>;
+}
+
+/** Maximum number of cached tokens, and of cached proofs. */
+const MAX_CACHED = 10_000;
+/** How long a valid proof is accepted without reading the key file again, in ms. */
+const PROOF_CACHE = 1_000;
+/** Minimum time between two log lines about callers that cannot be checked, in ms. */
+const LOG_PAUSE = 10_000;
+
+/** Implements {@link Auth}, and what `allow` needs besides. */
+export class Authenticator implements Auth, Disposable {
+  /** The rules in the store. */
+  readonly rules: Documents<Rule>;
+  readonly #context: ResourceContext;
+  readonly #mirror: Mirror<Rule>;
+  /** By the whole value of `authorization`, so that a known token needs no parsing. */
+  readonly #tokens = new Map<string, VerifiedToken>();
+  /** When each proof must be checked again. */
+  readonly #proofs = new Map<string, number>();
+  #sorted: readonly Rule[] = [];
+  #logged = -Infinity;
+
+  constructor(context: ResourceContext) {
+    const store = context.use(stores).of(BUCKET);
+    this.#context = context;
+    this.rules = new Documents(store, RULES);
+    this.#mirror = new Mirror(context, {
+      store,
+      prefix: RULES,
+      parse: parseRule,
+      changed: () => this.#sorted = sortRules(this.#mirror.entries.values()),
+    });
+  }
+
+  async ready(): Promise<void> {
+    await (await this.#context.use(provider)).ready?.();
+  }
+
+  /** Waits until the rules are known. */
+  loadRules(): Promise<void> {
+    return this.#mirror.load();
+  }
+
+  report(): ResourceFact[] {
+    const { setting, use } = this.#context;
+    return [{ name: "issuer", value: setting("auth", DEFAULT_AUTH) }, {
+      name: "audience",
+      value: use(audience),
+    }];
+  }
+
+  async verify(token: string): Promise<Account> {
+    return await this.authenticate(`Bearer ${token}`);
+  }
+
+  /** Returns the account for a value of `authorization`; without a promise, if the token is known. */
+  authenticate(authorization: string): Account | Promise<Account> {
+    const known = this.#tokens.get(authorization);
+    const isValid = known !== undefined && known.expires > this.#context.system.clock.wall() &&
+      known.isCurrent?.() !== false;
+    return isValid ? known.account : this.#verify(authorization);
+  }
+
+  async #verify(authorization: string): Promise<Account> {
+    this.#tokens.delete(authorization);
+    const token = /^Bearer (\S+)$/i.exec(authorization)?.[1];
+    if (token === undefined) throw invalidToken("send it as authorization: Bearer TOKEN");
+    try {
+      const verified = await (await this.#context.use(provider)).verify(token);
+      const { id, scopes } = verified.account;
+      // `includes` of a string would accept any part of a scope.
+      if (typeof id !== "string" || !Array.isArray(scopes)) {
+        throw new TypeError("The auth provider must return an account with an id and an array of scopes");
+      }
+      remember(this.#tokens, authorization, verified);
+      return deepFreeze(verified.account);
+    } catch (error) {
+      throw error instanceof MuonError && error.status === "unauthenticated"
+        ? error
+        : this.#unavailable(error);
+    }
+  }
+
+  /** Returns why a proof of the owner is not valid for a service of this node; `undefined` if it is valid. */
+  async proofProblem(proof: string, service: string): Promise<string | undefined> {
+    const { system, address } = this.#context;
+    const here = address();
+    if (here === undefined) return "this node has no address";
+    const key = `${service} ${proof}`;
+    if (system.clock.now() < (this.#proofs.get(key) ?? -Infinity)) return undefined;
+    const { UserKey } = await import("../../runtime/system/user_key.ts");
+    const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, here))
+      .catch((error) => this.#unavailable(error).detail);
+    if (problem === undefined) remember(this.#proofs, key, system.clock.now() + PROOF_CACHE);
+    return problem;
+  }
+
+  async issue(account: NewAccount, options?: IssueOptions): Promise<string> {
+    const chosen = await this.#context.use(provider);
+    if (chosen.issue === undefined) throw unsupported("issue tokens");
+    return await chosen.issue(account, options);
+  }
+
+  async revoke(token: string): Promise<void> {
+    const chosen = await this.#context.use(provider);
+    if (chosen.revoke === undefined) throw unsupported("revoke tokens");
+    await chosen.revoke(token);
+  }
+
+  decide(account: Account | undefined, called: Called): Rule | undefined | Promise<Rule | undefined> {
+    if (this.#mirror.loaded) return decide(this.#sorted, account, called);
+    return this.#mirror.load().then(() => decide(this.#sorted, account, called), (error) => {
+      throw this.#unavailable(error);
+    });
+  }
+
+  async setRule(given: Rule): Promise<void> {
+    const rule = parseRule(given);
+    await this.rules.write(rule.id, rule);
+  }
+
+  async deleteRule(id: string): Promise<void> {
+    await this.rules.write(id, null);
+  }
+
+  /** Logs an error, and returns one without its addresses and paths: the caller is not known yet. */
+  #unavailable(error: unknown): MuonError {
+    const { log, system: { clock } } = this.#context;
+    if (clock.now() - this.#logged >= LOG_PAUSE) {
+      this.#logged = clock.now();
+      log.error("cannot check callers", { error });
+    }
+    return new MuonError("unavailable", "The service cannot check callers now; its log says why", {
+      id: "muon.auth",
+      notProcessed: true,
+    });
+  }
+
+  [Symbol.dispose](): void {
+    this.#mirror[Symbol.dispose]();
+  }
+}
+
+/** Adds an entry to a cache. A full cache drops its oldest entry. */
+function remember<T>(cache: Map<string, T>, key: string, value: T): void {
+  if (cache.size >= MAX_CACHED) cache.delete(cache.keys().next().value!);
+  cache.set(key, value);
+}
+
+/** {@link auth} with its internal methods. */
+export const authenticator: Resource<Authenticator> = {
+  name: "auth",
+  open: (context) => new Authenticator(context),
+  ready: (opened) => opened.ready(),
+  report: (opened) => opened.report(),
+};
+
+/** The same, for guards that ask the rules. A service that only checks scopes of an OpenID provider needs no store. */
+export const withRules: Resource<Authenticator> = {
+  name: "auth rules",
+  open: ({ use }) => use(authenticator),
+  ready: (opened) => Promise.all([opened.ready(), opened.loadRules()]),
+  report: (opened) => opened.report(),
+  close() {},
+};
+
+/**
+ * Issues, verifies and revokes tokens, and changes rules.
+ *
+ * @example
+ * ```ts
+ * const token = await ctx.use(auth).issue({ id: "ada", scopes: ["orders:write"] });
+ * ```
+ */
+export const auth: Resource<Auth> = authenticator as AnyResource;

@@ -1,0 +1,22 @@
+/**
+ * Where auth keeps its data in the store.
+ *
+ * @module
+ */
+
+/** Name of the bucket, as in `--kv muon.auth=URL`. */
+export const BUCKET = "muon.auth";
+
+/** Rules by id. */
+export const RULES = `${BUCKET}/rules/`;
+/** Public keys by id. */
+export const PUBLIC_KEYS = `${BUCKET}/keys/`;
+/** Revoked values of the claims `jti` and `sid`. */
+export const REVOKED = `${BUCKET}/revoked/`;
+
+/** What a process that only verifies tokens never reads. */
+export const SECRETS = `${BUCKET}/secrets/`;
+/** Accounts by id. */
+export const ACCOUNTS = `${SECRETS}accounts/`;
+/** Refresh tokens by their hash. */
+export const REFRESH_TOKENS = `${SECRETS}refresh/`;

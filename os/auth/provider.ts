@@ -1,0 +1,39 @@
+/**
+ * The auth provider of a process, which `--auth` chooses.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import type { AuthProvider } from "./auth.ts";
+
+const BUILT_IN = {
+  store: () => import("./store.ts"),
+  oidc: () => import("./oidc.ts"),
+};
+
+/** The default of `--auth`. */
+export const DEFAULT_AUTH = "store:";
+
+/** The provider, as a resource that other resources use. */
+export const provider: Resource<Promise<AuthProvider>> = {
+  name: "auth provider",
+  open({ setting, plugin }) {
+    const url = setting("auth", DEFAULT_AUTH);
+    return plugin("auth", {
+      url: /^https?:/i.test(url) ? `oidc:${url}` : url,
+      builtIn: BUILT_IN,
+      methods: ["verify"],
+    });
+  },
+};
+
+/** Returns the error for something that the chosen provider cannot do. */
+export function unsupported(what: string, advice = "Do that at the provider itself"): MuonError {
+  return new MuonError(
+    "unimplemented",
+    `muon cannot ${what} with the provider that --auth names. ${advice}`,
+    { id: "muon.auth" },
+  );
+}

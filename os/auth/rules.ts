@@ -1,0 +1,88 @@
+/**
+ * Rules: who may call what.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import { type Account, isOsService, SCOPE } from "./auth.ts";
+
+/** Grants or denies calls. */
+export interface Rule {
+  /** Its name: letters, digits and `._@-`. */
+  readonly id: string;
+  /** The scope of the callers that it applies to. `*`: any account. `""`: everybody, also without a token. */
+  readonly scope: string;
+  /** Name of the service. It may end in `*`. Only a name that begins with `muon.` grants access to muon's services. */
+  readonly service: string;
+  /** Name of the endpoint, as `Orders.Place`. It may end in `*`. */
+  readonly endpoint: string;
+  /** What it decides. */
+  readonly access: "granted" | "denied";
+  /** The rule with the highest priority decides. */
+  readonly priority: number;
+}
+
+/** What is called. */
+export interface Called {
+  /** Name of the service. */
+  readonly service: string;
+  /** Name of the endpoint. */
+  readonly endpoint: string;
+}
+
+/** The id of a rule or an account. */
+export const ID = /^[\w.@-]{1,128}$/;
+const PATTERN = /^(?:[^\s*]{1,256}\*?|\*)$/;
+
+/**
+ * Checks a rule, and returns it without other fields.
+ *
+ * @throws {MuonError} `invalid_argument`, with the field that is wrong.
+ */
+export function parseRule(value: unknown): Rule {
+  const { id, scope, service, endpoint, access, priority } = Object(value) as Rule;
+  const check = (valid: boolean, problem: string) => {
+    if (!valid) throw new MuonError("invalid_argument", `The rule's ${problem}`, { id: "muon.auth" });
+  };
+  const fits = (text: unknown, form: RegExp) => typeof text === "string" && form.test(text);
+  check(fits(id, ID), "id must be 1 to 128 letters, digits or ._@-");
+  check(
+    scope === "" || fits(scope, SCOPE),
+    `scope must be one scope, "*" for any account, or "" for everybody`,
+  );
+  check(fits(service, PATTERN), "service must be a name; it may end in *");
+  check(fits(endpoint, PATTERN), "endpoint must be a name, as Orders.Place; it may end in *");
+  check(access === "granted" || access === "denied", `access must be "granted" or "denied"`);
+  check(Number.isFinite(priority), "priority must be a number");
+  return Object.freeze({ id, scope, service, endpoint, access, priority });
+}
+
+/** Sorts rules for {@link decide}: the highest priority first, then those that deny, then by id. */
+export function sortRules(rules: Iterable<Rule>): readonly Rule[] {
+  const denies = (rule: Rule) => Number(rule.access === "denied");
+  return [...rules].sort((a, b) =>
+    b.priority - a.priority || denies(b) - denies(a) || (a.id < b.id ? -1 : 1)
+  );
+}
+
+/** Returns the first of the sorted rules that applies to a call. Without one, the call is denied. */
+export function decide(
+  rules: readonly Rule[],
+  account: Account | undefined,
+  { service, endpoint }: Called,
+): Rule | undefined {
+  return rules.find((rule) =>
+    matches(rule.service, service) && matches(rule.endpoint, endpoint) && hasScope(account, rule.scope) &&
+    // A rule for "*" is written for the application. It must not open the store and the rules themselves.
+    (rule.access === "denied" || !isOsService(service) || isOsService(rule.service))
+  );
+}
+
+function matches(pattern: string, name: string): boolean {
+  return pattern === name || pattern.endsWith("*") && name.startsWith(pattern.slice(0, -1));
+}
+
+function hasScope(account: Account | undefined, scope: string): boolean {
+  return scope === "" || account !== undefined && (scope === "*" || account.scopes.includes(scope));
+}

@@ -1,0 +1,205 @@
+/**
+ * The default auth provider, `store:`. It signs tokens with an Ed25519 key in the store that `--kv` chooses.
+ *
+ * @module
+ */
+
+import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
+import { uuid } from "../../runtime/system/entropy.ts";
+import { secureUrl } from "../fetch.ts";
+import { Documents } from "../kv/documents.ts";
+import { Mirror } from "../kv/mirror.ts";
+import { stores } from "../kv/stores.ts";
+import {
+  audience,
+  type AuthProvider,
+  checkScopes,
+  invalidToken,
+  type IssuedToken,
+  type IssueOptions,
+  type Login,
+  type NewAccount,
+  TOKEN_TTL,
+  type VerifiedToken,
+} from "./auth.ts";
+import { CLOCK_TOLERANCE, generateKey, type Jwk, readClaims, signJwt, verifyJwt } from "./jwt.ts";
+import { BUCKET, PUBLIC_KEYS, REVOKED, SECRETS } from "./layout.ts";
+
+type Context = PluginContext<Record<never, never>, "auth">;
+
+const SIGNING_KEY = "key";
+const THUMBPRINT = /^[\w-]{43}$/;
+/** How long a revocation outlasts its tokens, in ms: expired tokens are tolerated briefly, and clocks differ. */
+const MARGIN = 10 * CLOCK_TOLERANCE * 1_000;
+
+/** Issues and verifies tokens. Public keys and revocations are watched, so verifying does not wait for the store. */
+export class StoreAuth implements AuthProvider {
+  /** The public URL of `muon.auth`, from `--auth store:https://auth.example`. */
+  readonly issuer: string | undefined;
+  readonly #context: Context;
+  readonly #audience: string;
+  readonly #secrets: Documents<Jwk>;
+  readonly #publicKeys: Documents<Jwk>;
+  readonly #revocations: Documents<true>;
+  readonly #keys: Mirror<Jwk>;
+  readonly #revoked: Mirror<true>;
+  /** Counts the changes of keys and revocations. */
+  #changes = 0;
+
+  constructor(context: Context) {
+    const { address, caller } = context;
+    this.issuer = address && secureUrl(address, "The URL in --auth store:URL").href.replace(/\/$/, "");
+    const store = caller.use(stores).of(BUCKET);
+    const changed = () => void this.#changes++;
+    this.#context = context;
+    this.#audience = caller.use(audience);
+    this.#secrets = new Documents(store, SECRETS);
+    this.#publicKeys = new Documents(store, PUBLIC_KEYS);
+    this.#revocations = new Documents(store, REVOKED);
+    this.#keys = new Mirror(context, { store, prefix: PUBLIC_KEYS, parse: (key) => key as Jwk, changed });
+    this.#revoked = new Mirror(context, { store, prefix: REVOKED, parse: () => true, changed });
+  }
+
+  async ready(): Promise<void> {
+    await Promise.all([this.#keys.load(), this.#revoked.load()]);
+  }
+
+  async verify(token: string): Promise<VerifiedToken> {
+    await this.ready();
+    let keyId = "";
+    const claims = await verifyJwt(token, async (kid = "") => {
+      if (!THUMBPRINT.test(keyId = kid)) return [];
+      // The watch may not have reported a new key yet.
+      const key = this.#keys.entries.get(kid) ?? (await this.#publicKeys.get(kid))?.value;
+      return key === undefined ? [] : [key];
+    }, { audience: this.#audience, clock: this.#context.system.clock });
+    const isRevoked = () =>
+      [claims.jti, claims.sid].some((id) => typeof id === "string" && this.#revoked.entries.has(id));
+    if (isRevoked()) throw invalidToken("it was revoked");
+    let checked = -1;
+    return {
+      ...readClaims(claims),
+      isCurrent: () => {
+        if (checked !== this.#changes && this.#keys.entries.has(keyId) && !isRevoked()) {
+          checked = this.#changes;
+        }
+        return checked === this.#changes;
+      },
+    };
+  }
+
+  async issue(
+    { id, scopes = [], claims }: NewAccount,
+    { ttl = TOKEN_TTL }: IssueOptions = {},
+  ): Promise<string> {
+    if (typeof id !== "string" || id === "") {
+      throw new TypeError(`The id of an account must be a string: current value is ${valueText(id)}`);
+    }
+    if (!Number.isFinite(ttl) || ttl < 1_000) {
+      throw new RangeError(
+        `The ttl of a token must be at least 1000 ms and finite: current value is ${valueText(ttl)}`,
+      );
+    }
+    checkScopes(scopes);
+    const { clock, entropy } = this.#context.system;
+    const key = await this.#signingKey();
+    const iat = Math.floor(clock.wall() / 1_000);
+    const own = {
+      sub: id,
+      aud: this.#audience,
+      scope: scopes.join(" "),
+      iat,
+      exp: iat + Math.ceil(ttl / 1_000),
+      jti: uuid(entropy),
+    };
+    return await signJwt({ iss: this.issuer ?? "muon", ...claims, ...own }, key);
+  }
+
+  /** Like {@link StoreAuth.verify}, but returns `undefined` for a token that is not valid. */
+  async inspect(token: string): Promise<VerifiedToken | undefined> {
+    try {
+      return await this.verify(token);
+    } catch (error) {
+      if (error instanceof MuonError && error.status === "unauthenticated") return undefined;
+      throw error;
+    }
+  }
+
+  async revoke(token: string): Promise<void> {
+    const found = await this.inspect(token);
+    if (found === undefined) return;
+    await this.revokeId(String(found.account.claims.jti), found.expires - this.#context.system.clock.wall());
+  }
+
+  /** Revokes the tokens that have an id as `jti` or `sid`. They must expire within `ttl` ms. */
+  async revokeId(id: string, ttl: number): Promise<void> {
+    await this.#revocations.write(id, true, { ttl: Math.ceil(ttl) + MARGIN });
+  }
+
+  async login({ id, secret, scopes }: Login): Promise<IssuedToken> {
+    const response = await this.#context.caller.call<{ access_token: string; expires_in: number }>(
+      "muon.auth",
+      "Oauth2.Token",
+      {
+        grant_type: "client_credentials",
+        client_id: id,
+        client_secret: secret,
+        scope: scopes.join(" "),
+      },
+    );
+    return { token: response.access_token, ttl: response.expires_in * 1_000 };
+  }
+
+  /** Returns the public keys. Creates the first one, so that no client caches an empty list. */
+  async publicKeys(): Promise<readonly Jwk[]> {
+    await this.#signingKey();
+    return await this.#publicKeys.list();
+  }
+
+  /** Replaces the signing key. Tokens of the previous key stay valid for `grace` ms; with 0, those of all older keys end now. */
+  async rotate(grace: number): Promise<void> {
+    for (;;) {
+      const old = await this.#secrets.get(SIGNING_KEY);
+      const all = await this.#publicKeys.list();
+      if (!await this.#createKey(old?.revision ?? 0)) continue;
+      for (const key of all) {
+        if (grace === 0) await this.#publicKeys.write(key.kid!, null);
+        else if (key.kid === old?.value.kid) await this.#publicKeys.write(key.kid!, key, { ttl: grace });
+      }
+      return;
+    }
+  }
+
+  /** Reads the key for each token, because another process may have replaced it. */
+  async #signingKey(): Promise<Jwk> {
+    for (;;) {
+      const found = await this.#secrets.get(SIGNING_KEY);
+      if (found !== undefined) return found.value;
+      await this.#createKey(0);
+    }
+  }
+
+  /** Returns `false` if another process was faster. The public key comes first, so that each token can be verified. */
+  async #createKey(revision: number): Promise<boolean> {
+    const key = await generateKey();
+    const { d: _private, ...publicKey } = key;
+    await this.#publicKeys.write(key.kid!, publicKey);
+    if (await this.#secrets.write(SIGNING_KEY, key, { revision })) {
+      this.#context.log.warn(
+        "created a signing key in the store: anyone who can read the store can sign tokens. To use an OpenID provider, set --auth",
+      );
+      return true;
+    }
+    await this.#publicKeys.write(key.kid!, null);
+    return false;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#keys[Symbol.dispose]();
+    this.#revoked[Symbol.dispose]();
+    return Promise.resolve();
+  }
+}
+
+export default definePlugin({ kind: "auth", name: "store", create: (context) => new StoreAuth(context) });

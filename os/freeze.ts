@@ -1,0 +1,20 @@
+/**
+ * Freezes values that many calls share.
+ *
+ * @module
+ */
+
+/** Whether a value is an object as JSON has them: no array, and no instance of a class. */
+export function isPlainObject(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === null;
+}
+
+/** Freezes plain objects and arrays at all levels. Instances of classes, such as a `URL`, stay as they are. */
+export function deepFreeze<T>(value: T): T {
+  if ((isPlainObject(value) || Array.isArray(value)) && !Object.isFrozen(value)) {
+    for (const inner of Object.values(Object.freeze(value))) deepFreeze(inner);
+  }
+  return value;
+}

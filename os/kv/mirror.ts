@@ -1,0 +1,118 @@
+/**
+ * A copy in memory of some entries of a store, for data that every call reads: rules, keys, settings.
+ *
+ * @module
+ */
+
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { text } from "../../runtime/util/bytes.ts";
+import type { KvChange, KvEntry } from "./kv.ts";
+import type { Store } from "./stores.ts";
+
+/** Options of {@link Mirror}. */
+export interface MirrorOptions<T> {
+  /** The store. */
+  readonly store: Store;
+  /** Prefix of the keys. The keys of the mirror are without it. */
+  readonly prefix: string;
+  /** Checks the JSON value of an entry. If it throws, the key keeps its previous value, and the error is logged. */
+  readonly parse: (value: unknown) => T;
+  /** Called after each change. @default {nothing} */
+  readonly changed?: () => void;
+}
+
+/** Pause before a failed watch starts again, in ms. */
+const RETRY = 1_000;
+
+/** Watches the entries with a prefix. While the store is unreachable, it keeps the last known entries. */
+export class Mirror<T> implements Disposable {
+  readonly #context: Pick<ResourceContext, "log" | "system">;
+  readonly #options: MirrorOptions<T>;
+  readonly #closing = new AbortController();
+  readonly #entries = new Map<string, T>();
+  /** Settles when the watch has delivered all entries, or has failed before that. */
+  #loading: Promise<void> | undefined;
+  #loaded = false;
+
+  constructor(context: Pick<ResourceContext, "log" | "system">, options: MirrorOptions<T>) {
+    this.#context = context;
+    this.#options = options;
+  }
+
+  /** Whether the entries have been read once. */
+  get loaded(): boolean {
+    return this.#loaded;
+  }
+
+  /** The entries, by key without the prefix. */
+  get entries(): ReadonlyMap<string, T> {
+    return this.#entries;
+  }
+
+  /**
+   * Starts to watch, and waits until the entries have been read once.
+   *
+   * @throws {MuonError} `unavailable` if the store does not respond. The mirror keeps trying.
+   */
+  async load(): Promise<void> {
+    if (this.#loaded) return;
+    if (this.#loading === undefined) void this.#watch();
+    await this.#options.store.use(() => this.#loading!);
+  }
+
+  async #watch(): Promise<void> {
+    const { store, prefix } = this.#options;
+    const { log, system: { clock } } = this.#context;
+    const { signal } = this.#closing;
+    for (let working = false; !signal.aborted;) {
+      const { promise, resolve, reject } = Promise.withResolvers<void>();
+      (this.#loading = promise).catch(() => {});
+      try {
+        for await (const change of (await store.open()).watch(prefix, { signal })) {
+          this.#apply(change);
+          working = true;
+          resolve();
+        }
+      } catch (error) {
+        reject(error);
+        if (working && !signal.aborted) {
+          log.warn("cannot watch the store; the last known values stay in use", {
+            store: store.url,
+            prefix,
+            error,
+          });
+        }
+        working = false;
+      }
+      await sleep(clock, RETRY, { signal, background: true }).catch(() => {});
+    }
+  }
+
+  #apply(change: KvChange): void {
+    const { prefix, changed } = this.#options;
+    if (change.type === "sync") {
+      const present = new Set(change.entries.map(({ key }) => key));
+      for (const key of this.#entries.keys()) if (!present.has(prefix + key)) this.#entries.delete(key);
+      for (const entry of change.entries) this.#set(entry);
+    } else if (change.type === "set") this.#set(change.entry);
+    else this.#entries.delete(change.key.slice(prefix.length));
+    this.#loaded = true;
+    changed?.();
+  }
+
+  #set({ key, value }: KvEntry): void {
+    const { prefix, parse } = this.#options;
+    try {
+      this.#entries.set(key.slice(prefix.length), parse(JSON.parse(text(value))));
+    } catch (error) {
+      // The message of a SyntaxError quotes the value, which may be a secret.
+      const why = error instanceof SyntaxError ? "it is not JSON" : error;
+      this.#context.log.error("an invalid entry of the store is ignored", { key, error: why });
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#closing.abort();
+  }
+}

@@ -1,0 +1,42 @@
+/**
+ * Finds the guards of a service, and the methods that lack one.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { Guard, Interceptor } from "../model/interceptor.ts";
+import type { AnyResource } from "../model/resource.ts";
+import type { Logger } from "../system/log.ts";
+
+interface Intercepted {
+  readonly interceptors?: readonly Interceptor[] | undefined;
+}
+
+/**
+ * Returns the resources that the guards of a service use. Logs a warning if only some methods have a guard: the others
+ * were probably forgotten.
+ *
+ * @param process The interceptors of the whole process, and its logger.
+ */
+export function checkGuards(
+  definition: ServiceDefinition,
+  process: Intercepted & { readonly log: Logger },
+): readonly AnyResource[] {
+  const ofAll = [process, definition].flatMap(resourcesOf);
+  const ofMethods = definition.endpoints.flatMap(resourcesOf);
+  const open = definition.endpoints.filter((endpoint) => resourcesOf(endpoint).length === 0);
+  if (ofAll.length === 0 && ofMethods.length > 0 && open.length > 0) {
+    process.log.warn("anyone can call these methods; add allow(…), or allowAnyone if that is intended", {
+      service: definition.name,
+      methods: open.map(({ member }) => member).join(", "),
+    });
+  }
+  return [...ofAll, ...ofMethods, ...definition.subscriptions.flatMap(resourcesOf)];
+}
+
+function resourcesOf({ interceptors }: Intercepted): readonly AnyResource[] {
+  // The server reports an invalid list later.
+  if (!Array.isArray(interceptors)) return [];
+  return interceptors.flatMap((one?: Partial<Guard>) => one?.checksWith ?? []);
+}
