@@ -7,6 +7,7 @@
 import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
+import { isPromise } from "../../runtime/util/async.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
 import { authenticator, withRules } from "./authenticator.ts";
 import { OWNER, OWNER_PROOF } from "./owner.ts";
@@ -67,7 +68,7 @@ function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
     return (call) => {
       const proof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
       const account = proof === undefined ? byToken(call) : byProof(call, proof);
-      return account instanceof Promise ? account.then((found) => enter(found, call)) : enter(account, call);
+      return isPromise(account) ? account.then((found) => enter(found, call)) : enter(account, call);
     };
   };
   return Object.assign(interceptor, { checksWith });
@@ -96,7 +97,7 @@ function byRules(account: Account | undefined, call: Invocation, next: Handler):
     );
   };
   const rule = call.use(authenticator).decide(account, call);
-  return rule instanceof Promise ? rule.then(follow) : follow(rule);
+  return isPromise(rule) ? rule.then(follow) : follow(rule);
 }
 
 function refusal(account: Account | undefined, { endpoint, values }: Invocation, why: string): MuonError {

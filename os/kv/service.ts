@@ -10,6 +10,9 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { isBytes } from "../../runtime/util/bytes.ts";
+import { allow } from "../auth/allow.ts";
+import { osCredentials } from "../auth/credentials.ts";
+import { checkAccess, mayRead, readableChange } from "../auth/reserved_keys.ts";
 import type { Kv, KvAbilities, KvChange, KvEntry, KvOptions, KvStep } from "./kv.ts";
 import { stores } from "./stores.ts";
 
@@ -62,6 +65,7 @@ export const kvDefinition: ServiceDefinition<KvMethods> = {
   metadata: {},
   forward: [],
   uses: [stores],
+  interceptors: [allow()],
   endpoints: [
     endpoint("abilities", "unary", true),
     endpoint("get", "unary", true),
@@ -76,35 +80,43 @@ export const kvDefinition: ServiceDefinition<KvMethods> = {
 
 const open = (ctx: Context): Promise<Kv> => ctx.use(stores).of("").open();
 
-/** Implements the service `muon.kv` with the store that `--kv` chooses. Who may call it can read and write everything. */
+/** Implements the service `muon.kv` with the store that `--kv` chooses. A rule for it applies to all buckets. */
 export const kvService: KvMethods = {
   abilities: async (_, ctx) => (await open(ctx)).can,
-  get: async ({ key }, ctx) => await (await open(ctx)).get(textOf("key", key), ctx),
+  async get({ key }, ctx) {
+    checkAccess(ctx, "read", textOf("key", key));
+    return await (await open(ctx)).get(key, ctx);
+  },
   async put({ key, value, ttl }, ctx) {
-    await (await open(ctx)).commit([stepOf({ key, value, ...(ttl === undefined ? {} : { ttl }) })], ctx);
+    await (await open(ctx)).commit([stepOf({ key, value, ...(ttl === undefined ? {} : { ttl }) }, ctx)], ctx);
   },
   async del({ key }, ctx) {
-    await (await open(ctx)).commit([stepOf({ key, value: null })], ctx);
+    await (await open(ctx)).commit([stepOf({ key, value: null }, ctx)], ctx);
   },
   async commit({ steps }, ctx) {
     const kv = await open(ctx);
     if (!Array.isArray(steps) || steps.length > kv.can.steps) {
       throw wrong(`steps must be an array of at most ${kv.can.steps}`);
     }
-    return { revision: await kv.commit(steps.map(stepOf), ctx) };
+    return { revision: await kv.commit(steps.map((step) => stepOf(step, ctx)), ctx) };
   },
   async *list({ prefix, after }, ctx) {
-    yield* (await open(ctx)).list(textOf("prefix", prefix), { after, signal: ctx.signal });
+    const entries = (await open(ctx)).list(textOf("prefix", prefix), { after, signal: ctx.signal });
+    for await (const entry of entries) if (mayRead(ctx, entry.key)) yield entry;
   },
   async *watch({ prefix }, ctx) {
     // Without this, a stop would wait for the watches.
     const signal = AbortSignal.any([ctx.signal, ctx.stopping]);
-    yield* (await open(ctx)).watch(textOf("prefix", prefix), { signal });
+    for await (const change of (await open(ctx)).watch(textOf("prefix", prefix), { signal })) {
+      const readable = readableChange(ctx, change);
+      if (readable !== undefined) yield readable;
+    }
   },
 };
 
 /** Checks a step from another process, and returns it without other fields. */
-function stepOf({ key, value, revision, ttl }: KvStep): KvStep {
+function stepOf({ key, value, revision, ttl }: KvStep, ctx: Context): KvStep {
+  checkAccess(ctx, "write", textOf("key", key));
   if (value !== undefined && value !== null && !isBytes(value)) throw wrong("value must be bytes or null");
   for (const [name, number] of Object.entries({ revision, ttl })) {
     if (number !== undefined && !(typeof number === "number" && number >= 0)) {
@@ -112,7 +124,7 @@ function stepOf({ key, value, revision, ttl }: KvStep): KvStep {
     }
   }
   return {
-    key: textOf("key", key),
+    key,
     ...(value === undefined ? {} : { value }),
     ...(revision === undefined ? {} : { revision }),
     ...(ttl === undefined ? {} : { ttl }),
@@ -143,7 +155,7 @@ export class ServiceKv implements Kv {
 
   constructor(caller: Caller, { can, clock }: { readonly can: KvAbilities; readonly clock: Clock }) {
     this.can = can;
-    this.#client = caller.client(kvDefinition);
+    this.#client = caller.client(kvDefinition, { credentials: caller.use(osCredentials) });
     this.#clock = clock;
   }
 
@@ -194,7 +206,7 @@ export default definePlugin({
   name: "muon",
   takesAddress: false,
   async create({ caller, system: { clock }, limits: { maxMessage } }) {
-    const can = await caller.client(kvDefinition).abilities();
+    const can = await caller.client(kvDefinition, { credentials: caller.use(osCredentials) }).abilities();
     return new ServiceKv(caller, {
       can: { ...can, maxValue: Math.min(can.maxValue, maxMessage - FRAME) },
       clock,

@@ -76,7 +76,7 @@ export class MeshCore implements Mesh, Outgoing {
   constructor(
     components: Components,
     options: MeshOptions,
-    { accept, address = () => undefined }: Serving = {},
+    { accept, address }: Serving = {},
   ) {
     this.#components = components;
     const use = <T>(resource: Resource<T>) => this.resources.use(resource);

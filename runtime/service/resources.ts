@@ -33,8 +33,8 @@ export interface ResourcesOptions {
   readonly settings: ResourceSettings;
   /** Makes the calls of resources. */
   readonly caller: Caller;
-  /** Returns the address of this node in the registry. */
-  readonly address: ResourceContext["address"];
+  /** Returns the address of this node in the registry. @default {it has none} */
+  readonly address?: ResourceContext["address"] | undefined;
   /** What the plugins of resources are created with. */
   readonly plugins: PartContext;
 }
@@ -60,7 +60,7 @@ export class Resources implements AsyncDisposable {
       caller,
       log,
       system,
-      address: options.address,
+      address: () => options.address?.(),
       plugin: (kind, choice) => this.#plugin(kind, choice),
     };
   }

@@ -1,0 +1,45 @@
+/**
+ * Limits what callers of `muon.kv` can do with muon's own keys. Otherwise a rule for the store would also let them sign
+ * tokens, write rules, and change settings without a trace in the audit log.
+ *
+ * @module
+ */
+
+import type { Context } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { KvChange } from "../kv/kv.ts";
+import { accountOf } from "./allow.ts";
+import { SECRETS } from "./layout.ts";
+import { OWNER } from "./owner.ts";
+
+/** Buckets that other callers change through the service of the same name. */
+const READ_ONLY = /^(muon\.(?:auth|config|router))[./]/;
+
+type Call = Pick<Context, "values">;
+
+/** Whether the caller may read a key. */
+export function mayRead(call: Call, key: string): boolean {
+  return !key.startsWith(SECRETS) || accountOf(call) === OWNER;
+}
+
+/** @throws {MuonError} `permission_denied` if the caller may not read or write the key. */
+export function checkAccess(call: Call, access: "read" | "write", key: string): void {
+  const service = READ_ONLY.exec(key)?.[1];
+  if (service === undefined || accountOf(call) === OWNER || access === "read" && mayRead(call, key)) return;
+  throw new MuonError(
+    "permission_denied",
+    `Only the user who runs this node may ${access} ${key}. Call ${service} instead`,
+    { id: "muon.auth" },
+  );
+}
+
+/** Returns the part of a change that the caller may read, if there is any. */
+export function readableChange(call: Call, change: KvChange): KvChange | undefined {
+  if (change.type === "sync") {
+    return {
+      ...change,
+      entries: change.entries.filter(({ key }) => mayRead(call, key)),
+    };
+  }
+  return mayRead(call, change.type === "set" ? change.entry.key : change.key) ? change : undefined;
+}
