@@ -4,7 +4,11 @@
  * @module
  */
 
-export { type Bucket, type Change, type Entry, type Fence, kv, type WriteOptions } from "./kv/bucket.ts";
+export { type Bucket, type Change, type Entry, kv, type WriteOptions } from "./kv/bucket.ts";
+export type { Fence } from "./kv/fence.ts";
+export { lock, type LockOptions } from "./sync/lock.ts";
+export { syncDefinition, type SyncMethods, syncService } from "./sync/service.ts";
+export type { Lease, Lock, LockHolder, WaitOptions } from "./sync/sync.ts";
 export { kvDefinition, type KvMethods, kvService } from "./kv/service.ts";
 export type { Kv, KvAbilities, KvChange, KvEntry, KvOptions, KvStep } from "./kv/kv.ts";
 export { event, type EventToPublish } from "./event/waiting_event.ts";

@@ -6,10 +6,12 @@
 
 import type { Service } from "../runtime/service/service.ts";
 import { kvDefinition, kvService } from "./kv/service.ts";
+import { syncDefinition, syncService } from "./sync/service.ts";
 
 /** For each part, what adds its service `muon.<part>` to a process. */
 const SERVICES = {
   kv: (service) => service.handle(kvDefinition, kvService),
+  sync: (service) => service.handle(syncDefinition, syncService),
 } satisfies Record<string, (service: Service) => unknown>;
 
 /** A part of the OS. */

@@ -7,7 +7,7 @@
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { Topic } from "../../runtime/model/context.ts";
-import { Metadata } from "../../runtime/model/metadata.ts";
+import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { encodeEvent } from "../../runtime/service/event_codec.ts";
@@ -67,7 +67,7 @@ export function encodeWaiting(
   how: { readonly codecs: Codecs; readonly newId: () => string; readonly parent: Parent | undefined },
 ): Omit<WaitingEvent, "position"> {
   const own = Metadata.from(options.metadata);
-  const metadata = how.parent === undefined ? own : how.parent.forwarded.with(own);
+  const metadata = how.parent === undefined ? own : how.parent.forwarded.without(FENCE).with(own);
   const { header, body } = encodeEvent(event, how.codecs, topic);
   return {
     id: options.id ?? how.newId(),

@@ -6,14 +6,16 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import type { EventToPublish } from "../event/waiting_event.ts";
+import { conditionOf, type Fence, fencesOf, LOCKS } from "./fence.ts";
 import type { KvChange, KvEntry, KvStep } from "./kv.ts";
+import { checkName, keyIn } from "./names.ts";
 import { type Store, stores } from "./stores.ts";
 
 /** An entry of a bucket. */
@@ -32,14 +34,6 @@ export type Change<T> =
   | { readonly type: "set"; readonly entry: Entry<T> }
   | { readonly type: "delete"; readonly key: string };
 
-/** A lock that is held: the key of its entry in the store, and the revision with which it was taken. */
-export interface Fence {
-  /** Its key. */
-  readonly key: string;
-  /** Grows with each holder of the lock. */
-  readonly revision: number;
-}
-
 /** Options of a write. */
 export interface WriteOptions {
   /** Time after which the entry expires, in ms. @default {never} */
@@ -47,7 +41,7 @@ export interface WriteOptions {
   /** Writes only if the entry has this revision; 0: only if there is none. @default {any} */
   readonly revision?: number;
   /** Writes only while this lock is held. The store checks it, so that a late write cannot slip through. */
-  readonly lease?: { readonly fence: Fence };
+  readonly lease?: Fence;
   /**
    * An event that is published if this write succeeds, and only then, even if this process dies right after it. Create it
    * with `event(topic, event)`.
@@ -110,16 +104,11 @@ export function kv<S extends StandardSchemaV1>(
   name: string,
   schema: S,
 ): Resource<Bucket<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
-  if (typeof name !== "string" || !/^[\w.-]{1,128}$/.test(name)) {
-    throw new TypeError(
-      `The name of a bucket must be 1 to 128 letters, digits, ".", "-" or "_": current value is ${
-        JSON.stringify(name)
-      }`,
-    );
-  }
+  checkName("bucket", name);
   const resource: Resource<BucketCore> = {
     name: `kv ${name}`,
-    open: ({ use }) => new BucketCore({ name, schema, store: use(stores).of(name) }),
+    open: ({ use }) =>
+      new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS) }),
     ready: (bucket) => bucket.ready(),
     bind: (bucket, context) => bucket.within(context),
     report: (bucket) => [{ name: "store", value: bucket.url }],
@@ -131,6 +120,8 @@ interface Options {
   readonly name: string;
   readonly schema: StandardSchemaV1;
   readonly store: Store;
+  /** The store of the locks. */
+  readonly locks: Store;
 }
 
 /** Id of the detail in the error for a wrong revision, so that `update` can tell it from others. */
@@ -160,7 +151,7 @@ class BucketCore implements Bucket<unknown> {
   }
 
   async ready(): Promise<void> {
-    await this.#options.store.use((kv) => kv.get(this.#key("ready")));
+    await this.#options.store.ready();
   }
 
   async get(key: string): Promise<unknown> {
@@ -169,7 +160,7 @@ class BucketCore implements Bucket<unknown> {
 
   async entry(key: string): Promise<Entry<unknown> | undefined> {
     const full = this.#key(key);
-    const found = await this.#options.store.use((kv) => kv.get(full), this.#call);
+    const found = await this.#options.store.use((kv, options) => kv.get(full, options), this.#call);
     return found === undefined ? undefined : await this.#read(found);
   }
 
@@ -275,8 +266,8 @@ class BucketCore implements Bucket<unknown> {
       checkTopicName(publish.topic?.name);
       await validate(publish.topic.schema, publish.event, `event for ${publish.topic.name}`);
     }
-    const fence = lease?.fence;
-    return await store.use(async (kv) => {
+    const fences = this.#fences(lease);
+    return await store.use(async (kv, options) => {
       if ((step.value?.length ?? 0) > kv.can.maxValue) {
         throw new MuonError(
           "resource_exhausted",
@@ -286,50 +277,64 @@ class BucketCore implements Bucket<unknown> {
           { id: "muon.kv", notProcessed: true },
         );
       }
-      const revision = await kv.commit([
-        step,
-        ...(fence === undefined ? [] : [{ key: fence.key, revision: fence.revision }]),
-        ...(publish === undefined ? [] : [store.publication(publish, this.#call)]),
-      ]);
-      if (revision !== undefined) {
-        store.committed();
-        return revision;
-      }
-      if (fence !== undefined && (await kv.get(fence.key))?.revision !== fence.revision) {
+      if (kv.can.steps === 1 && (fences.length > 0 || publish !== undefined)) {
         throw new MuonError(
-          "aborted",
-          `The lock ${fence.key} is no longer held, so ${step.key} was not written`,
-          {
-            id: "muon.kv",
-          },
+          "unimplemented",
+          `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
+            "Choose sqlite, redis, postgres or etcd with --kv",
+          { id: "muon.kv" },
         );
       }
-      throw new MuonError(
-        "aborted",
-        `${step.key} was not written: it has another revision than ${step.revision}`,
-        {
-          id: "muon.kv",
-          details: [{ type: CHANGED, value: { key: step.key } }],
-        },
-      );
+      const steps = [step, ...fences.map(conditionOf)];
+      if (publish !== undefined) steps.push(store.publication(publish, this.#call));
+      const revision = await kv.commit(steps, options);
+      if (revision !== undefined) {
+        if (publish !== undefined) store.committed();
+        return revision;
+      }
+      for (const fence of fences) {
+        if ((await kv.get(conditionOf(fence).key, options))?.revision === fence.token) continue;
+        const elsewhere = fence === lease
+          ? ""
+          : `, or the caller keeps it in another store than ${store.url}`;
+        throw new MuonError(
+          "aborted",
+          `${step.key} was not written: the lock ${fence.lock} is no longer held${elsewhere}`,
+          { id: "muon.sync" },
+        );
+      }
+      const reason = step.revision === 0
+        ? "it already exists"
+        : `it has another revision than ${step.revision}`;
+      throw new MuonError("aborted", `${step.key} was not written: ${reason}`, {
+        id: "muon.kv",
+        details: [{ type: CHANGED, value: { key: step.key } }],
+      });
     }, this.#call);
+  }
+
+  /** Returns the locks that must be held for a write: those of the call, and the given one. */
+  #fences(lease: Fence | undefined): readonly Fence[] {
+    const { name, store, locks } = this.#options;
+    if (lease !== undefined && !(typeof lease?.lock === "string" && lease.token > 0)) {
+      throw new TypeError(
+        `lease must be the result of await lock.acquire(): current value is ${textOf(lease)}`,
+      );
+    }
+    const fences = lease === undefined ? fencesOf(this.#call) : [...fencesOf(this.#call), lease];
+    if (fences.length === 0 || store === locks) return fences;
+    throw new MuonError(
+      "failed_precondition",
+      `The lock ${
+        fences[0]!.lock
+      } is in the store ${locks.url}, so it cannot protect ${name} in ${store.url}. ` +
+        `Choose one store for ${LOCKS} and ${name}`,
+      { id: "muon.sync" },
+    );
   }
 
   /** Returns the key in the store. */
   #key(key: string): string {
-    // deno-lint-ignore no-control-regex
-    if (typeof key !== "string" || key === "" || /[\0-\x1f\x7f]/.test(key) || isLong(key)) {
-      throw new TypeError(
-        `A key must be a text of 1 to 512 bytes without control characters: current value is ${
-          JSON.stringify(key)
-        }`,
-      );
-    }
-    return `${this.#options.name}/${key}`;
+    return keyIn(this.#options.name, key);
   }
-}
-
-/** Whether a text has more than 512 bytes in UTF-8, which has at most 3 for each character of JavaScript. */
-function isLong(text: string): boolean {
-  return text.length > 170 && utf8(text).length > 512;
 }

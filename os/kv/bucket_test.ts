@@ -68,7 +68,7 @@ describe("a bucket", () => {
     const { revision } = await bucket.set("1", { cents: 1, note: "" }, { revision: 0 });
     await assert.rejects(bucket.set("1", { cents: 2, note: "" }, { revision: 0 }), {
       status: "aborted",
-      message: /orders\/1 was not written: it has another revision than 0/,
+      message: /orders\/1 was not written: it already exists/,
     });
     await bucket.set("1", { cents: 2, note: "" }, { revision });
     await assert.rejects(bucket.delete("1", { revision }), { status: "aborted" });
@@ -82,21 +82,6 @@ describe("a bucket", () => {
     assert.equal((await bucket.get("1"))?.cents, 20);
     assert.equal(await bucket.update("1", () => undefined), undefined);
     assert.equal(await bucket.get("1"), undefined);
-  });
-
-  test("writes with a lease only while the lock is held", async () => {
-    await using mesh = await open();
-    const bucket = mesh.use(orders);
-    const locks = mesh.use(kv("locks", z.string()));
-    const { revision } = await locks.set("nightly", "me");
-    const lease = { fence: { key: "locks/nightly", revision } };
-    await bucket.set("1", { cents: 1, note: "" }, { lease });
-    await locks.set("nightly", "somebody else");
-    await assert.rejects(bucket.set("1", { cents: 2, note: "" }, { lease }), {
-      status: "aborted",
-      message: /The lock locks\/nightly is no longer held, so orders\/1 was not written/,
-    });
-    assert.equal((await bucket.get("1"))?.cents, 1);
   });
 
   test("publishes an event with a write that succeeds, and not with one that fails", async () => {

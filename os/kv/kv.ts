@@ -4,6 +4,8 @@
  * @module
  */
 
+import { MuonError } from "../../runtime/model/errors.ts";
+
 /** An entry of a store. */
 export interface KvEntry {
   /** Its key. */
@@ -96,4 +98,10 @@ export const LAST = "\u{10ffff}";
  */
 export function nextRevision(last: number, wall: number): number {
   return Math.max(last + 1, Math.floor(wall * 1_000));
+}
+
+/** Whether an error means that a store cannot be reached at the moment, so that a retry may succeed. */
+export function isUnavailable(error: unknown): boolean {
+  return error instanceof MuonError &&
+    (error.status === "unavailable" || error.status === "deadline_exceeded");
 }

@@ -6,10 +6,12 @@ import assert from "node:assert/strict";
 import { z } from "zod";
 import { connect, createService, SILENT, system } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { RedisLink } from "../../runtime/util/redis.ts";
 import { type Server, startServer, withoutServer } from "../../tools/servers/server.ts";
 import { setTimeout as sleep } from "node:timers/promises";
-import { testKv } from "../../testing/conformance/kv.ts";
+import { testLock } from "../../testing/conformance/lock.ts";
+import { type KvSuite, testKv } from "../../testing/conformance/kv.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { KvMemory, MemoryKv } from "./memory.ts";
 import { type Change, kv } from "./bucket.ts";
@@ -24,7 +26,12 @@ const machine = await system();
 let redis: Server | undefined;
 after(() => redis?.[Symbol.asyncDispose]());
 
-testKv({
+function testStore(suite: KvSuite): void {
+  testKv(suite);
+  testLock(suite);
+}
+
+testStore({
   name: "memory",
   create() {
     const clock = new VirtualClock();
@@ -39,16 +46,18 @@ testKv({
   },
 });
 
-testKv({
+testStore({
   name: "sqlite",
   async create() {
     const folder = await mkdtemp(join(tmpdir(), "muon-kv-"));
-    const clock = new VirtualClock();
+    // Timers are real, because they notify the other process. The wall clock decides what has expired.
+    let wall = Date.now();
+    const clock: Clock = { now: () => machine.clock.now(), after: machine.clock.after, wall: () => wall };
     const [here, there] = [0, 1].map(() => new SqliteKv(join(folder, "kv.db"), { ...machine, clock }));
     return {
       here: here!,
       there: there!,
-      advance: (ms) => clock.advance(ms),
+      advance: (ms) => Promise.resolve(void (wall += ms)),
       async [Symbol.asyncDispose]() {
         await here![Symbol.asyncDispose]();
         await there![Symbol.asyncDispose]();
@@ -58,7 +67,7 @@ testKv({
   },
 });
 
-testKv({
+testStore({
   name: "muon",
   async create() {
     const clock = new VirtualClock();
@@ -80,7 +89,7 @@ testKv({
   },
 });
 
-testKv({
+testStore({
   name: "redis",
   skip: withoutServer("redis"),
   ttl: 500,
@@ -104,7 +113,7 @@ testKv({
   },
 });
 
-testKv({
+testStore({
   name: "etcd",
   skip: withoutServer("etcd"),
   async create() {

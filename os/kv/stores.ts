@@ -17,7 +17,7 @@ import { uuid } from "../../runtime/system/entropy.ts";
 import { Relay } from "../event/relay.ts";
 import { encodeWaiting, type EventToPublish } from "../event/waiting_event.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import { type Kv, KV_METHODS, type KvStep } from "./kv.ts";
+import { type Kv, KV_METHODS, type KvOptions, type KvStep } from "./kv.ts";
 
 /** muon's own stores. */
 const BUILT_IN = {
@@ -39,8 +39,12 @@ interface Publishing {
   readonly codecs: Codecs;
 }
 
+/** The call whose handler uses a store. */
+export type StoreCall = Context & Partial<Parent>;
+
 /** The deadline of an operation. */
-class Operation extends WheelTimer {
+class Operation extends WheelTimer implements KvOptions {
+  #controller: AbortController | undefined;
   readonly #limit: number;
   readonly #late: (error: MuonError) => void;
   readonly #url: string;
@@ -52,9 +56,16 @@ class Operation extends WheelTimer {
     this.#url = url;
   }
 
+  /** Created when it is first read: a signal costs as much as a read from a local store. */
+  get signal(): AbortSignal {
+    return (this.#controller ??= new AbortController()).signal;
+  }
+
   fire(): void {
     const message = `The store ${this.#url} has not responded within ${Math.round(this.#limit)} ms`;
-    this.#late(new MuonError("unavailable", message, { id: "muon.kv" }));
+    const error = new MuonError("unavailable", message, { id: "muon.kv" });
+    this.#late(error);
+    (this.#controller ??= new AbortController()).abort(error);
   }
 }
 
@@ -123,19 +134,25 @@ export class Store {
    *
    * @throws {MuonError} `unavailable`, if the store does not respond in time.
    */
-  use<T>(work: (kv: Kv) => Promise<T>, call?: Pick<Context, "remaining">): Promise<T> {
+  use<T>(work: (kv: Kv, options: KvOptions) => Promise<T>, call?: Pick<Context, "remaining">): Promise<T> {
     return new Promise((resolve, reject) => {
       const limit = Math.min(PATIENCE, call?.remaining() ?? PATIENCE);
       const operation = new Operation(limit, (error) => reject(error), this.url);
       this.#wheel.set(operation, this.#context.system.clock.now() + limit);
-      (this.#kv === undefined ? this.open().then(work) : work(this.#kv)).then((result) => {
-        this.#wheel.cancel(operation);
-        resolve(result);
-      }, (error) => {
-        this.#wheel.cancel(operation);
-        reject(error);
-      });
+      (this.#kv === undefined ? this.open().then((kv) => work(kv, operation)) : work(this.#kv, operation))
+        .then((result) => {
+          this.#wheel.cancel(operation);
+          resolve(result);
+        }, (error) => {
+          this.#wheel.cancel(operation);
+          reject(error);
+        });
     });
+  }
+
+  /** Resolves if the store responds. */
+  async ready(): Promise<void> {
+    await this.use((kv, options) => kv.get("muon.ready", options));
   }
 
   async close(): Promise<void> {

@@ -9,6 +9,9 @@ import { type Traced, traceIdOf, TRACEPARENT } from "./trace.ts";
 /** Accepted forms of metadata: a Metadata object, a plain object, or pairs of key and value. */
 export type MetadataInit = Metadata | Readonly<Record<string, string>> | Iterable<readonly [string, string]>;
 
+/** Key for the locks that a caller holds. Forwarded to calls, but not to events, which may be handled much later. */
+export const FENCE = "muon-fence";
+
 const KEY = /^[a-z0-9!#$%&'*+.^_`|~-]+$/;
 // deno-lint-ignore no-control-regex
 const CONTROL = /[\u0000-\u0008\u000a-\u001f\u007f]/;
@@ -152,6 +155,12 @@ export class Metadata implements Iterable<[string, string]> {
     }
     if (this.size === 0) return other;
     return Metadata.trusted(new Map([...this, ...other]));
+  }
+
+  /** Returns this metadata without a key, which must be in lower case. */
+  without(key: string): Metadata {
+    if (this.#find(key) === undefined) return this;
+    return Metadata.trusted(new Map([...this].filter(([other]) => other !== key)));
   }
 
   /** The entries, in the order they were given. */

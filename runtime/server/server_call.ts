@@ -23,7 +23,7 @@ import type { Status } from "../model/errors.ts";
 import type { Peer } from "../system/host.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
-import { isReservedHeader, Metadata, type MetadataInit } from "../model/metadata.ts";
+import { FENCE, isReservedHeader, Metadata, type MetadataInit } from "../model/metadata.ts";
 import type { Resource } from "../model/resource.ts";
 import type { RunInContext } from "../system/platform.ts";
 import type { StandardSchemaV1 } from "../model/schema.ts";
@@ -38,7 +38,7 @@ export interface Parent {
   readonly signal: AbortSignal;
   /** Their deadline, in ms on the steady clock; `undefined`: none. */
   readonly deadline: number | undefined;
-  /** Metadata that is forwarded automatically: trace, baggage, and the keys that the service declares. */
+  /** Metadata that is forwarded automatically: trace, baggage, fences, and the keys that the service declares. */
   readonly forwarded: Metadata;
   /** The calls that the signal cancels. Set by the client. */
   calls?: SignalCalls | undefined;
@@ -108,7 +108,7 @@ export interface Carrier {
   writeTrace?(into: Uint8Array): boolean;
 }
 
-const TRACE_KEYS: readonly string[] = [TRACEPARENT, "tracestate", "baggage"];
+const ALWAYS_FORWARDED: readonly string[] = [TRACEPARENT, "tracestate", "baggage", FENCE];
 
 /** The context of a handler, and the invocation that interceptors get. */
 export class ServerCall implements CallWatcher, Context, Invocation, Parent, Traced {
@@ -346,7 +346,7 @@ function forwarded(metadata: Metadata, declared: readonly string[]): Metadata {
   const { bare } = metadata;
   if (bare.size === 0) return metadata;
   const flowing = new Map<string, string>();
-  for (const keys of [TRACE_KEYS, declared]) {
+  for (const keys of [ALWAYS_FORWARDED, declared]) {
     for (const key of keys) {
       const value = bare.get(key);
       if (value !== undefined) flowing.set(key.toLowerCase(), value);

@@ -19,7 +19,7 @@ import { MuonError, ofCall, valueText } from "../model/errors.ts";
 import { untilAborted } from "../util/async.ts";
 import { intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
 import { isJsonValue } from "../util/json.ts";
-import { Metadata } from "../model/metadata.ts";
+import { FENCE, Metadata } from "../model/metadata.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames, LIMITS } from "../model/policy.ts";
 import { type AnySchema, schemaProblem, validate } from "../model/schema.ts";
@@ -130,7 +130,7 @@ export class Publisher {
     const signal = signals.length > 1 ? AbortSignal.any(signals) : signals[0];
     if (signal?.aborted) throw canceled(signal.reason);
     const { parent } = options;
-    const metadata = parent === undefined ? own : parent.forwarded.with(own);
+    const metadata = parent === undefined ? own : parent.forwarded.without(FENCE).with(own);
     const caller = validTraceparent(metadata.get(TRACEPARENT));
     const isRecorded = caller === undefined ? recorder?.samples() : isSampled(caller);
     const service = parent?.invocation?.service ?? "";

@@ -5,9 +5,10 @@
  */
 
 import assert from "node:assert/strict";
-import { describe, test } from "node:test";
+import { describe } from "node:test";
 import type { Kv, KvChange, KvEntry } from "../../os/kv/kv.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { runner } from "./store_user.ts";
 
 /** Two stores that share a backend, as in two processes. Disposing the harness disposes both. */
 export interface KvHarness extends AsyncDisposable {
@@ -45,17 +46,7 @@ export interface KvSuite {
  */
 export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): void {
   const ttlOf = ({ can }: Kv) => Math.max(can.minTtl, shortest ?? 0);
-  const run = (title: string, body: (harness: KvHarness) => Promise<void>) =>
-    test(title, async () => {
-      // A watch alone does not keep the process alive.
-      const alive = setInterval(() => {}, 1_000);
-      try {
-        await using harness = await create();
-        await body(harness);
-      } finally {
-        clearInterval(alive);
-      }
-    });
+  const run = runner(create);
 
   describe(`store ${name}`, { skip }, () => {
     run("an entry that one process writes can be read by another", async ({ here, there }) => {

@@ -1,0 +1,43 @@
+/**
+ * Checks the names of buckets, tables and locks, and their keys.
+ *
+ * @module
+ */
+
+import { valueText } from "../../runtime/model/errors.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+
+/** Whether a value is a valid name. It has no `/`, which separates it from a key. */
+export function isName(name: unknown): name is string {
+  return typeof name === "string" && /^[\w.-]{1,128}$/.test(name);
+}
+
+/** Whether a value is a valid key. Half a surrogate pair has no UTF-8, so two such keys could collide. */
+export function isKey(key: unknown): key is string {
+  // deno-lint-ignore no-control-regex
+  if (typeof key !== "string" || key === "" || /[\0-\x1f\x7f\p{Cs}]/u.test(key)) return false;
+  // UTF-8 has at most 3 bytes for each character of JavaScript.
+  return key.length <= 170 || utf8(key).length <= 512;
+}
+
+/** @throws {TypeError} If the name is invalid. */
+export function checkName(kind: "bucket" | "table" | "lock", name: string): void {
+  if (isName(name)) return;
+  throw new TypeError(
+    `The name of a ${kind} must be 1 to 128 letters, digits, ".", "-" or "_": current value is ${
+      valueText(name)
+    }`,
+  );
+}
+
+/**
+ * Returns `name/key`.
+ *
+ * @throws {TypeError} If the key is invalid.
+ */
+export function keyIn(name: string, key: string): string {
+  if (isKey(key)) return `${name}/${key}`;
+  throw new TypeError(
+    `A key must be a text of 1 to 512 bytes without control characters: current value is ${valueText(key)}`,
+  );
+}

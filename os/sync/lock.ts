@@ -1,0 +1,163 @@
+/**
+ * Distributed locks and leader election, in the store that `--kv` chooses.
+ *
+ * @module
+ */
+
+import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import type { AnyResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { type Fence, fencesOf } from "../kv/fence.ts";
+import { checkName, keyIn } from "../kv/names.ts";
+import type { StoreCall } from "../kv/stores.ts";
+import { RenewedLease } from "./lease.ts";
+import { type Claim, type Grant, type LockStore, lockStore, TTL } from "./lock_store.ts";
+import type { Lease, Lock, LockHolder, WaitOptions } from "./sync.ts";
+
+/** Pause of a leader between two terms, in ms. Other candidates can win meanwhile. */
+const PAUSE = 1_000;
+
+/** Options of {@link lock}. */
+export interface LockOptions {
+  /** Time after which the lock of a dead process expires, in ms, from 100 to one day. @default {15_000} */
+  readonly ttl?: number;
+}
+
+/**
+ * Declares a lock. All processes that use the same store share it.
+ *
+ * @throws {TypeError | RangeError} If the name or `ttl` is invalid.
+ *
+ * @example
+ * ```ts
+ * const nightly = lock("nightly-report");
+ *
+ * await using lease = await ctx.use(nightly).acquire();
+ * await ctx.use(reports).set("today", report, { lease }); // Refused if the lock was lost meanwhile
+ * ```
+ */
+export function lock(name: string, { ttl = TTL.default }: LockOptions = {}): Resource<Lock> {
+  checkName("lock", name);
+  if (typeof ttl !== "number" || !(ttl >= TTL.min && ttl <= TTL.max)) {
+    throw new RangeError(
+      `ttl of the lock ${name} must be ${TTL.min} to ${TTL.max} ms: current value is ${valueText(ttl)}`,
+    );
+  }
+  const resource: Resource<LockCore> = {
+    name: `lock ${name}`,
+    open(context) {
+      const { hostname, pid } = context.system.platform;
+      const shared = {
+        context,
+        locks: context.use(lockStore),
+        leases: new Set<Lease>(),
+        closing: new AbortController(),
+      };
+      return new LockCore(shared, { lock: name, ttl, node: `${hostname}:${pid}` });
+    },
+    ready: (lock) => lock.ready(),
+    bind: (lock, call) => lock.within(call),
+    close: (lock) => lock.close(),
+  };
+  return resource as AnyResource;
+}
+
+/** What all handlers and keys of a declared lock share. */
+interface Shared {
+  readonly context: ResourceContext;
+  readonly locks: LockStore;
+  readonly leases: Set<Lease>;
+  readonly closing: AbortController;
+}
+
+class LockCore implements Lock {
+  readonly #shared: Shared;
+  readonly #claim: Claim;
+
+  constructor(shared: Shared, claim: Claim) {
+    this.#shared = shared;
+    this.#claim = claim;
+  }
+
+  within(call: StoreCall): LockCore {
+    return new LockCore(this.#shared, { ...this.#claim, call });
+  }
+
+  for(key: string): LockCore {
+    return new LockCore(this.#shared, { ...this.#claim, lock: keyIn(this.#claim.lock, key) });
+  }
+
+  async acquire({ signal }: WaitOptions = {}): Promise<RenewedLease> {
+    const inherited = fencesOf(this.#claim.call);
+    return this.#lease(await this.#shared.locks.wait(this.#claim, this.#until(signal)), inherited);
+  }
+
+  async try(): Promise<Lease | undefined> {
+    const inherited = fencesOf(this.#claim.call);
+    const grant = await this.#shared.locks.take(this.#claim, this.#until());
+    return grant && this.#lease(grant, inherited);
+  }
+
+  async holder(): Promise<LockHolder | undefined> {
+    const held = await this.#shared.locks.read(this.#claim.lock, this.#claim.call);
+    return held && { node: held.node, since: held.since, token: held.token };
+  }
+
+  async lead(work: (term: Lease) => unknown, options: WaitOptions = {}): Promise<void> {
+    if (typeof work !== "function") {
+      throw new TypeError(`lead needs a function: current value is ${valueText(work)}`);
+    }
+    const signal = this.#until(options.signal);
+    try {
+      for (;;) {
+        await this.#term(work, signal);
+        await sleep(this.#shared.context.system.clock, PAUSE, { signal });
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  ready(): Promise<void> {
+    return this.#shared.locks.store.ready();
+  }
+
+  /** Ends all waits and releases all leases, so that other processes need not wait for their expiry. */
+  async close(): Promise<void> {
+    const { closing, leases } = this.#shared;
+    const message = `The lock ${this.#claim.lock} is closed, because its mesh or service has stopped`;
+    closing.abort(new MuonError("canceled", message, { id: "muon.sync" }));
+    await Promise.all([...leases].map((lease) => lease.release()));
+  }
+
+  async #term(work: (term: Lease) => unknown, signal: AbortSignal): Promise<void> {
+    const { log } = this.#shared.context;
+    await using term = await this.acquire({ signal });
+    signal.throwIfAborted();
+    signal.addEventListener("abort", () => term.interrupt(signal.reason), { signal: term.signal });
+    log.info("elected as leader", { lock: term.lock });
+    try {
+      await work(term);
+    } catch (error) {
+      log[term.signal.aborted ? "debug" : "error"]("the work of a leader failed", { lock: term.lock, error });
+    }
+  }
+
+  #lease(grant: Grant, inherited: readonly Fence[]): RenewedLease {
+    const { locks, leases, context: { log, system: { clock } } } = this.#shared;
+    const lease = new RenewedLease(grant, {
+      locks,
+      inherited,
+      clock,
+      log,
+      ended: (): void => void leases.delete(lease),
+    });
+    leases.add(lease);
+    return lease;
+  }
+
+  #until(signal?: AbortSignal): AbortSignal {
+    const signals = [signal, this.#claim.call?.signal, this.#shared.closing.signal];
+    return AbortSignal.any(signals.filter((one) => one !== undefined));
+  }
+}

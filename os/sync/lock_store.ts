@@ -1,0 +1,163 @@
+/**
+ * Locks as entries of a store. A lock is a key with a time to live, and its revision is the fencing token.
+ *
+ * @module
+ */
+
+import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
+import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { conditionOf, type Fence, LOCKS } from "../kv/fence.ts";
+import { isUnavailable, type KvEntry } from "../kv/kv.ts";
+import { type Store, type StoreCall, stores } from "../kv/stores.ts";
+import type { LockHolder } from "./sync.ts";
+
+/** The default, shortest and longest time to live of a lock, in ms. */
+export const TTL = { default: 15_000, min: 100, max: 86_400_000 } as const;
+/** Pause after the store could not be reached, in ms. */
+const RETRY = 250;
+
+/** A request for a lock. */
+export interface Claim {
+  /** Name of the lock, or `name/key`. */
+  readonly lock: string;
+  /** Name of the holder. */
+  readonly node: string;
+  /** Time to live, in ms. */
+  readonly ttl: number;
+  /** The call whose handler asks. */
+  readonly call?: StoreCall | undefined;
+}
+
+/** A lock that the store has granted. */
+export interface Grant extends Fence {
+  /** Time to live, in ms. */
+  readonly ttl: number;
+  /** When the request was sent, in ms on the steady clock. The time to live began no earlier. */
+  readonly asked: number;
+}
+
+/** A lock as it is stored. */
+export interface StoredLock extends LockHolder, Fence {
+  /** Time to live, in ms. */
+  readonly ttl: number;
+}
+
+/** Acquires, renews and releases locks. Leases and the service `muon.sync` use it. */
+export class LockStore {
+  /** The store of the locks. */
+  readonly store: Store;
+  readonly #context: ResourceContext;
+  /** The last waiter for each lock. Only the first one in a process watches the store. */
+  readonly #queues = new Map<string, Promise<unknown>>();
+
+  constructor(context: ResourceContext) {
+    this.#context = context;
+    this.store = context.use(stores).of(LOCKS);
+  }
+
+  /** Acquires a lock if it is free. */
+  async take({ lock, node, ttl, call }: Claim, signal: AbortSignal): Promise<Grant | undefined> {
+    signal.throwIfAborted();
+    const { clock } = this.#context.system;
+    let taking: Promise<Grant | undefined> | undefined;
+    const used = this.store.use((kv, options) => {
+      signal.throwIfAborted();
+      const asked = clock.now();
+      const value = utf8(JSON.stringify({ node, since: Math.round(clock.wall()), ttl }));
+      return taking = kv.commit([{ key: `${LOCKS}/${lock}`, revision: 0, ttl, value }], options)
+        .then((token) => token === undefined ? undefined : { lock, token, ttl, asked });
+    }, call);
+    try {
+      return await untilAborted(used, signal);
+    } catch (error) {
+      // The store may still grant it. If the release fails, too, the lock expires.
+      taking?.then((late) => late && this.release(late)).catch(() => {});
+      throw error;
+    }
+  }
+
+  /** Waits for a lock and acquires it. Rejects with the signal's reason. */
+  async wait(claim: Claim, signal: AbortSignal): Promise<Grant> {
+    const before = this.#queues.get(claim.lock) ?? Promise.resolve();
+    const granted = untilAborted(before, signal).then(() => this.#retry(claim, signal));
+    const last = Promise.allSettled([before, granted]).then(() => {
+      if (this.#queues.get(claim.lock) === last) this.#queues.delete(claim.lock);
+    });
+    this.#queues.set(claim.lock, last);
+    // A watch alone does not keep the process alive.
+    const alive = this.#context.system.clock.after(2 ** 31 - 1, () => {}, { background: false });
+    try {
+      return await granted;
+    } finally {
+      alive.cancel();
+    }
+  }
+
+  /** Restarts the time to live. Returns whether the lock was still held. */
+  async renew(fence: Fence, ttl: number): Promise<boolean> {
+    const steps = [{ ...conditionOf(fence), ttl }];
+    return await this.store.use((kv, options) => kv.commit(steps, options)) !== undefined;
+  }
+
+  /** Releases a lock. Returns whether it was still held. */
+  async release(fence: Fence): Promise<boolean> {
+    const steps = [{ ...conditionOf(fence), value: null }];
+    return await this.store.use((kv, options) => kv.commit(steps, options)) !== undefined;
+  }
+
+  /** Returns a lock, or `undefined` if it is free. */
+  async read(lock: string, call?: StoreCall): Promise<StoredLock | undefined> {
+    const entry = await this.store.use((kv, options) => kv.get(`${LOCKS}/${lock}`, options), call);
+    return entry && lockOf(entry);
+  }
+
+  async #retry(claim: Claim, signal: AbortSignal): Promise<Grant> {
+    const { log, system: { clock } } = this.#context;
+    for (let warned = false;; await sleep(clock, RETRY, { signal })) {
+      try {
+        const grant = await this.take(claim, signal) ?? await this.#watch(claim, signal);
+        if (grant !== undefined) return grant;
+      } catch (error) {
+        signal.throwIfAborted();
+        if (!isUnavailable(error)) throw error;
+        if (!warned) {
+          log.warn("the store cannot be reached; still waiting for the lock", { lock: claim.lock, error });
+        }
+        warned = true;
+      }
+    }
+  }
+
+  /** Tries to acquire the lock each time it becomes free. Returns `undefined` if the watch ends. */
+  async #watch(claim: Claim, signal: AbortSignal): Promise<Grant | undefined> {
+    const key = `${LOCKS}/${claim.lock}`;
+    const kv = await this.store.open();
+    const done = new AbortController();
+    try {
+      for await (const change of iterateUntil(kv.watch(key, { signal: done.signal }), signal)) {
+        const free = change.type === "sync"
+          ? change.entries.every((entry) => entry.key !== key)
+          : change.type === "delete" && change.key === key;
+        const grant = free ? await this.take(claim, signal) : undefined;
+        if (grant !== undefined) return grant;
+      }
+      return undefined;
+    } finally {
+      done.abort();
+    }
+  }
+}
+
+function lockOf({ key, value, revision }: KvEntry): StoredLock {
+  const { node, since, ttl } = JSON.parse(text(value)) as StoredLock;
+  return { lock: key.slice(LOCKS.length + 1), node, since, ttl, token: revision };
+}
+
+/** The store of the locks, as a resource that other resources use. */
+export const lockStore: Resource<LockStore> = {
+  name: "locks",
+  open: (context) => new LockStore(context),
+  ready: ({ store }) => store.ready(),
+};

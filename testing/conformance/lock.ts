@@ -1,0 +1,117 @@
+/**
+ * The conformance suite for locks. It tests muon's locks on a key-value store, with the harness of the suite `kv`.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { describe } from "node:test";
+import { kv } from "../../os/kv/bucket.ts";
+import { lock } from "../../os/sync/lock.ts";
+import type { KvSuite } from "./kv.ts";
+import { anything, runner, StoreUser } from "./store_user.ts";
+
+const report = lock("report", { ttl: 600_000 });
+const totals = kv("totals", anything<number>());
+
+/**
+ * Runs the suite.
+ *
+ * @example
+ * ```ts
+ * testLock({ name: "memory", create: () => harness });
+ * ```
+ */
+export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSuite): void {
+  const run = runner(async () => {
+    const harness = await create();
+    const [a, b] = [await StoreUser.connect(harness.here), await StoreUser.connect(harness.there)];
+    return {
+      a,
+      b,
+      can: harness.here.can,
+      unit: Math.max(100, shortest, harness.here.can.minTtl),
+      advance: (ms: number) => harness.advance(ms),
+      async [Symbol.asyncDispose]() {
+        for (const part of [a.mesh, b.mesh, harness]) await part[Symbol.asyncDispose]();
+      },
+    };
+  });
+
+  describe(`locks in the store ${name}`, { skip }, () => {
+    run("a lock has one holder at a time, and each holder has a higher token", async ({ a, b }) => {
+      const tokens: number[] = [];
+      let holders = 0;
+      await Promise.all([a, b, a, b].map(async ({ mesh }) => {
+        for (let n = 0; n < 4; n++) {
+          await using lease = await mesh.use(report).acquire();
+          assert.equal(++holders, 1);
+          assert.equal((await b.mesh.use(report).holder())?.token, lease.token);
+          tokens.push(lease.token);
+          holders--;
+        }
+      }));
+      assert.deepEqual(tokens, [...new Set(tokens)].toSorted((x, y) => x - y));
+      assert.equal(await a.mesh.use(report).holder(), undefined);
+    });
+
+    run("try returns nothing while the lock is held, and keys are independent", async ({ a, b }) => {
+      const lease = await a.mesh.use(report).for("1").try();
+      assert.equal(await b.mesh.use(report).for("1").try(), undefined);
+      assert.ok(await b.mesh.use(report).for("12").try());
+      const waiting = b.mesh.use(report).for("1").acquire();
+      await lease!.release();
+      assert.ok(lease!.signal.aborted);
+      await waiting;
+    });
+
+    run(
+      "the lock of a frozen or dead process expires, and its lease is refused",
+      async ({ a, b, can, unit, advance }) => {
+        const stale = await a.mesh.use(lock("report", { ttl: unit })).acquire();
+        const waiting = b.mesh.use(report).acquire();
+        await advance(2 * unit);
+        const lease = await waiting;
+        assert.ok(lease.token > stale.token);
+        assert.equal(stale.signal.aborted, false, "the frozen process has not noticed it");
+        await b.mesh.use(totals).set("sum", 2, can.steps > 1 ? { lease } : {});
+        await assert.rejects(a.mesh.use(totals).set("sum", 1, { lease: stale }), {
+          status: can.steps > 1 ? "aborted" : "unimplemented",
+        });
+        assert.equal(await a.mesh.use(totals).get("sum"), 2);
+        await stale.release();
+        assert.equal((await a.mesh.use(report).holder())?.token, lease.token);
+      },
+    );
+
+    run("a lease outlives its ttl through pauses that are shorter", async ({ a, b, unit, advance }) => {
+      const ttl = 4 * unit;
+      const lease = await a.mesh.use(lock("report", { ttl })).acquire();
+      for (let n = 0; n < 3; n++) {
+        await advance(0.4 * ttl);
+        await a.advance(0.4 * ttl);
+      }
+      assert.equal((await b.mesh.use(report).holder())?.token, lease.token);
+      assert.equal(lease.signal.aborted, false);
+    });
+
+    run("a holder without its store is aborted before the lock expires", async ({ a, b }) => {
+      const lease = await a.mesh.use(report).acquire();
+      a.disconnect();
+      await a.advance(539_000);
+      assert.equal(lease.signal.aborted, false);
+      await a.advance(2_000);
+      assert.match(lease.signal.reason.message, /The lock report was lost/);
+      assert.equal(await b.mesh.use(report).try(), undefined);
+      await assert.rejects(a.mesh.use(report).try(), { status: "unavailable" });
+    });
+
+    run("closing a mesh releases its locks, and ends its waits", async ({ a, b }) => {
+      await a.mesh.use(report).acquire();
+      const waiting = assert.rejects(a.mesh.use(report).acquire(), { status: "canceled" });
+      await a.mesh[Symbol.asyncDispose]();
+      await waiting;
+      assert.ok(await b.mesh.use(report).try());
+    });
+  });
+}

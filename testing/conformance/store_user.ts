@@ -1,0 +1,82 @@
+/**
+ * What the suites `kv`, `lock` and `db` share.
+ *
+ * @module
+ */
+
+import { test } from "node:test";
+import { connect, type Mesh, MuonError, SILENT } from "../../mod.ts";
+import type { Kv } from "../../os/kv/kv.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { definePlugin } from "../../runtime/plugin/plugin.ts";
+import { inMemory } from "../in_memory.ts";
+import { VirtualClock } from "../virtual_clock.ts";
+import { createVirtualSystem } from "../virtual_platform.ts";
+
+/** Returns a function that registers a test with a harness of its own. */
+export function runner<H extends AsyncDisposable>(
+  create: () => H | Promise<H>,
+): (title: string, body: (harness: H) => Promise<void>) => void {
+  return (title, body) =>
+    void test(title, async () => {
+      // A watch alone does not keep the process alive.
+      const alive = setInterval(() => {}, 1_000);
+      try {
+        await using harness = await create();
+        await body(harness);
+      } finally {
+        clearInterval(alive);
+      }
+    });
+}
+
+/** Returns a schema that accepts every value. */
+export function anything<T>(): StandardSchemaV1<T> {
+  return { "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value: value as T }) } };
+}
+
+/** Plays a process that uses a store. Its clock stands still until it is advanced, as if the process were frozen. */
+export class StoreUser {
+  /** Its mesh. Closing it leaves the store open. */
+  mesh!: Mesh;
+  readonly #clock = new VirtualClock();
+  #committing: Promise<unknown> = Promise.resolve();
+  #connected = true;
+
+  /** Connects a mesh to a store. */
+  static async connect(store: Kv): Promise<StoreUser> {
+    const user = new StoreUser();
+    const create = (): Kv => ({
+      name: store.name,
+      can: store.can,
+      get: (key, options) => store.get(key, options),
+      list: (prefix, options) => store.list(prefix, options),
+      watch: (prefix, options) => store.watch(prefix, options),
+      commit: (steps, options) =>
+        user.#connected
+          ? user.#committing = store.commit(steps, options)
+          : Promise.reject(new MuonError("unavailable", "The test has disconnected the store")),
+      [Symbol.asyncDispose]: () => Promise.resolve(),
+    });
+    user.mesh = await connect({
+      ...inMemory(),
+      log: SILENT,
+      system: createVirtualSystem({ clock: user.#clock }),
+      plugins: [definePlugin({ kind: "kv", name: "tested", create })],
+      settings: { kv: "tested:" },
+    });
+    return user;
+  }
+
+  /** Advances the clock of the process, and waits for the last write that it began. */
+  async advance(ms: number): Promise<void> {
+    await this.#clock.advance(ms);
+    await this.#committing;
+    await this.#clock.advance(0);
+  }
+
+  /** Makes all further writes fail. */
+  disconnect(): void {
+    this.#connected = false;
+  }
+}
