@@ -353,6 +353,24 @@ describe("http broker that publishes", () => {
     assert.ok((await publishing).every(({ accepted }) => accepted === 1));
   });
 
+  test("a publisher whose own event loop was blocked does not leave its subscribers out", async () => {
+    const at = world();
+    await using here = join(at, "10.0.0.1:1");
+    await using there = join(at, "10.0.0.2:1");
+    await there.subscribe("t", () => {});
+    const serve = at.network.get("10.0.0.2:1")!;
+    at.network.set("10.0.0.2:1", async (request) => {
+      // A second passes in which no timer runs. The response is read after the timers that became due.
+      const now = at.clock.now.bind(at.clock);
+      at.clock.now = () => now() + 1_000;
+      await new Promise<void>((resolve) => at.clock.after(501, resolve));
+      return await serve(request);
+    });
+    const publishing = here.publish("t", messageOf("1"));
+    await at.clock.advance(600);
+    assert.equal((await publishing).accepted, 1);
+  });
+
   test("each queue member that is tried has the full timeout", async () => {
     const at = world();
     await using here = join(at, "10.0.0.1:1");

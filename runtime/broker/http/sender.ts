@@ -19,6 +19,11 @@ const SPEED = 1_000;
  * How long a publisher waits for a subscriber's response, in ms. After that, the request continues in the background.
  */
 export const PATIENCE = 500;
+/**
+ * A timer that is this many ms late shows that the publisher's own event loop was blocked. It could not send requests or
+ * read responses meanwhile, so it waits again.
+ */
+const BLOCKED = 50;
 /** Time between two requests to a subscriber that does not respond, in ms. */
 const PROBE = 5_000;
 const ACCEPTED = { type: "accepted" } as const;
@@ -108,9 +113,9 @@ export class PostWindow implements Disposable {
       abort.abort();
     };
     const wait = (patience: number, left: number) => {
-      this.#timer = patience === 0 || patience >= left
-        ? clock.after(left, late)
-        : clock.after(patience, () => wait(this.slow!(), left - patience));
+      const due = clock.now() + patience;
+      const ask = () => wait(clock.now() - due > BLOCKED ? PATIENCE : this.slow!(), left - patience);
+      this.#timer = patience === 0 || patience >= left ? clock.after(left, late) : clock.after(patience, ask);
     };
     wait(this.slow === undefined ? 0 : PATIENCE + this.timeout - timeout, this.timeout);
     return { method: "POST", headers: HEADERS, body, redirect: "error", signal: abort.signal };
