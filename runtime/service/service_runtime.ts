@@ -120,7 +120,7 @@ export class Parts {
     const shared = {
       how,
       stopping: this.#stopping.signal,
-      own: (part: AsyncDisposable) => void this.#closing.push(part),
+      own: (part: AsyncDisposable): void => void this.#closing.push(part),
     };
     this.#ports = new Ports({ ...shared, accept: this.server.accept, ops: () => this.#ops });
     this.#subscriptions = new Subscriptions({

@@ -24,7 +24,7 @@ export async function* readStream(
   const { num_pending } = await consumer.info(true);
   if (signal?.aborted || (num_pending === 0 && !follow)) return;
   const messages = await consumer.consume({ max_messages: AHEAD });
-  const stop = () => void messages.close();
+  const stop = (): void => void messages.close();
   signal?.addEventListener("abort", stop, { once: true });
   try {
     for await (const message of messages) {

@@ -138,7 +138,7 @@ class CoreNats implements NatsBroker {
       log: this.#log,
     });
     let refusal: Error | undefined;
-    const receive = (error: Error | null, { subject, data, headers }: Msg) => {
+    const receive = (error: Error | null, { subject, data, headers }: Msg): void => {
       if (error !== null) return void (refusal = error);
       try {
         const { message } = readMessage({ subject, data, headers });

@@ -79,7 +79,7 @@ export class SocketAdapter implements MessageSocket {
       if (sent === undefined) return;
       this.#busy = true;
       this.#buffered += message.length;
-      sent.then(() => this.#sent(message), (error) => this.#broke(error));
+      Promise.resolve(sent).then(() => this.#sent(message), (error) => this.#broke(error));
     } catch (error) {
       this.#broke(error);
     }
