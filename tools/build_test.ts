@@ -1,9 +1,9 @@
 /** The built package, as somebody who installed it has it: its content, its types, and that it runs. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { copyFile, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { spawnOn } from "../tests/processes.ts";
@@ -81,9 +81,15 @@ describe("the built package", () => {
     }
     const strange = paths.filter((path) => /_test\.|(?<!\.d)\.ts$|tsconfig|node_modules/.test(path));
     assert.deepEqual(strange, []);
-    // Each costs a start: the entries, what they share, and what is loaded late.
-    const scripts = paths.filter((path) => path.endsWith(".js"));
-    assert.ok(scripts.length < 200, `${scripts.length} files of JavaScript`);
+  });
+
+  test("loads few files when it is imported", async () => {
+    const loaded = new Set([join(home, "dist", "mod.js")]);
+    for (const file of loaded) {
+      const imports = (await readFile(file, "utf8")).matchAll(/(?:^import|\sfrom) "(\.[^"]+\.js)";$/gm);
+      for (const [, path] of imports) loaded.add(join(dirname(file), path!));
+    }
+    assert.ok(loaded.size > 1 && loaded.size <= 20, `${loaded.size} files of JavaScript`);
   });
 
   test("is typed and runs on this runtime", async () => {
