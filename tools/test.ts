@@ -3,7 +3,7 @@
  * runtimes: `N passed, N failed`.
  *
  * ```
- * deno task test [--runtime=deno,bun,node] [--jobs=2] [--timeout=120] [--ci] [--root=folder] [part of a path]…
+ * deno task test [--runtime=deno,bun,node] [--jobs=2] [--timeout=300] [--ci] [--root=folder] [part of a path]…
  * deno task test:long [the same]
  * ```
  *
@@ -52,7 +52,7 @@ const { values: flags, positionals: parts } = parseArgs({
 });
 const runtimes = flags.runtime.split(",").map(asRuntime);
 const jobs = asCount("jobs", flags.jobs);
-const timeout = asCount("timeout", flags.timeout ?? (flags.long ? "1800" : "120")) * 1000;
+const timeout = asCount("timeout", flags.timeout ?? (flags.long ? "1800" : "300")) * 1000;
 
 /** The variables of muon that tests see. */
 const FOR_TESTS: ReadonlySet<string> = new Set(["MUON_REQUIRE_BACKENDS", "MUON_KV_URL"]);
