@@ -1,6 +1,6 @@
 /**
- * For tests of services: a clock that the test turns, machines and networks in memory, and a check for changes that break
- * callers.
+ * For tests of services: a clock that the test turns, machines and networks in memory, a simulator for faults, and a
+ * check for changes that break callers.
  *
  * ```ts
  * import { createService } from "@muon/muon";
@@ -24,6 +24,7 @@ import "./runtime/registry/memory.ts";
 import "./runtime/registry/mdns/mdns.ts";
 import "./runtime/broker/http/http.ts";
 import "./runtime/broker/memory.ts";
+import "./runtime/broker/sqlite/sqlite.ts";
 import "./runtime/transport/http/http.ts";
 import "./runtime/transport/memory/memory.ts";
 import "./runtime/transport/mucp/connection.ts";
@@ -32,6 +33,15 @@ import "./runtime/transport/mucp/server.ts";
 import "./runtime/transport/ws/ws.ts";
 
 export { inMemory } from "./testing/in_memory.ts";
+export { simulate, type SimulateOptions, SimulationError } from "./testing/simulate.ts";
+export type {
+  SimulatedProcess,
+  Simulation,
+  SimulationResult,
+  SpawnOptions,
+  World,
+} from "./testing/simulation.ts";
+export type { NetworkConditions } from "./testing/network_faults.ts";
 export { VirtualClock } from "./testing/virtual_clock.ts";
 export {
   createVirtualSystem,

@@ -5,12 +5,7 @@
  */
 
 import type { Clock, Timer } from "../runtime/system/clock.ts";
-
-interface Entry {
-  readonly at: number;
-  readonly order: number;
-  readonly callback: () => void;
-}
+import { TimerHeap } from "./timer_heap.ts";
 
 /**
  * A {@link Clock} that moves only with {@link VirtualClock.advance}. Deadlines, retries and expiry can be tested
@@ -27,9 +22,8 @@ interface Entry {
  */
 export class VirtualClock implements Clock {
   #now: number;
-  #order = 0;
   #skew = 0;
-  #entries: Entry[] = [];
+  readonly #timers = new TimerHeap();
   readonly #settle: () => Promise<void>;
 
   /**
@@ -45,7 +39,7 @@ export class VirtualClock implements Clock {
 
   /** Number of active timers. */
   get pending(): number {
-    return this.#entries.length;
+    return this.#timers.size;
   }
 
   /** The steady time, in ms. It never goes back. */
@@ -70,14 +64,8 @@ export class VirtualClock implements Clock {
    */
   after(ms: number, callback: () => void): Timer {
     if (!(ms >= 0)) throw new RangeError(`Timer delay must be at least 0 ms: current value is ${ms}`);
-    const entry = { at: this.#now + ms, order: this.#order++, callback };
-    this.#entries.push(entry);
-    return {
-      cancel: () => {
-        const index = this.#entries.indexOf(entry);
-        if (index >= 0) this.#entries.splice(index, 1);
-      },
-    };
+    const timer = this.#timers.add(this.#now + ms, callback);
+    return { cancel: () => this.#timers.remove(timer) };
   }
 
   /**
@@ -88,28 +76,23 @@ export class VirtualClock implements Clock {
   async advance(ms: number): Promise<void> {
     const end = this.#now + ms;
     await this.#settle();
-    for (;;) {
-      const next = this.#due(end);
-      if (next === undefined) break;
-      this.#now = Math.max(this.#now, next.at);
-      next.callback();
-      await this.#settle();
-    }
+    while (this.step(end)) await this.#settle();
     this.#now = end;
   }
 
-  #due(end: number): Entry | undefined {
-    let first: Entry | undefined;
-    for (const entry of this.#entries) {
-      if (entry.at > end) continue;
-      if (
-        first === undefined || entry.at < first.at || (entry.at === first.at && entry.order < first.order)
-      ) {
-        first = entry;
-      }
-    }
-    if (first !== undefined) this.#entries.splice(this.#entries.indexOf(first), 1);
-    return first;
+  /**
+   * Advances the clock to the next timer, and fires it.
+   *
+   * @param end The latest time to advance to, as {@link now} returns it.
+   * @returns `false` if no timer is due until then.
+   */
+  step(end: number = Number.POSITIVE_INFINITY): boolean {
+    const next = this.#timers.first;
+    if (next === undefined || next.at > end) return false;
+    this.#timers.remove(next);
+    this.#now = Math.max(this.#now, next.at);
+    next.callback();
+    return true;
   }
 }
 

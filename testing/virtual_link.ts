@@ -5,6 +5,8 @@
  */
 
 import type { DatagramOptions, DatagramSocket } from "../runtime/system/platform.ts";
+import type { EventLoop } from "./event_loop.ts";
+import type { NetworkFaults } from "./network_faults.ts";
 import type { Turns } from "./turns.ts";
 
 /** The largest datagram that UDP over IPv4 carries, in bytes. */
@@ -15,6 +17,7 @@ interface Bound {
   readonly machine: string;
   readonly port: number;
   readonly options: DatagramOptions;
+  readonly loop: EventLoop | undefined;
 }
 
 /**
@@ -31,14 +34,18 @@ export class VirtualLink {
   readonly #turns: Turns;
   readonly #bound = new Set<Bound>();
   readonly #addresses = new Map<string, string>();
+  readonly #machines = new Map<string, string>();
   #nextPort = 49_152;
   /** Called for every datagram before it arrives. Return `true` to lose it. */
   loses: (data: Uint8Array, to: { readonly machine: string }) => boolean = () => false;
   /** Machines without a network. Only loopback works on them. */
   readonly unplugged: Set<string> = new Set();
+  /** What happens to packets between simulated processes. */
+  readonly faults: NetworkFaults | undefined;
 
-  /** @param turns How datagrams are delivered. */
-  constructor(turns: Turns) {
+  /** @param turns How datagrams are delivered outside of a simulation. */
+  constructor(turns: Turns, faults?: NetworkFaults) {
+    this.faults = faults;
     this.#turns = turns;
   }
 
@@ -50,12 +57,21 @@ export class VirtualLink {
   /** Returns the address of a machine. */
   addressOf(machine: string): string {
     let address = this.#addresses.get(machine);
-    if (address === undefined) this.#addresses.set(machine, address = `10.0.0.${this.#addresses.size + 1}`);
+    if (address !== undefined) return address;
+    const count = this.#addresses.size;
+    address = `10.0.${Math.floor(count / 254)}.${count % 254 + 1}`;
+    this.#addresses.set(machine, address);
+    this.#machines.set(address, machine);
     return address;
   }
 
+  /** Returns the machine that has an address. */
+  machineAt(address: string): string | undefined {
+    return this.#machines.get(address);
+  }
+
   /** Opens a socket on a machine. Rejects if its port is taken and not shared. */
-  bind(machine: string, options: DatagramOptions): Promise<DatagramSocket> {
+  bind(machine: string, options: DatagramOptions, loop?: EventLoop): Promise<DatagramSocket> {
     const port = options.port === 0 ? this.#nextPort++ : options.port;
     for (const other of this.#bound) {
       if (other.machine !== machine || other.port !== port) continue;
@@ -63,8 +79,9 @@ export class VirtualLink {
         return Promise.reject(new Error(`bind EADDRINUSE 0.0.0.0:${port}`));
       }
     }
-    const bound: Bound = { machine, port, options };
+    const bound: Bound = { machine, port, options, loop };
     this.#bound.add(bound);
+    loop?.onCrash(() => this.#bound.delete(bound));
     return Promise.resolve({
       port,
       send: (data, to) => this.#send(bound, data, to),
@@ -96,7 +113,9 @@ export class VirtualLink {
           (here && to.address === LOOPBACK);
         if (!meant || this.loses(copy, target)) continue;
         const address = inside && to.address !== own ? LOOPBACK : own;
-        target.options.receive(copy.slice(), { address, port: from.port, here });
+        const arrive = () => target.options.receive(copy.slice(), { address, port: from.port, here });
+        if (from.loop === undefined || target.loop === undefined) arrive();
+        else this.faults!.datagram(from.loop, target.loop, copy, () => this.#bound.has(target) && arrive());
       }
     });
     return Promise.resolve();

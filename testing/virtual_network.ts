@@ -9,7 +9,6 @@ import type {
   Host,
   HostOptions,
   MessageSocket,
-  MessageSocketEvents,
   Peer,
   Protocol,
   RequestHead,
@@ -18,8 +17,14 @@ import { draining, failed, Mounts, toResponse } from "../runtime/system/protocol
 import type { DialWebSocketOptions } from "../runtime/system/platform.ts";
 import { LIMITS } from "../runtime/model/policy.ts";
 import { StartError } from "../runtime/system/start_error.ts";
-import { MicrotaskTurns, type Turns } from "./turns.ts";
+import { untilAborted } from "../runtime/util/async.ts";
+import type { EventLoop } from "./event_loop.ts";
+import type { NetworkFaults } from "./network_faults.ts";
+import { MicrotaskTurns } from "./turns.ts";
+import { fetchDirectly, fetchOver } from "./virtual_fetch.ts";
 import { VirtualLink } from "./virtual_link.ts";
+import { type Route, VirtualPorts } from "./virtual_ports.ts";
+import { Link } from "./virtual_socket.ts";
 
 /**
  * A network in memory. All processes of a test share one.
@@ -33,15 +38,25 @@ import { VirtualLink } from "./virtual_link.ts";
  * ```
  */
 export class VirtualNetwork {
-  readonly #hosts = new Map<string, VirtualHost>();
+  readonly #hosts: VirtualPorts<VirtualHost>;
   readonly #turns = new MicrotaskTurns();
   readonly #links = new Set<Link>();
   #nextPort = 49_152;
   /** Carries datagrams. */
-  readonly link: VirtualLink = new VirtualLink(this.#turns);
+  readonly link: VirtualLink;
+
+  /**
+   * Creates a network. In a simulation, the last parameter of each method is the process that calls it.
+   *
+   * @param faults What happens to packets between simulated processes. @default {they arrive at once}
+   */
+  constructor(faults?: NetworkFaults) {
+    this.link = new VirtualLink(this.#turns, faults);
+    this.#hosts = new VirtualPorts(this.link);
+  }
 
   /** Starts a host. Rejects if the port is taken, like a real machine. */
-  serve(options: HostOptions = {}): Promise<Host> {
+  serve(options: HostOptions = {}, loop?: EventLoop): Promise<Host> {
     const { hostname = "127.0.0.1", tls } = options;
     if (tls?.clientCa !== undefined) {
       return Promise.reject(
@@ -50,33 +65,32 @@ export class VirtualNetwork {
     }
     const port = options.port || this.#nextPort++;
     const address = `${hostname}:${port}`;
-    if (this.#hosts.has(address)) {
+    const host: VirtualHost = new VirtualHost({
+      address,
+      maxMessage: options.maxMessage ?? LIMITS.maxMessage,
+      closed: () => close?.(),
+      onUnserved: options.onUnserved,
+    });
+    const close = this.#hosts.open(address, { listener: host, loop });
+    if (close === undefined) {
       return Promise.reject(
         new StartError(
           `Cannot listen on ${address}: the address is in use; choose another with --server_address`,
         ),
       );
     }
-    const host = new VirtualHost({
-      address,
-      maxMessage: options.maxMessage ?? LIMITS.maxMessage,
-      closed: () => this.#hosts.delete(address),
-      onUnserved: options.onUnserved,
-    });
-    this.#hosts.set(address, host);
     return Promise.resolve(host);
   }
 
   /** Opens a WebSocket to a host on this network. */
-  async dialWebSocket(url: string, options: DialWebSocketOptions): Promise<MessageSocket> {
+  async dialWebSocket(url: string, options: DialWebSocketOptions, loop?: EventLoop): Promise<MessageSocket> {
     const { signal, protocol, headers = {} } = options;
-    await new Promise<void>((resolve) => this.#turns.post(resolve));
-    signal?.throwIfAborted();
     const asked = new URL(url);
     const { pathname, search } = asked;
     const address = addressOf(asked);
-    const host = this.#hosts.get(address);
-    if (host === undefined || host.draining) {
+    const { listener: host, route } = await this.#connect(address, { loop, signal }) ?? {};
+    if (route !== undefined) await untilAborted(upgrade(route, url), signal);
+    if (host === undefined || host.draining || route?.server.crashed) {
       throw new MuonError("unavailable", `cannot connect to ${url}: connection refused`, {
         id: "muon.platform",
         where: { address },
@@ -97,7 +111,7 @@ export class VirtualNetwork {
         notProcessed: true,
       });
     }
-    const link = new Link(this.#turns, protocol);
+    const link = new Link(route ?? this.#turns, protocol);
     link.dialler.maxMessage = options.maxMessage ?? LIMITS.maxMessage;
     link.listener.maxMessage = host.maxMessage;
     link.address = address;
@@ -107,7 +121,9 @@ export class VirtualNetwork {
       host.forget(link);
     };
     host.keep(link);
-    found.protocol.socket(link.listener, { address: `127.0.0.1:${this.#nextPort++}` });
+    const accept = () => found.protocol.socket(link.listener, this.#peer(route));
+    if (route === undefined) accept();
+    else route.server.handle(accept);
     return link.dialler;
   }
 
@@ -115,23 +131,40 @@ export class VirtualNetwork {
    * Sends an HTTP request to a host on this network. If its signal is aborted, the host sees that the client
    * disconnected.
    */
-  async fetch(input: Request | URL | string, init?: RequestInit): Promise<Response> {
+  async fetch(input: Request | URL | string, init?: RequestInit, loop?: EventLoop): Promise<Response> {
     const asked = new Request(input, init);
-    await new Promise<void>((resolve) => this.#turns.post(resolve));
-    asked.signal.throwIfAborted();
-    const host = this.#hosts.get(addressOf(new URL(asked.url)));
-    if (host === undefined) {
+    const { signal } = asked;
+    const { listener: host, route } = await this.#connect(addressOf(new URL(asked.url)), { loop, signal }) ??
+      {};
+    if (host === undefined || (route !== undefined && host.draining)) {
       throw Object.assign(new TypeError(`Cannot connect to ${asked.url}: connection refused`), {
         code: "ECONNREFUSED",
       });
     }
-    const signal = AbortSignal.any([asked.signal, host.gone]);
-    const request = new Request(asked, { signal });
-    const left = new Promise<never>((_, reject) => {
-      signal.addEventListener("abort", () => reject(signal.reason), { once: true });
-    });
-    const answering = host.answer(request, { address: `127.0.0.1:${this.#nextPort++}` });
-    return await Promise.race([answering.then((response) => whileWanted(response, signal)), left]);
+    const server = {
+      gone: host.gone,
+      hold: () => host.hold(),
+      respond: (request: Request) => host.answer(request, this.#peer(route)),
+    };
+    return await (route === undefined ? fetchDirectly(asked, server) : fetchOver(route, asked, server));
+  }
+
+  /** Resolves with `undefined` if the connection is refused. Only simulated processes get a route. */
+  async #connect(
+    address: string,
+    { loop, signal }: { readonly loop: EventLoop | undefined; readonly signal: AbortSignal | undefined },
+  ): Promise<{ readonly listener: VirtualHost; readonly route?: Route } | undefined> {
+    if (loop !== undefined) return await untilAborted(this.#hosts.connect(address, loop), signal);
+    await new Promise<void>((resolve) => this.#turns.post(resolve));
+    signal?.throwIfAborted();
+    return this.#hosts.find(address, undefined);
+  }
+
+  #peer(route: Route | undefined): Peer {
+    const remote = route !== undefined && route.client.machine !== route.server.machine;
+    return {
+      address: `${remote ? this.link.addressOf(route.client.machine) : "127.0.0.1"}:${this.#nextPort++}`,
+    };
   }
 
   /** Cuts every WebSocket to an address, as a power failure does. Both ends see the close code 1006. */
@@ -140,34 +173,20 @@ export class VirtualNetwork {
   }
 }
 
+/** Takes as long as a WebSocket's handshake: until the server's process responds or crashes. */
+function upgrade({ out, back, server }: Route, url: string): Promise<void> {
+  return new Promise((resolve) => {
+    const forget = server.onCrash(() => back.reset(resolve));
+    out.post(() => {
+      forget();
+      back.post(resolve);
+    }, url);
+  });
+}
+
 /** Returns `host:port`, also if the port is the scheme's default. */
 function addressOf({ hostname, port, protocol }: URL): string {
   return `${hostname}:${port || (protocol === "https:" || protocol === "wss:" ? 443 : 80)}`;
-}
-
-/** Returns a response whose body fails when the signal is aborted. The server's stream is cancelled then. */
-function whileWanted(response: Response, signal: AbortSignal): Response {
-  const { body, status, statusText, headers } = response;
-  if (body === null) return response;
-  const reader = body.getReader();
-  const parts = new ReadableStream<Uint8Array<ArrayBuffer>>({
-    start(controller) {
-      const leave = () => {
-        controller.error(signal.reason);
-        reader.cancel(signal.reason).catch(() => {});
-      };
-      if (signal.aborted) leave();
-      else signal.addEventListener("abort", leave, { once: true });
-    },
-    async pull(controller) {
-      const { done, value } = await reader.read();
-      if (signal.aborted) return;
-      if (done) controller.close();
-      else controller.enqueue(value);
-    },
-    cancel: (reason) => reader.cancel(reason),
-  }, { highWaterMark: 0 });
-  return new Response(parts, { status, statusText, headers });
 }
 
 class VirtualHost implements Host {
@@ -178,7 +197,7 @@ class VirtualHost implements Host {
   readonly #closed: () => void;
   readonly #links = new Set<Link>();
   readonly #gone = new AbortController();
-  #requests = 0;
+  readonly #requests = new Set<object>();
   #idle: (() => void) | undefined;
 
   constructor(
@@ -210,6 +229,13 @@ class VirtualHost implements Host {
     this.#checkIdle();
   }
 
+  /** Keeps `drain` waiting until the returned function is called. */
+  hold(): () => void {
+    const release = () => void (this.#requests.delete(release) && this.#checkIdle());
+    this.#requests.add(release);
+    return release;
+  }
+
   async answer(request: Request, peer: Peer): Promise<Response> {
     const { pathname, search } = new URL(request.url);
     const head: RequestHead = {
@@ -220,19 +246,18 @@ class VirtualHost implements Host {
     if (this.draining) return toResponse(draining(head));
     const protocol = this.mounts.http(head);
     if (protocol === undefined) return toResponse(this.mounts.notFound(head));
-    this.#requests++;
+    const release = this.hold();
     try {
       return await protocol.fetch(request, peer);
     } catch {
       return toResponse(failed(head, protocol));
     } finally {
-      this.#requests--;
-      this.#checkIdle();
+      release();
     }
   }
 
   #checkIdle(): void {
-    if (this.#requests === 0 && this.#links.size === 0) this.#idle?.();
+    if (this.#requests.size === 0 && this.#links.size === 0) this.#idle?.();
   }
 
   async drain(signal: AbortSignal): Promise<void> {
@@ -251,125 +276,5 @@ class VirtualHost implements Host {
     for (const link of [...this.#links]) link.cut();
     this.#gone.abort(new TypeError(`The connection to ${this.addresses[0]} was closed by the peer`));
     return Promise.resolve();
-  }
-}
-
-/** Two connected sockets. */
-class Link {
-  readonly dialler: VirtualSocket;
-  readonly listener: VirtualSocket;
-  address = "";
-  over: () => void = () => {};
-
-  constructor(turns: Turns, protocol: string) {
-    this.dialler = new VirtualSocket(turns, protocol);
-    this.listener = new VirtualSocket(turns, protocol);
-    this.dialler.join(this.listener, () => this.over());
-    this.listener.join(this.dialler, () => this.over());
-  }
-
-  cut(): void {
-    this.dialler.end(1006, "");
-    this.listener.end(1006, "");
-  }
-}
-
-/**
- * Creates two connected message sockets in memory, for in-process transports and for tests.
- *
- * @param turns How messages are delivered. @default {turns of microtasks}
- * @returns The two ends.
- *
- * @example
- * ```ts
- * const [left, right] = socketPair("muon.v1");
- * ```
- */
-export function socketPair(
-  protocol: string,
-  turns: Turns = new MicrotaskTurns(),
-): [MessageSocket, MessageSocket] {
-  const { dialler, listener } = new Link(turns, protocol);
-  return [dialler, listener];
-}
-
-class VirtualSocket implements MessageSocket {
-  readonly protocol: string;
-  readonly copies = true;
-  maxMessage = Number.POSITIVE_INFINITY;
-  readonly #turns: Turns;
-  #peer!: VirtualSocket;
-  #over!: () => void;
-  #events: MessageSocketEvents | undefined;
-  #early: Uint8Array[] = [];
-  #closed: { readonly code: number; readonly reason: string } | undefined;
-  /** Whether this end asked to close. It sends nothing more, but still receives messages that are on their way. */
-  #closing = false;
-  #buffered = 0;
-
-  constructor(turns: Turns, protocol: string) {
-    this.#turns = turns;
-    this.protocol = protocol;
-  }
-
-  get buffered(): number {
-    return this.#buffered;
-  }
-
-  join(peer: VirtualSocket, over: () => void): void {
-    this.#peer = peer;
-    this.#over = over;
-  }
-
-  listen(events: MessageSocketEvents): void {
-    this.#events = events;
-    const early = this.#early;
-    this.#early = [];
-    for (const data of early) events.message(data);
-    if (this.#closed !== undefined) events.close(this.#closed.code, this.#closed.reason);
-  }
-
-  send(data: Uint8Array): void {
-    if (this.#closing || this.#closed !== undefined) return;
-    const copy = data.slice();
-    this.#buffered += copy.length;
-    this.#turns.post(() => {
-      this.#buffered -= copy.length;
-      this.#peer.#take(copy);
-      if (this.#buffered === 0 && this.#closed === undefined) this.#events?.drain();
-    });
-  }
-
-  close(code = 1000, reason = ""): void {
-    if (this.#closing || this.#closed !== undefined) return;
-    this.#closing = true;
-    this.#turns.post(() => {
-      this.#peer.end(code, reason);
-      this.end(code, reason);
-    });
-  }
-
-  terminate(): void {
-    if (this.#closed !== undefined) return;
-    this.#closing = true;
-    this.end(1006, "");
-    this.#turns.post(() => this.#peer.end(1006, ""));
-  }
-
-  #take(data: Uint8Array): void {
-    if (this.#closed !== undefined) return;
-    if (data.length > this.maxMessage) {
-      return this.close(1009, `a message was larger than ${this.maxMessage} bytes`);
-    }
-    if (this.#events === undefined) this.#early.push(data);
-    else this.#events.message(data);
-  }
-
-  end(code: number, reason: string): void {
-    if (this.#closed !== undefined) return;
-    this.#closed = { code, reason };
-    this.#buffered = 0;
-    this.#events?.close(code, reason);
-    this.#over();
   }
 }

@@ -19,6 +19,7 @@ import type {
   System,
 } from "../runtime/system/platform.ts";
 import { type Random, seeded } from "../runtime/system/random.ts";
+import { EventLoop } from "./event_loop.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 import { MicrotaskTurns } from "./turns.ts";
 import { VirtualNetwork } from "./virtual_network.ts";
@@ -32,7 +33,7 @@ export interface VirtualSystemOptions {
   /** Network of the process. Processes that share it can reach each other. @default {a new one} */
   readonly network?: VirtualNetwork;
   /** Files. Processes that share them see each other's files. @default {a new disk} */
-  readonly files?: VirtualFiles;
+  readonly files?: Files;
   /** Environment variables. @default {none} */
   readonly env?: Readonly<Record<string, string>>;
   /** Command-line arguments. @default {none} */
@@ -103,7 +104,7 @@ export class VirtualPlatform implements Platform {
   /** Directory for files that the user's programs keep. */
   readonly stateDirectory = "/home/user/.local/state";
   /** Files, in memory. */
-  readonly files: VirtualFiles;
+  readonly files: Files;
   /** Datagram sockets on the virtual network. */
   readonly datagrams: Datagrams;
   /** The virtual network. */
@@ -115,6 +116,8 @@ export class VirtualPlatform implements Platform {
   /** The exit code. `undefined` if the process did not ask to exit. */
   exitCode: number | undefined;
   readonly #env: Readonly<Record<string, string>>;
+  /** The event loop, if this process is part of a simulation. */
+  readonly #loop: EventLoop | undefined;
   readonly #turns = new MicrotaskTurns();
   readonly #signals: { readonly signal: StopSignal; readonly callback: () => void }[] = [];
 
@@ -124,13 +127,14 @@ export class VirtualPlatform implements Platform {
    * @param options The options of {@link createVirtualSystem}.
    */
   constructor(options: VirtualSystemOptions & { readonly clock: Clock }) {
+    this.#loop = options.clock instanceof EventLoop ? options.clock : undefined;
     this.hostname = options.hostname ?? "virtual";
     this.pid = options.pid ?? 1;
     this.isTerminal = options.terminal ?? false;
     this.args = options.args ?? [];
     this.files = options.files ?? new VirtualFiles(options.clock);
     this.network = options.network ?? new VirtualNetwork();
-    this.datagrams = { bind: (datagrams) => this.network.link.bind(this.hostname, datagrams) };
+    this.datagrams = { bind: (datagrams) => this.network.link.bind(this.hostname, datagrams, this.#loop) };
     this.#env = options.env ?? {};
   }
 
@@ -173,29 +177,31 @@ export class VirtualPlatform implements Platform {
     };
   }
 
-  /** Sets {@link exitCode}, unless it is set already. */
+  /** Sets {@link exitCode}, unless it is set already. A simulated process ends. */
   exit(code = 0): void {
     this.exitCode ??= code;
+    this.#loop?.crash();
   }
 
   /** Calls back after the microtasks that are due. */
   endOfTurn<A extends readonly unknown[]>(callback: (...args: A) => void, ...args: A): void {
-    this.#turns.post(() => callback(...args));
+    if (this.#loop === undefined) this.#turns.post(() => callback(...args));
+    else this.#loop.after(0, () => callback(...args));
   }
 
   /** Starts a host on the virtual network. */
   serve(options: HostOptions): Promise<Host> {
-    return this.network.serve(options);
+    return this.network.serve(options, this.#loop);
   }
 
   /** Opens a WebSocket over the virtual network. */
   dialWebSocket(url: string, options: DialWebSocketOptions): Promise<MessageSocket> {
-    return this.network.dialWebSocket(url, options);
+    return this.network.dialWebSocket(url, options, this.#loop);
   }
 
   /** Returns a `fetch` for the virtual network. It ignores keys and certificates, as the network has none. */
   fetchWith(): typeof globalThis.fetch {
-    return (input, init) => this.network.fetch(input, init);
+    return (input, init) => this.network.fetch(input, init, this.#loop);
   }
 }
 

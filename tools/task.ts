@@ -17,6 +17,7 @@ const FILES: Readonly<Record<string, string>> = {
   check: "tools/check.ts",
   build: "tools/build.ts",
   bench: "bench/main.ts",
+  simulate: "tools/simulate.ts",
   servers: "tools/servers/main.ts",
 };
 

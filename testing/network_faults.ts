@@ -1,0 +1,128 @@
+/**
+ * What happens to packets between simulated processes: latency, loss, duplication and partitions.
+ *
+ * @module
+ */
+
+import type { Clock } from "../runtime/system/clock.ts";
+import type { Random } from "../runtime/system/random.ts";
+import type { EventLoop } from "./event_loop.ts";
+
+/** The quality of a simulated network. */
+export interface NetworkConditions {
+  /** Shortest and longest time that a packet takes, in ms. @default {[0.1, 1]} */
+  readonly latency?: readonly [min: number, max: number];
+  /** Share of packets that are lost, from 0 to 1. Connections send them again, as TCP does. @default {0} */
+  readonly loss?: number;
+  /** Share of datagrams that arrive twice, from 0 to 1. @default {0} */
+  readonly duplication?: number;
+}
+
+/** One direction of a connection. It keeps the order, and loses nothing. */
+export interface Channel {
+  /** Runs `arrive` in the receiving process. `data` is what was sent, for the fingerprint of the run. */
+  post(arrive: () => void, data?: Uint8Array | string): void;
+  /** Like `post`, but the operating system sends it, also for a process that has crashed. */
+  reset(arrive: () => void): void;
+}
+
+/** Options of {@link NetworkFaults}. */
+export interface NetworkFaultsOptions {
+  /** The clock that all processes share. */
+  readonly clock: Clock;
+  /** Decides what happens to each packet. */
+  readonly random: Random;
+  /** Called for each packet that arrives. */
+  readonly arrived: (from: EventLoop, to: EventLoop, data: Uint8Array | string) => void;
+}
+
+/** TCP's first and longest wait before it sends a packet again, in ms, as on Linux. */
+const RETRANSMIT = { min: 200, max: 120_000 };
+
+/** Delays, loses and duplicates packets. */
+export class NetworkFaults {
+  readonly #options: NetworkFaultsOptions;
+  readonly #partitions = new Set<ReadonlySet<string>>();
+  #conditions: Required<NetworkConditions> = { latency: [0.1, 1], loss: 0, duplication: 0 };
+
+  /** Creates a fast network that loses nothing. */
+  constructor(options: NetworkFaultsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Changes the given conditions.
+   *
+   * @throws {RangeError} If a value is out of range.
+   */
+  set(conditions: NetworkConditions): void {
+    const next = { ...this.#conditions, ...conditions };
+    for (const name of ["loss", "duplication"] as const) {
+      if (next[name] >= 0 && next[name] <= 1) continue;
+      throw new RangeError(`${name} must be from 0 to 1: current value is ${next[name]}`);
+    }
+    const { 0: min, 1: max } = next.latency;
+    if (!(min >= 0 && max >= min && Number.isFinite(max))) {
+      throw new RangeError(
+        `latency must be [min, max] in ms: current value is ${JSON.stringify(next.latency)}`,
+      );
+    }
+    this.#conditions = next;
+  }
+
+  /** Separates these processes or machines from all others. Returns a function that ends the partition. */
+  partition(names: readonly string[]): () => void {
+    const side = new Set(names);
+    this.#partitions.add(side);
+    return () => void this.#partitions.delete(side);
+  }
+
+  /** Sends a datagram. It may be lost, arrive twice, or overtake another one. */
+  datagram(from: EventLoop, to: EventLoop, data: Uint8Array, arrive: () => void): void {
+    const { clock, random, arrived } = this.#options;
+    if (from.crashed) return;
+    for (let copies = random.next() < this.#conditions.duplication ? 2 : 1; copies > 0; copies--) {
+      clock.after(this.#latency(), () => {
+        if (this.#loses(from, to)) return;
+        arrived(from, to, data);
+        to.handle(arrive);
+      });
+    }
+  }
+
+  /** Opens one direction of a connection. A lost packet delays all that follow it. */
+  channel(from: EventLoop, to: EventLoop): Channel {
+    const { clock, arrived } = this.#options;
+    const queue: { readonly due: number; readonly data: Uint8Array | string; arrive(): void }[] = [];
+    const schedule = () =>
+      clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attempt(RETRANSMIT.min));
+    const attempt = (wait: number) => {
+      if (to.crashed) return void queue.splice(0);
+      if (this.#loses(from, to)) {
+        return void clock.after(wait, () => attempt(Math.min(2 * wait, RETRANSMIT.max)));
+      }
+      const { data, arrive } = queue.shift()!;
+      if (queue.length > 0) schedule();
+      arrived(from, to, data);
+      to.handle(arrive);
+    };
+    const send = (arrive: () => void, data: Uint8Array | string = "") => {
+      if (queue.push({ due: clock.now() + this.#latency(), data, arrive }) === 1) schedule();
+    };
+    return { post: (arrive, data) => from.crashed ? undefined : send(arrive, data), reset: send };
+  }
+
+  #latency(): number {
+    const [min, max] = this.#conditions.latency;
+    return min + (max - min) * this.#options.random.next();
+  }
+
+  #loses(from: EventLoop, to: EventLoop): boolean {
+    for (const side of this.#partitions) {
+      if ((side.has(from.name) || side.has(from.machine)) !== (side.has(to.name) || side.has(to.machine))) {
+        return true;
+      }
+    }
+    return this.#options.random.next() < this.#conditions.loss;
+  }
+}

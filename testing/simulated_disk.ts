@@ -1,0 +1,126 @@
+/**
+ * The disk of a simulated machine. Operations take time, so that a process can crash between two of them.
+ *
+ * @module
+ */
+
+import { type Clock, sleep } from "../runtime/system/clock.ts";
+import type { SqlDatabase } from "../runtime/system/database.ts";
+import { uuid } from "../runtime/system/entropy.ts";
+import type { Files, System } from "../runtime/system/platform.ts";
+import type { Random } from "../runtime/system/random.ts";
+import type { EventLoop } from "./event_loop.ts";
+import { VirtualFiles } from "./virtual_platform.ts";
+
+/** Options of {@link SimulatedDisk}. */
+export interface SimulatedDiskOptions {
+  /** The clock that all processes share. */
+  readonly clock: Clock;
+  /** Decides how long each operation takes. */
+  readonly random: Random;
+  /** The real machine, for SQLite. */
+  readonly real: System;
+  /** Stops the virtual time while real work runs. */
+  readonly outside: <T>(work: Promise<T>) => Promise<T>;
+}
+
+/** Longest time that an operation takes, in ms. */
+const LATENCY = 2;
+
+/** Files in memory, and SQLite databases in temporary files. Disposing it deletes those. */
+export class SimulatedDisk implements AsyncDisposable {
+  readonly #options: SimulatedDiskOptions;
+  readonly #files: VirtualFiles;
+  readonly #databases = new Map<string, { readonly path: string; readonly watchers: Set<() => void> }>();
+
+  /** Creates an empty disk. */
+  constructor(options: SimulatedDiskOptions) {
+    this.#options = options;
+    this.#files = new VirtualFiles(options.clock);
+  }
+
+  /** Returns the files as one process sees them. */
+  filesOf(loop: EventLoop): Files {
+    const files = this.#files;
+    return {
+      read: (path) => this.#slowly(loop, () => files.read(path)),
+      writeAtomic: (path, data, options) => this.#slowly(loop, () => files.writeAtomic(path, data, options)),
+      list: (path) => this.#slowly(loop, () => files.list(path)),
+      stat: (path) => this.#slowly(loop, () => files.stat(path)),
+      makeDirectory: (path, options) => this.#slowly(loop, () => files.makeDirectory(path, options)),
+      remove: (path) => this.#slowly(loop, () => files.remove(path)),
+      watch: (path, changed) => this.#watch(loop, changed, (notify) => files.watch(path, notify)),
+    };
+  }
+
+  /** Opens a database for a process. A crash closes it without a commit. */
+  async openDatabase(loop: EventLoop, name: string): Promise<SqlDatabase> {
+    const { real: { platform, entropy }, outside } = this.#options;
+    const directory = `${platform.runtimeDirectory}/simulations`;
+    const file = this.#databases.get(name) ??
+      { path: `${directory}/${uuid(entropy)}.db`, watchers: new Set() };
+    this.#databases.set(name, file);
+    const { database, forget } = await outside((async () => {
+      await platform.files!.makeDirectory(directory, { mode: 0o700 });
+      const database = await platform.openDatabase!(file.path);
+      return { database, forget: loop.onCrash(() => abandon(database)) };
+    })());
+    await this.#wait(loop);
+    return {
+      exec: (sql) => database.exec(sql),
+      prepare: (sql) => database.prepare(sql),
+      sync: () => this.#wait(loop),
+      notify: () => file.watchers.forEach((notify) => notify()),
+      watch: (changed) =>
+        this.#watch(loop, changed, (notify) => {
+          file.watchers.add(notify);
+          return { [Symbol.dispose]: () => void file.watchers.delete(notify) };
+        }),
+      replaced: () => false,
+      close() {
+        forget();
+        database.close();
+      },
+    };
+  }
+
+  /** Deletes the databases. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const { path } of this.#databases.values()) {
+      for (const suffix of ["", "-wal", "-shm"]) {
+        await this.#options.real.platform.files!.remove(path + suffix);
+      }
+    }
+  }
+
+  /** Waits before and after: a result may be out of date when the process gets it. */
+  async #slowly<T>(loop: EventLoop, operation: () => Promise<T>): Promise<T> {
+    await this.#wait(loop);
+    return await operation().finally(() => this.#wait(loop));
+  }
+
+  #wait(loop: EventLoop): Promise<void> {
+    return sleep(loop, LATENCY / 2 * this.#options.random.next());
+  }
+
+  #watch(
+    loop: EventLoop,
+    changed: (name?: string) => void,
+    start: (notify: (name?: string) => void) => Disposable,
+  ): Disposable {
+    let open = true;
+    const watch = start((name) => void loop.after(LATENCY / 2, () => open && changed(name)));
+    const stop = () => {
+      open = false;
+      watch[Symbol.dispose]();
+    };
+    loop.onCrash(stop);
+    return { [Symbol.dispose]: stop };
+  }
+}
+
+/** SQLite keeps a closed connection and its locks while prepared statements exist, so roll back first. */
+function abandon(database: SqlDatabase): void {
+  database.exec("SAVEPOINT crash; ROLLBACK");
+  database.close();
+}

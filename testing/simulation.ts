@@ -1,0 +1,298 @@
+/**
+ * One run of a simulated system: its processes, its network and its faults.
+ *
+ * @module
+ */
+
+import { type Clock, sleep } from "../runtime/system/clock.ts";
+import type { StopSignal, System } from "../runtime/system/platform.ts";
+import { below, type Random, seeded } from "../runtime/system/random.ts";
+import { EventLoop } from "./event_loop.ts";
+import { type NetworkConditions, NetworkFaults } from "./network_faults.ts";
+import { SimulatedDisk } from "./simulated_disk.ts";
+import { VirtualClock } from "./virtual_clock.ts";
+import { VirtualNetwork } from "./virtual_network.ts";
+import { createVirtualSystem, type VirtualSystem } from "./virtual_platform.ts";
+
+/** Options of {@link Simulation.spawn}. */
+export interface SpawnOptions {
+  /** Its machine. Processes on one machine share a disk, an IP address and loopback. @default {"virtual"} */
+  readonly machine?: string;
+  /** Environment variables. @default {none} */
+  readonly env?: Readonly<Record<string, string>>;
+  /** Command-line arguments. @default {none} */
+  readonly args?: readonly string[];
+}
+
+/** A process in a simulation. */
+export interface SimulatedProcess<T = unknown> {
+  /** Its name. */
+  readonly name: string;
+  /** What its main function returns, since the last start. It never resolves if the process crashes before. */
+  readonly result: Promise<T>;
+  /** `false` after a crash or an exit, until it is restarted. */
+  readonly running: boolean;
+  /** What it has logged since its last start. */
+  readonly stderr: string;
+  /** Ends it, as `kill -9` does: timers stop, sockets are reset, and open transactions roll back. */
+  crash(): void;
+  /** Crashes it if it is running, and runs its main function again. Files and databases stay. */
+  restart(): void;
+  /** Blocks its event loop for `ms`, as a long computation or `SIGSTOP` does. */
+  block(ms: number): void;
+  /** Sends it a signal. A process that has no listener for it ends. */
+  signal(signal: StopSignal): void;
+}
+
+/** How a run ended. */
+export interface SimulationResult {
+  /** Its seed. */
+  readonly seed: number;
+  /** A hash of all packets, faults and notes, with their times. Equal runs have equal fingerprints. */
+  readonly fingerprint: string;
+  /** Its faults and notes, each with its time. */
+  readonly history: readonly string[];
+  /** What was thrown; `undefined` if the run passed. */
+  readonly failure: { readonly error: unknown } | undefined;
+}
+
+/** Starts processes, causes faults, and throws if the system misbehaves. */
+export type World = (simulation: Simulation) => unknown;
+
+/** Timers at one point in time that count as an endless loop. */
+const MAX_STEPS_AT_ONCE = 1_000_000;
+
+/** What a {@link World} works with. `simulate` creates one for each seed. */
+export class Simulation {
+  /** The seed of this run. */
+  readonly seed: number;
+  /** Random numbers for the world's own decisions. */
+  readonly random: Random;
+  readonly #clock = new VirtualClock();
+  readonly #start = this.#clock.now();
+  readonly #real: System;
+  readonly #faults: NetworkFaults;
+  readonly #network: VirtualNetwork;
+  readonly #disks = new Map<string, SimulatedDisk>();
+  readonly #names = new Set<string>();
+  readonly #loops: EventLoop[] = [];
+  readonly #history: string[] = [];
+  readonly #outside: Promise<unknown>[] = [];
+  #hash = 0x811c9dc5;
+  #failure: SimulationResult["failure"];
+
+  /** @param real The real machine, for its event loop and SQLite. */
+  constructor(seed: number, real: System) {
+    this.seed = seed;
+    this.random = seeded(seed);
+    this.#real = real;
+    this.#faults = new NetworkFaults({
+      clock: this.#clock,
+      random: seeded(this.#nextSeed()),
+      arrived: (from, to, data) => this.#record(from.name, to.name, data),
+    });
+    this.#network = new VirtualNetwork(this.#faults);
+  }
+
+  /** The world's clock. Code in a process uses the clock of its `system`, which stops when the process does. */
+  get clock(): Clock {
+    return this.#clock;
+  }
+
+  /** Virtual time since the start, in ms. */
+  get elapsed(): number {
+    return this.#clock.now() - this.#start;
+  }
+
+  /** Waits for `ms` of virtual time. */
+  sleep(ms: number): Promise<void> {
+    return sleep(this.#clock, ms);
+  }
+
+  /** Returns a random number from `min` to `max`. */
+  between(min: number, max: number): number {
+    return min + (max - min) * this.random.next();
+  }
+
+  /** Returns a random item. @throws {RangeError} If there is none. */
+  pick<T>(items: readonly T[]): T {
+    if (items.length === 0) throw new RangeError("Cannot pick from an empty list");
+    return items[below(this.random, items.length)]!;
+  }
+
+  /** Adds a line to the history, which a failure shows, and to the fingerprint. */
+  note(text: string): void {
+    this.#history.push(`${this.elapsed.toFixed(1).padStart(9)} ms  ${text}`);
+    this.#record(text);
+  }
+
+  /** Returns the IP address of a machine. */
+  addressOf(machine: string): string {
+    return this.#network.link.addressOf(machine);
+  }
+
+  /** Changes latency, loss or duplication between all processes. @throws {RangeError} If a value is out of range. */
+  setNetwork(conditions: NetworkConditions): void {
+    this.#faults.set(conditions);
+    this.note(`network ${JSON.stringify(conditions)}`);
+  }
+
+  /**
+   * Separates processes or machines from all others. Their connections stall, and their datagrams are lost.
+   *
+   * @returns A function that ends the partition.
+   * @throws {RangeError} If no process or machine has one of the names.
+   */
+  partition(...names: readonly string[]): () => void {
+    const unknown = names.find((name) => !this.#names.has(name) && !this.#disks.has(name));
+    if (unknown !== undefined) throw new RangeError(`No process or machine is called "${unknown}"`);
+    const heal = this.#faults.partition(names);
+    this.note(`partition ${names.join(", ")}`);
+    return () => {
+      heal();
+      this.note(`heal ${names.join(", ")}`);
+    };
+  }
+
+  /** Stops the virtual time until real work has ended, such as an `import()` or a call of `crypto.subtle`. */
+  async outside<T>(work: Promise<T>): Promise<T> {
+    this.#outside.push(work.catch(() => {}));
+    await this.sleep(0);
+    return await work;
+  }
+
+  /**
+   * Starts a process. It continues to run after `main` has returned. If `main` throws, the run fails.
+   *
+   * @param main Pass its `system` to `createService` or `connect`.
+   * @throws {RangeError} If the name is in use.
+   */
+  spawn<T>(
+    name: string,
+    main: (system: System) => T | Promise<T>,
+    options: SpawnOptions = {},
+  ): SimulatedProcess<T> {
+    if (this.#names.has(name)) throw new RangeError(`A process is already called "${name}"`);
+    this.#names.add(name);
+    const start = () => {
+      const loop = new EventLoop(this.#clock, { name, machine: options.machine ?? "virtual" });
+      const system = this.#systemOf(loop, options);
+      const result = sleep(loop, 0).then(() => main(system));
+      result.catch((error) => loop.crashed || (this.#failure ??= { error }));
+      return { loop, result, platform: system.platform };
+    };
+    let run = start();
+    return {
+      name,
+      get result() {
+        return run.result;
+      },
+      get running() {
+        return !run.loop.crashed;
+      },
+      get stderr() {
+        return run.platform.stderr;
+      },
+      crash: () => {
+        this.note(`crash ${name}`);
+        run.loop.crash();
+      },
+      restart: () => {
+        this.note(`restart ${name}`);
+        run.loop.crash();
+        run = start();
+      },
+      block: (ms) => {
+        this.note(`block ${name} for ${Math.round(ms)} ms`);
+        run.loop.block(ms);
+      },
+      signal: (signal) => {
+        this.note(`${signal} to ${name}`);
+        const { loop, platform } = run;
+        loop.handle(() => platform.raise(signal) === 0 && loop.crash());
+      },
+    };
+  }
+
+  /**
+   * Runs a world to its end, then ends all processes. `simulate` calls this.
+   *
+   * @param timeout Virtual time after which the run fails, in ms.
+   */
+  async run(world: World, timeout: number): Promise<SimulationResult> {
+    let done = false;
+    this.sleep(0).then(() => world(this)).then(() => done = true, (error) => this.#failure ??= { error });
+    try {
+      for (let steps = 0; !done && this.#failure === undefined;) {
+        const before = this.elapsed;
+        if (!this.#clock.step()) {
+          throw new Error("The world waits, but no timer or packet is left to wake it");
+        }
+        if (this.elapsed > timeout) {
+          throw new Error(`The world did not end within ${timeout} ms of virtual time`);
+        }
+        steps = this.elapsed === before ? steps + 1 : 0;
+        if (steps > MAX_STEPS_AT_ONCE) {
+          throw new Error("The time stands still: timers of 0 ms set each other");
+        }
+        // A real turn of the event loop runs all microtasks, however many each runtime needs.
+        await new Promise<void>((resolve) => this.#real.platform.endOfTurn(resolve));
+        while (this.#outside.length > 0) await this.#outside.pop();
+      }
+    } catch (error) {
+      this.#failure ??= { error };
+    }
+    this.#record("end");
+    for (const loop of this.#loops) loop.crash();
+    for (const disk of this.#disks.values()) await disk[Symbol.asyncDispose]();
+    const fingerprint = (this.#hash >>> 0).toString(16).padStart(8, "0");
+    return { seed: this.seed, fingerprint, history: this.#history, failure: this.#failure };
+  }
+
+  #systemOf(loop: EventLoop, { env = {}, args = [] }: SpawnOptions): VirtualSystem {
+    const { machine } = loop;
+    const disk = this.#disks.get(machine) ?? new SimulatedDisk({
+      clock: this.#clock,
+      random: seeded(this.#nextSeed()),
+      real: this.#real,
+      outside: (work) => this.outside(work),
+    });
+    this.#disks.set(machine, disk);
+    const pid = this.#loops.push(loop);
+    const address = this.addressOf(machine);
+    const system = createVirtualSystem({
+      clock: loop,
+      seed: this.#nextSeed(),
+      network: this.#network,
+      files: disk.filesOf(loop),
+      hostname: machine,
+      pid,
+      env,
+      args,
+    });
+    Object.assign(
+      system.platform,
+      {
+        ownAddress: () => address,
+        openDatabase: (path) => disk.openDatabase(loop, path),
+        processes: { own: `${pid}`, hasEnded: (id) => this.#loops[Number(id) - 1]?.crashed === true },
+      } satisfies Partial<System["platform"]>,
+    );
+    return system;
+  }
+
+  #nextSeed(): number {
+    return below(this.random, 2 ** 32);
+  }
+
+  /** Adds the time and the parts to the fingerprint, with FNV-1a. */
+  #record(...parts: readonly (Uint8Array | string)[]): void {
+    let hash = Math.imul(this.#hash ^ (this.elapsed * 1000), 0x01000193);
+    for (const part of parts) {
+      for (let i = 0; i < part.length; i++) {
+        hash = Math.imul(hash ^ (typeof part === "string" ? part.charCodeAt(i) : part[i]!), 0x01000193);
+      }
+    }
+    this.#hash = hash;
+  }
+}

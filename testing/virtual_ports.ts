@@ -1,0 +1,94 @@
+/**
+ * The open ports of a virtual network, and connections to them.
+ *
+ * @module
+ */
+
+import { EventLoop } from "./event_loop.ts";
+import type { Channel } from "./network_faults.ts";
+import type { VirtualLink } from "./virtual_link.ts";
+
+/** A port that is open. */
+export interface OpenPort<T> {
+  /** What listens there. */
+  readonly listener: T;
+  /** Its process, in a simulation. */
+  readonly loop: EventLoop | undefined;
+}
+
+/** Both directions of a connection between simulated processes. */
+export interface Route {
+  /** To the server. */
+  readonly out: Channel;
+  /** To the client. */
+  readonly back: Channel;
+  /** The client's process. */
+  readonly client: EventLoop;
+  /** The server's process. */
+  readonly server: EventLoop;
+}
+
+/** Listeners by `host:port`. In a simulation, each machine has its own ports and its own loopback. */
+export class VirtualPorts<T> {
+  readonly #link: VirtualLink;
+  readonly #open = new Map<string, OpenPort<T>>();
+
+  /** @param link Knows the machines' addresses. */
+  constructor(link: VirtualLink) {
+    this.#link = link;
+  }
+
+  /** Opens a port. Returns a function that closes it, or `undefined` if the port is in use. */
+  open(address: string, port: OpenPort<T>): (() => void) | undefined {
+    const key = `${port.loop?.machine ?? ""} ${address}`;
+    if (this.#open.has(key)) return undefined;
+    this.#open.set(key, port);
+    const close = () => void (this.#open.get(key) === port && this.#open.delete(key));
+    port.loop?.onCrash(close);
+    return close;
+  }
+
+  /** Returns the port that a process reaches at an address. */
+  find(address: string, from: EventLoop | undefined): OpenPort<T> | undefined {
+    if (from === undefined) return this.#open.get(` ${address}`);
+    const machine = this.#machineAt(address, from);
+    return this.#open.get(`${machine} ${address}`) ??
+      this.#open.get(`${machine} 0.0.0.0${address.slice(address.lastIndexOf(":"))}`);
+  }
+
+  /**
+   * Connects a simulated process to an address. It takes a round trip, and does not resolve during a partition.
+   *
+   * @returns `undefined` if the connection is refused.
+   */
+  connect(address: string, client: EventLoop): Promise<{ listener: T; route: Route } | undefined> {
+    const faults = this.#link.faults!;
+    const machine = this.#machineAt(address, client);
+    // The operating system accepts or refuses, also while the process is blocked.
+    const kernel = new EventLoop(client, {
+      name: this.find(address, client)?.loop?.name ?? machine,
+      machine,
+    });
+    return new Promise((resolve) =>
+      faults.channel(client, kernel).post(() => {
+        const port = this.find(address, client);
+        faults.channel(kernel, client).post(() => {
+          if (port === undefined || port !== this.find(address, client)) return resolve(undefined);
+          const server = port.loop!;
+          const route = {
+            client,
+            server,
+            out: faults.channel(client, server),
+            back: faults.channel(server, client),
+          };
+          resolve({ listener: port.listener, route });
+        });
+      }, address)
+    );
+  }
+
+  #machineAt(address: string, from: EventLoop): string {
+    const host = address.slice(0, address.lastIndexOf(":"));
+    return host === "127.0.0.1" || host === "localhost" ? from.machine : this.#link.machineAt(host) ?? host;
+  }
+}
