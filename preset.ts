@@ -33,6 +33,7 @@ export const BUILT_IN: BuiltIn = {
       memory: () => import("./runtime/broker/memory.ts"),
     },
     transport: {
+      grpc: () => import("./runtime/transport/grpc/grpc.ts"),
       http: () => import("./runtime/transport/http/http.ts"),
       mucp: () => import("./runtime/transport/mucp/mucp.ts"),
       nats: () => import("./runtime/transport/nats/nats.ts"),
@@ -47,7 +48,7 @@ export const BUILT_IN: BuiltIn = {
     if (name === "memory") return "memory";
     return name === "file" && openDatabase !== undefined ? "sqlite" : "http";
   },
-  sharedPort: ["ws", "http", "mucp"],
+  sharedPort: ["ws", "http", "mucp", "grpc"],
 };
 
 const runtime = globalThis as {

@@ -205,7 +205,7 @@ class VirtualHost implements Host {
       & { readonly address: string; readonly maxMessage: number; readonly closed: () => void }
       & Pick<HostOptions, "onUnserved">,
   ) {
-    this.mounts = new Mounts({ raw: false, onUnserved: options.onUnserved });
+    this.mounts = new Mounts({ onUnserved: options.onUnserved });
     this.addresses = [options.address];
     this.maxMessage = options.maxMessage;
     this.#closed = options.closed;

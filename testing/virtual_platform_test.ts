@@ -11,7 +11,6 @@ testHost("virtual", {
   serve: (options) => network.serve(options),
   dial: (url, options) => network.dialWebSocket(url, options),
   fetch: (url, init) => network.fetch(url, init),
-  raw: false,
 });
 
 describe("virtual platform", () => {

@@ -7,7 +7,6 @@ import { testClientCertificates, testMachineHost } from "../testing/conformance/
 import { ownSystem, runtime } from "../testing/conformance/own_adapter.ts";
 
 const { platform, clock } = ownSystem();
-const raw = runtime === "node";
 const duplex = runtime !== "deno";
 // What Deno.serve of this version cannot do, the net host does for the platform.
 const deno = runtime === "deno" ? await import("../adapters/deno/host.ts") : undefined;
@@ -21,24 +20,20 @@ const serve = (options: HostOptions) =>
 testMachineHost(`of ${runtime}, dialled by ${runtime}`, {
   serve,
   dial: (url, options) => platform.dialWebSocket(url, options),
-  raw,
   duplex,
   keeps,
 });
 testMachineHost(`of ${runtime}, dialled with ws`, {
   serve,
   dial: dialWs,
-  raw,
   duplex,
   keeps,
 });
 testMachineHost(`net, dialled by ${runtime}`, {
   serve: (options) => serveNet(options),
   dial: (url, options) => platform.dialWebSocket(url, options),
-  raw: true,
 });
 testClientCertificates(`as ${runtime} serves them`, {
   serve: (options) => platform.serve(options),
   dial: (url, options) => platform.dialWebSocket(url, options),
-  raw: true,
 });

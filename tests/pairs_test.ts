@@ -77,7 +77,7 @@ for (const runtime of RUNTIMES) {
     test("the banner shows address, registry, broker, endpoints and topics", () => {
       const said = server.stderr;
       assert.match(said, /pair 1\.0\.0/);
-      assert.match(said, /address +127\.0\.0\.1:\d+ \(muon\.v1, connect, mucp\)/);
+      assert.match(said, /address +127\.0\.0\.1:\d+ \(muon\.v1, connect, mucp(, grpc)?\)/);
       assert.match(said, /registry +file/);
       assert.match(said, /broker +sqlite/);
       assert.match(said, /endpoint +pair Pair\.Hello +idempotent/);

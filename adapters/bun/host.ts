@@ -220,7 +220,7 @@ class BunHost implements Host {
   constructor(clock: Clock, options: HostOptions) {
     this.#clock = clock;
     this.#report = reporter(options);
-    this.#mounts = new Mounts({ raw: false, onUnserved: options.onUnserved });
+    this.#mounts = new Mounts({ onUnserved: options.onUnserved });
   }
 
   listensOn(server: BunServer<Data>): void {

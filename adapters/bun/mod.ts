@@ -51,9 +51,9 @@ export function createSystem(options: SystemOptions = {}): System {
     endOfTurn,
     captureContext,
     // `Bun.serve` checks client certificates but does not report whose they are, and cannot renew its own. The net host
-    // can do both. It is loaded only when needed, as it slows down the start.
+    // can do both, and gRPC. It is loaded only when needed, as it slows down the start.
     serve: async (host) =>
-      host.tls?.clientCa === undefined && host.tls?.renewable !== true
+      host.http2 !== true && host.tls?.clientCa === undefined && host.tls?.renewable !== true
         ? serveBun(host, { clock })
         : (await import("../node/net_host.ts")).serveNet(host, { clock }),
     dialWebSocket: (url, dial) => dialBun(url, { ...dial, clock }),

@@ -129,7 +129,7 @@ class DenoHost implements Host {
     readonly report: Report;
     readonly onUnserved: HostOptions["onUnserved"];
   }) {
-    this.#mounts = new Mounts({ raw: false, onUnserved: options.onUnserved });
+    this.#mounts = new Mounts({ onUnserved: options.onUnserved });
     this.#report = options.report;
     this.#clock = options.clock;
     this.#maxMessage = options.maxMessage;

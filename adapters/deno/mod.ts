@@ -52,11 +52,11 @@ export function createSystem(options: SystemOptions = {}): System {
     captureContext,
     // Makes single calls faster on Deno, but not on Bun and Node.
     prompt: true,
-    // `Deno.serve` silently ignores client certificates and cannot renew its own. The net host can do both. It is
-    // loaded only when needed, as it slows down the start.
+    // `Deno.serve` silently ignores client certificates and cannot renew its own. The net host can do both, and gRPC.
+    // It is loaded only when needed, as it slows down the start.
     serve: async (host) => {
       if (
-        host.tls?.clientCa === undefined && host.tls?.renewable !== true &&
+        host.http2 !== true && host.tls?.clientCa === undefined && host.tls?.renewable !== true &&
         keepsConnections(Deno.version.deno)
       ) return serveDeno(host, { clock });
       await prepareWs();

@@ -9,7 +9,7 @@ import type { IncomingMessage } from "node:http";
 import type { BareHeaders, BareRequest, BareSignal } from "../../runtime/system/host.ts";
 import { pathOfTarget } from "../../runtime/system/request_path.ts";
 import { concat } from "../../runtime/util/bytes.ts";
-import { Departure } from "./abort_event.ts";
+import { Departure } from "../../runtime/system/abort_event.ts";
 import { bodyOf } from "./http_bridge.ts";
 
 /** A request. The same object serves as its headers and its signal. */

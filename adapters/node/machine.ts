@@ -123,6 +123,7 @@ function machinePlatform(
       const { importModule } = await import("./import_module.ts");
       return await importModule(specifier, { conditions: [own.runtime, "node"], importMapped });
     },
+    dialSocket: async (address, dial) => (await import("./byte_socket.ts")).dialSocket(address, dial),
     serve(host) {
       // Only a server continues when nobody reads its output. A client ends, as in `client | head`.
       surviveLostOutput();

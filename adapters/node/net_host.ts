@@ -1,6 +1,6 @@
 /**
- * The net host: one port for HTTP/1.1, WebSockets and raw connections, over `node:net` or `node:tls`. It runs on Node,
- * Deno and Bun. Node always uses it. Deno and Bun use it for client certificates and raw connections.
+ * The net host: one port for HTTP/1.1, HTTP/2 and WebSockets, over `node:net` or `node:tls`. It runs on Node, Deno and
+ * Bun. Node always uses it. Deno and Bun use it for client certificates and gRPC.
  *
  * @module
  */
@@ -26,14 +26,14 @@ import { BACKLOG, LONGEST_HEAD } from "../web/bounds.ts";
 import { broken, type Report, reporter } from "../web/report.ts";
 import { NodeRequest } from "./bare_request.ts";
 import { headOf, sendAnswer, sendResponse, toRequest } from "./http_bridge.ts";
-import { peekHead } from "./peek.ts";
+import { peekVersion } from "./peek.ts";
 import {
   type FastPath,
   type FastPathConnection,
   type FastPathHost,
   serveShortRequests,
 } from "./http_fast_path/fast_path.ts";
-import { streamOf } from "./byte_stream.ts";
+import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
 import { WsSocket } from "./ws_socket.ts";
 
@@ -63,7 +63,7 @@ interface Connection extends FastPathConnection {
   requests: number;
   /** Serves the connection until a request needs `node:http`. */
   fastPath: FastPath | undefined;
-  /** Whether it has become a WebSocket or a raw connection. */
+  /** Whether it is a WebSocket or speaks HTTP/2. Those close themselves when they are idle. */
   detached: boolean;
 }
 
@@ -93,7 +93,7 @@ export async function serveNet(
       key: tls.key,
       allowHalfOpen: true,
       handshakeTimeout: FIRST_REQUEST,
-      ALPNProtocols: ["http/1.1"],
+      ALPNProtocols: ["h2", "http/1.1"],
       ...(tls.clientCa === undefined
         ? {}
         : { ca: tls.clientCa, requestCert: true, rejectUnauthorized: true }),
@@ -126,6 +126,7 @@ class NetHost implements Host {
   readonly #mounts: Mounts;
   #http: HttpServer | undefined;
   readonly #fastPath: FastPathHost;
+  readonly #http2: NetHttp2;
   readonly #raw = new Set<Socket>();
   readonly #connections = new Map<Duplex, Connection>();
   #server: Server | undefined;
@@ -143,8 +144,17 @@ class NetHost implements Host {
     this.#options = options;
     this.#clock = clock;
     this.#report = reporter(options);
-    this.#mounts = new Mounts({ raw: true, onUnserved: options.onUnserved });
+    this.#mounts = new Mounts({ onUnserved: options.onUnserved });
     const draining = () => this.#draining;
+    const { limits, tls } = options;
+    this.#http2 = new NetHttp2({
+      clock,
+      limits,
+      secure: tls !== undefined,
+      mounts: this.#mounts,
+      report: this.#report,
+      draining,
+    });
     this.#fastPath = {
       get draining() {
         return draining();
@@ -220,13 +230,17 @@ class NetHost implements Host {
       if (this.#connections.size === 0) this.#idle?.();
     });
     socket.setNoDelay(true);
-    if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
-    else if (this.#options.tls !== undefined) writeBytes(socket);
-    if (this.#mounts.takesConnections) this.#peek(connection);
-    else this.#serve(connection);
+    peekVersion(socket, (http2, first) => {
+      connection.detached = http2;
+      if (http2) return void this.#http2.accept(socket, connection.peer, first);
+      this.#serve(connection);
+      socket.emit("data", first);
+    });
   }
 
   #serve(connection: Connection): void {
+    if (process.versions.bun !== undefined) writeHeadsAsBytes(connection.socket);
+    else if (this.#options.tls !== undefined) writeBytes(connection.socket);
     connection.fastPath = serveShortRequests(connection, {
       host: this.#fastPath,
       leave: () => {
@@ -234,16 +248,6 @@ class NetHost implements Host {
         this.#http ??= this.#makeHttp();
         this.#http.emit("connection", connection.socket);
       },
-    });
-  }
-
-  #peek(connection: Connection): void {
-    const { socket, peer } = connection;
-    peekHead(socket, (head) => {
-      const protocol = head && this.#mounts.connection(head);
-      if (protocol === undefined) return this.#serve(connection);
-      connection.detached = true;
-      protocol.connection(streamOf(socket), peer);
     });
   }
 
@@ -354,8 +358,13 @@ class NetHost implements Host {
     }
   }
 
+  goAway(): Promise<void> {
+    return this.#http2.goAway();
+  }
+
   async drain(signal: AbortSignal): Promise<void> {
     this.#draining = true;
+    void this.goAway();
     await this.#takeWaiting(signal);
     this.#closed = true;
     this.#server?.close();

@@ -4,6 +4,6 @@ import { dialWs } from "./dial.ts";
 import { serveNet } from "./net_host.ts";
 
 // On whatever runtime this runs: the net host and ws are the same for all.
-const subject = { serve: (options: HostOptions) => serveNet(options), dial: dialWs, raw: true };
+const subject = { serve: (options: HostOptions) => serveNet(options), dial: dialWs };
 testMachineHost("net, dialled with ws", subject);
 testClientCertificates("net, dialled with ws", subject);

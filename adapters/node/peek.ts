@@ -1,61 +1,29 @@
 /**
- * Reads the first request of a connection and puts it back.
+ * Finds out which version of HTTP a client speaks.
  *
  * @module
  */
 
 import type { Socket } from "node:net";
-import type { RequestHead } from "../../runtime/system/host.ts";
-import { LONGEST_HEAD } from "../web/bounds.ts";
+import type { TLSSocket } from "node:tls";
 
-const END = "\r\n\r\n";
+/** How HTTP/2's preface begins. No request of HTTP/1.1 does. */
+const PREFACE = "PRI ";
 
-/**
- * Calls back with the head of the first request, or with `undefined` if it is not a request. All bytes are put back.
- * The preface of HTTP/2 counts as a request with method `PRI` and path `*`.
- */
-export function peekHead(socket: Socket, done: (head: RequestHead | undefined) => void): void {
-  const chunks: Uint8Array[] = [];
-  const read = (chunk: Uint8Array) => {
-    chunks.push(chunk);
-    const bytes = Buffer.concat(chunks);
-    const end = bytes.indexOf(END);
-    // `node:http` refuses longer heads.
-    if (end < 0 && bytes.length < LONGEST_HEAD && looksLikeRequest(bytes)) return;
+/** Reads the first bytes of a connection, and calls back with them and with whether the client speaks HTTP/2. */
+export function peekVersion(socket: Socket, done: (http2: boolean, first: Buffer) => void): void {
+  if ((socket as Partial<TLSSocket>).alpnProtocol === "h2") return done(true, Buffer.alloc(0));
+  let first: Buffer | undefined;
+  const read = (chunk: Buffer) => {
+    first = first === undefined ? chunk : Buffer.concat([first, chunk]);
+    const start = first.toString("latin1", 0, PREFACE.length);
+    if (start !== PREFACE && PREFACE.startsWith(start)) return;
     socket.off("data", read);
     socket.off("end", gone);
-    socket.pause();
-    socket.unshift(bytes);
-    done(end < 0 ? undefined : parseHead(bytes.toString("latin1", 0, end)));
-    socket.resume();
+    done(start === PREFACE, first);
   };
   // The client closed its side before it sent a request.
   const gone = (): void => void socket.destroy();
   socket.on("data", read);
   socket.on("end", gone);
-}
-
-/** Whether the bytes can be the start of a request: an upper-case method, then a space. */
-function looksLikeRequest(bytes: Uint8Array): boolean {
-  for (let i = 0; i < bytes.length && i < 32; i++) {
-    if (bytes[i] === 0x20) return i > 0;
-    if (bytes[i]! < 0x2d || bytes[i]! > 0x5a) return false;
-  }
-  return bytes.length < 32;
-}
-
-function parseHead(text: string): RequestHead | undefined {
-  const [first = "", ...lines] = text.split("\r\n");
-  const [method, path, version] = first.split(" ");
-  if (!method || !path || !version?.startsWith("HTTP/")) return undefined;
-  const headers = new Map<string, string>();
-  for (const line of lines) {
-    const colon = line.indexOf(":");
-    if (colon <= 0) continue;
-    const name = line.slice(0, colon).toLowerCase();
-    const value = line.slice(colon + 1).trim();
-    const before = headers.get(name);
-    headers.set(name, before === undefined ? value : `${before}, ${value}`);
-  }
-  return { method, path, header: (name) => headers.get(name) ?? null };
 }

@@ -14,6 +14,7 @@ import type { Pick } from "../selector/selector.ts";
 const SCHEMES: Readonly<Record<string, { transport: string; port: number; secure?: boolean }>> = {
   http: { transport: "http", port: 80 },
   https: { transport: "http", port: 443, secure: true },
+  grpcs: { transport: "grpc", port: 443, secure: true },
   ws: { transport: "ws", port: 80 },
   wss: { transport: "ws", port: 443, secure: true },
 };

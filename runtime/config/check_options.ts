@@ -56,6 +56,7 @@ const TYPES: Readonly<
   maxConcurrentCalls: "number",
   insecure: "boolean",
   ops: "boolean",
+  grpc: "boolean",
   onUnobservedError: "function",
   environment: "boolean",
   renewTls: "function",

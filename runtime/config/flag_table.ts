@@ -205,6 +205,12 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   client_pool_ttl: { sets: "unused", kind: "duration", mesh: true, unused: ONE_LINK, help: "No effect" },
   client: { sets: "unused", kind: "text", mesh: true, unused: ONE_SERVER, help: "No effect" },
   server: { sets: "unused", kind: "text", unused: ONE_SERVER, help: "No effect" },
+  enable_grpc: {
+    sets: "grpc",
+    kind: "boolean",
+    help: "Serve gRPC",
+    initial: "true on Node, or with a .proto service",
+  },
   enable_tls: {
     sets: "tlsEnabled",
     kind: "boolean",

@@ -88,6 +88,7 @@ const OPTIONS: Readonly<Record<string, readonly [text: string, option: string, v
   transport_address: ["h:2", "transportAddress", "h:2"],
   wait_for: ["catalog", "waitFor", ["catalog"]],
   wait_timeout: ["1m", "waitTimeout", 60_000],
+  enable_grpc: ["true", "grpc", true],
   insecure: ["true", "insecure", true],
   log_level: ["debug", "logLevel", "debug"],
   log_format: ["json", "logFormat", "json"],

@@ -242,6 +242,12 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
   /** Whether to serve `/healthz`, `/readyz` and `/metrics` on the service's port. @default {true} */
   readonly ops?: boolean;
   /**
+   * Whether to serve gRPC on the service's port. On Deno and Bun, this replaces the runtime's own HTTP server.
+   *
+   * @default {true on Node, with the transport `grpc`, or if a service comes from a `.proto` file}
+   */
+  readonly grpc?: boolean;
+  /**
    * Readiness checks by name, which `/readyz` runs. The service is not ready if one throws, returns `false` or takes
    * longer than a second. @default {{}}
    */
@@ -323,6 +329,7 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   interceptors: true,
   uses: true,
   ops: true,
+  grpc: true,
   checks: true,
   beforeStart: true,
   afterStart: true,

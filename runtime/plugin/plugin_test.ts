@@ -250,7 +250,7 @@ describe("where several settings choose a registry,", () => {
     assert.equal(plugin.registry, "acme");
     assert.equal(created[0]!.address, undefined, "Consul's address is not Acme's");
     assert.equal(plugin.log.match(/overrides/g)?.length, 1, plugin.log);
-    const both = { env: { MICRO_BROKER: "nats", MICRO_BROKER_ADDRESS: "n:1", MICRO_TRANSPORT: "grpc" } };
+    const both = { env: { MICRO_BROKER: "nats", MICRO_BROKER_ADDRESS: "n:1", MICRO_TRANSPORT: "quic" } };
     const system = createVirtualSystem();
     const { registry, stderr } = await play(both, {
       registry: "memory",

@@ -76,6 +76,12 @@ export class EndpointLookup {
     return this.#services.get(service)?.endpoints.get(endpoint) ?? this.#packages.get(service)?.get(endpoint);
   }
 
+  /** Whether the input of an endpoint is a stream; `undefined` if there is no such endpoint. */
+  takesStream(service: string, endpoint: string): boolean | undefined {
+    const definition = this.entry(service === "" ? this.serviceOf(endpoint) : service, endpoint)?.definition;
+    return definition && (definition.kind === "client" || definition.kind === "bidi");
+  }
+
   /**
    * Finds the endpoint and the codec of a call.
    *

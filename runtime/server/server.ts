@@ -382,7 +382,11 @@ export function createServer(options: ServerOptions): Server {
   return {
     accept: Object.assign(
       (call: IncomingCall) => call.ownContext === true ? accept(call) : inOwnContext(accept, call),
-      { serves: (service: string) => endpoints.serves(service), refused },
+      {
+        serves: (service: string) => endpoints.serves(service),
+        takesStream: (service: string, endpoint: string) => endpoints.takesStream(service, endpoint),
+        refused,
+      },
     ),
     debug: options.debug,
     unknown,

@@ -187,7 +187,7 @@ export class EdgeCore {
     const parts = assembler.parts(options);
     const { clock, entropy } = parts.system;
     this.#parts = parts;
-    this.#mounts = new Mounts({ raw: false, onUnserved: notFoundLogger(parts.log) });
+    this.#mounts = new Mounts({ onUnserved: notFoundLogger(parts.log) });
     this.#options = options;
     const outgoing = new MeshOfEachCall(() => new MeshCore(assembler.assemble(options, parts), options));
     const place = placeOf(options.advertise);

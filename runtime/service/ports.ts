@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { Host } from "../system/host.ts";
+import type { Host, Protocol } from "../system/host.ts";
 import { declareRoutes } from "../model/http_route.ts";
 import { LIMITS, limitsOf } from "../model/policy.ts";
 import type { CallHandler, Listener, ServedProtocol } from "../transport/transport.ts";
@@ -97,9 +97,12 @@ export class Ports {
     const { system, components, options, listen, open, tls, routes } = this.#options.how;
     const { platform } = system;
     const { transports, broker: { protocol: brokerProtocol }, log } = components;
+    const switchedOff: Protocol[] = [];
     for (const transport of transports) {
       const protocol = transport.protocol?.(accept);
-      if (protocol !== undefined) this.#protocols.push(protocol);
+      if (protocol?.name === "grpc" && !servesGrpc(this.#options.how)) {
+        switchedOff.push(withoutStreams(protocol));
+      } else if (protocol !== undefined) this.#protocols.push(protocol);
       else if (transport.listen !== undefined) {
         const listener = await until(signal, transport.listen(accept), dispose);
         own(listener);
@@ -107,9 +110,14 @@ export class Ports {
       }
     }
     // The broker comes first: it matches requests by their path alone, while transports also look at the headers.
-    const mounted = brokerProtocol === undefined
-      ? [...this.#protocols]
-      : [brokerProtocol, ...this.#protocols];
+    // gRPC comes before Connect, which has the same paths.
+    const http2 = this.#protocols.filter(needsHttp2);
+    const mounted = [
+      brokerProtocol ?? [],
+      switchedOff,
+      http2,
+      this.#protocols.filter((one) => !needsHttp2(one)),
+    ].flat();
     if (mounted.length > 0 || routes.length > 0 || open !== undefined) {
       if (options.ops !== false) mounted.push(createOps(ops()));
       const app = routes.length === 0 ? undefined : await createRoutes(routes, {
@@ -126,6 +134,8 @@ export class Ports {
       }
       const serve = platform.serve({
         ...listen,
+        http2: http2.length > 0,
+        limits: limitsOf(options.limits),
         maxMessage: Math.max(LIMITS.maxMessage, ...mounted.map((protocol) => protocol.maxMessage ?? 0)),
         report: (message, error) => log.error(message, { error }),
         onUnserved: notFoundLogger(log),
@@ -170,7 +180,12 @@ export class Ports {
   /** Refuses new calls. Resolves when all others are over, or at the signal. */
   async drainCalls(signal: AbortSignal): Promise<void> {
     const rest = this.#rest === undefined ? [] : [this.#rest];
-    await drainAll([...this.#protocols, ...this.#listeners, ...rest], signal);
+    // Calls that cross GOAWAY on the network are still served: not every gRPC client retries a refused one.
+    const told = until(signal, this.#host?.goAway?.() ?? Promise.resolve()).catch(() => {});
+    const protocols = this.#protocols.map((protocol) =>
+      needsHttp2(protocol) ? { drain: () => told.then(() => protocol.drain(signal)) } : protocol
+    );
+    await drainAll([...protocols, ...this.#listeners, ...rest], signal);
   }
 
   /** Stops accepting connections on the public port. Resolves when the existing ones are closed, or at the signal. */
@@ -182,6 +197,29 @@ export class Ports {
   async drainConnections(signal: AbortSignal): Promise<void> {
     await this.#host?.drain(signal);
   }
+}
+
+/** Whether a service serves gRPC. Only on Node does that cost nothing: Deno and Bun need another HTTP server for it. */
+export function servesGrpc(
+  { options, system, components: { transports }, handled }: PortsOptions["how"],
+): boolean {
+  const at = transports.findIndex(({ name }) => name === "grpc");
+  const wanted = at === 0 || system.platform.runtime === "node" ||
+    handled.some(({ definition }) => definition.type !== undefined);
+  return at >= 0 && (options.grpc ?? wanted);
+}
+
+function needsHttp2(protocol: Protocol): boolean {
+  return protocol.stream !== undefined;
+}
+
+/** Returns the part of gRPC that tells clients how to switch it on. */
+function withoutStreams(protocol: Protocol): Protocol {
+  return {
+    name: protocol.name,
+    matches: (head) => protocol.matches(head),
+    fetch: (request, peer) => protocol.fetch!(request, peer),
+  };
 }
 
 function dispose(part: AsyncDisposable): Promise<void> {

@@ -202,7 +202,7 @@ describe("run", () => {
         { args: ["--broker=acme"] },
         /^Unknown broker "acme" \(--broker\); there is sqlite, http, .*memory\. If it/,
       ],
-      [{ args: ["--transport=grpc"] }, /^Unknown transport "grpc" \(--transport\); there is .*ws/],
+      [{ args: ["--transport=quic"] }, /^Unknown transport "quic" \(--transport\); there is .*ws/],
       [{ args: ["--server_address=127.0.0.1:99999"] }, /^--server_address must be .*:99999.*65535/],
       [{ args: ["--server_address=8080"] }, /^--server_address must be .*write :8080/],
       [{ args: ["--server_address=0.0.0.0:80"] }, /0\.0\.0\.0:80 \(--server_address\) without TLS/],

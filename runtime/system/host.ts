@@ -4,6 +4,8 @@
  * @module
  */
 
+import type { Limits } from "../model/policy.ts";
+
 /** The remote side of a connection. */
 export interface Peer {
   /** Address that the socket reports, `host:port`; `memory` in process. */
@@ -53,12 +55,81 @@ export interface MessageSocket {
   hold?(alive: boolean): boolean;
 }
 
-/** A raw duplex stream of bytes, for gRPC over HTTP/2 and Go Micro's streams. */
-export interface ByteStream {
-  /** Received bytes. */
-  readonly readable: ReadableStream<Uint8Array>;
-  /** Bytes to send. */
-  readonly writable: WritableStream<Uint8Array>;
+/** Callbacks of a {@link ByteSocket}. None is called from within a method of the socket. */
+export interface ByteSocketEvents {
+  /** Called with received bytes. The receiver owns them. */
+  data(chunk: Uint8Array): void;
+  /** Called when the socket has sent a large amount of buffered bytes. */
+  drain(): void;
+  /** Called once, when the socket is closed. `reason` is for error messages. */
+  close(reason: string): void;
+}
+
+/** A TCP or TLS connection, or a simulated one in tests. */
+export interface ByteSocket {
+  /** Bytes passed to {@link ByteSocket.send} that are not sent yet. */
+  readonly buffered: number;
+  /** Sets the event listener. Call it once, in the same turn of the event loop in which you receive the socket. */
+  listen(events: ByteSocketEvents): void;
+  /** Sends or buffers bytes. Do not change them afterwards. After `close` it does nothing. */
+  send(bytes: Uint8Array): void;
+  /** Sends all buffered bytes, then closes this side. */
+  close(): void;
+  /** Closes the socket at once. Buffered bytes are lost. */
+  terminate(): void;
+  /** Sets whether the open socket keeps the process alive. At first it does. */
+  hold?(alive: boolean): void;
+}
+
+/** A header or trailer of HTTP/2. */
+export interface HeaderField {
+  /** Name in lower case. Pseudo-headers such as `:path` come first in a list. */
+  readonly name: string;
+  /** Value, one byte per character. */
+  readonly value: string;
+  /** Whether this object is sent again and again, so that header compression should keep it. @default {false} */
+  readonly indexed?: boolean;
+}
+
+/** Callbacks of an {@link HttpStream}. They must not throw. */
+export interface HttpStreamEvents {
+  /** Called when headers, data or the end have arrived. */
+  readable(): void;
+  /** Called when everything that was queued is sent. */
+  writable(): void;
+  /** Called when the stream was reset with an HTTP/2 error code, or without a code when its connection is lost. */
+  aborted(code: number | undefined, reason: string): void;
+}
+
+/** A request and its response over HTTP/2, with trailers and flow control. Writing to a closed stream does nothing. */
+export interface HttpStream {
+  /** The peer's headers; empty until they have arrived. */
+  readonly headers: readonly HeaderField[];
+  /** The peer's trailers, if it has sent any. */
+  readonly trailers: readonly HeaderField[] | undefined;
+  /** Bytes that have arrived and were not read. They can still be read after the stream is closed. */
+  readonly available: number;
+  /** Whether the peer has sent everything. */
+  readonly ended: boolean;
+  /** Whether both sides have ended, or the stream was reset. */
+  readonly closed: boolean;
+  /** The listener. It is not called for what has arrived before. */
+  events: HttpStreamEvents | undefined;
+  /** Returns an available byte without reading it. */
+  peek(offset: number): number;
+  /** Drops `skip` available bytes and returns the next `count`, which the caller may keep. The peer may then send more. */
+  read(count: number, skip?: number): Uint8Array;
+  /** Says that nothing is read until `count` bytes are available. They may exceed the window: check their limit first. */
+  want(count: number): void;
+  /** Sends headers, or after data trailers. `end` ends this side. */
+  writeHeaders(fields: readonly HeaderField[], end: boolean): void;
+  /**
+   * Sends data, after a prefix of a few bytes that is copied at once. Returns `false` if a part was queued: then keep
+   * the data unchanged, and wait for `writable`.
+   */
+  write(bytes: Uint8Array, end: boolean, prefix?: Uint8Array): boolean;
+  /** Ends both sides at once with an HTTP/2 error code. The listener is not called. */
+  reset(code: number): void;
 }
 
 /** Method, path and headers of a request. A {@link Protocol} uses them to recognize its requests. */
@@ -150,8 +221,8 @@ export interface Protocol {
    * @default {false: they carry bytes}
    */
   readonly text?: boolean;
-  /** Handles a raw connection. */
-  connection?(stream: ByteStream, peer: Peer): void;
+  /** Handles an HTTP/2 request instead of `fetch`, on a host with {@link HostOptions.http2}. */
+  stream?(stream: HttpStream, peer: Peer): Promise<void> | void;
 }
 
 /** Where and how a {@link Host} listens. */
@@ -162,6 +233,10 @@ export interface HostOptions {
   readonly port?: number;
   /** Largest WebSocket message that is accepted, in bytes. @default {4_194_304} */
   readonly maxMessage?: number;
+  /** Whether {@link Protocol.stream} is needed. The own servers of Deno and Bun cannot send trailers. @default {false} */
+  readonly http2?: boolean;
+  /** Limits for HTTP/2 connections. @default {LIMITS} */
+  readonly limits?: Limits;
   /** Called with errors that no client receives. @default {they are written to stderr} */
   readonly report?: (message: string, error: unknown) => void;
   /** Called for each request that no protocol matches. The response is 404. @default {nothing happens} */
@@ -195,6 +270,8 @@ export interface Host extends AsyncDisposable {
   started?(): void;
   /** Uses other keys and certificates for new connections. Missing if `renewable` was not set. */
   renew?(tls: TlsOptions): void;
+  /** Tells HTTP/2 clients to use other nodes. Resolves when their requests in transit have arrived, within a second. */
+  goAway?(): Promise<void>;
   /** Stops accepting connections. Resolves when the existing ones are closed, or when the signal is aborted. */
   drain(signal: AbortSignal): Promise<void>;
 }

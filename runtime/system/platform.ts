@@ -8,7 +8,7 @@
 import type { Clock } from "./clock.ts";
 import type { SqlDatabase } from "./database.ts";
 import type { Entropy } from "./entropy.ts";
-import type { Host, HostOptions, MessageSocket } from "./host.ts";
+import type { ByteSocket, Host, HostOptions, MessageSocket } from "./host.ts";
 import type { DenoKvStore } from "./kv_store.ts";
 import type { Random } from "./random.ts";
 
@@ -129,6 +129,16 @@ export interface DialWebSocketOptions {
   readonly signal?: AbortSignal | undefined;
   /** TLS options for a `wss:` address. */
   readonly tls?: DialTlsOptions | undefined;
+}
+
+/** Options of {@link Platform.dialSocket}. */
+export interface DialSocketOptions {
+  /** TLS options; `undefined` for plain TCP. */
+  readonly tls: DialTlsOptions | undefined;
+  /** Protocol that the TLS handshake offers, such as `h2`. */
+  readonly alpn: string;
+  /** Cancels the connection attempt. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** TLS options of a client, in PEM. */
@@ -297,6 +307,8 @@ export interface Platform {
    * checked.
    */
   tlsFaults?(tls: TlsMaterial, now: number): readonly TlsFault[];
+  /** Opens a TCP or TLS connection to `host:port`. Rejects with `unavailable`. @default {there are no sockets} */
+  dialSocket?(address: string, options: DialSocketOptions): Promise<ByteSocket>;
   /** Opens a WebSocket. Rejects if the server does not accept the subprotocol. */
   dialWebSocket(url: string, options: DialWebSocketOptions): Promise<MessageSocket>;
   /**

@@ -14,8 +14,6 @@ export type SocketProtocol = Protocol & Required<Pick<Protocol, "socket" | "subp
 export type FetchProtocol = Protocol & Required<Pick<Protocol, "fetch">>;
 /** A protocol that can handle HTTP requests without a web `Request`. */
 export type AnswerProtocol = FetchProtocol & Required<Pick<Protocol, "answer">>;
-/** A protocol that handles raw connections. */
-export type ConnectionProtocol = Protocol & Required<Pick<Protocol, "connection">>;
 
 /** An error response from the host itself. */
 export interface Refusal {
@@ -31,32 +29,23 @@ export interface Refusal {
  *
  * @example
  * ```ts
- * const mounts = new Mounts({ raw: false });
+ * const mounts = new Mounts({});
  * using mounted = mounts.mount(protocol);
  * mounts.http({ method: "GET", path: "/healthz", header: () => null })?.fetch(request, peer);
  * ```
  */
 export class Mounts {
   #protocols: readonly Protocol[] = [];
-  readonly #raw: boolean;
   readonly #onUnserved: HostOptions["onUnserved"];
 
-  /** @param options `raw`: whether the host supports raw connections. */
-  constructor(options: { readonly raw: boolean } & Pick<HostOptions, "onUnserved">) {
-    this.#raw = options.raw;
+  constructor(options: Pick<HostOptions, "onUnserved">) {
     this.#onUnserved = options.onUnserved;
-  }
-
-  /** Whether a mounted protocol handles raw connections. */
-  get takesConnections(): boolean {
-    return this.#protocols.some((protocol) => protocol.connection !== undefined);
   }
 
   /**
    * Adds a protocol after the existing ones. Disposing the result removes it.
    *
-   * @throws {TypeError} If the protocol handles nothing, handles WebSockets without a subprotocol, or handles only raw
-   * connections on a host that does not support them.
+   * @throws {TypeError} If the protocol handles nothing, or handles WebSockets without a subprotocol.
    */
   mount(protocol: Protocol): Disposable {
     const { name } = protocol;
@@ -66,17 +55,7 @@ export class Mounts {
       );
     }
     if (protocol.fetch === undefined && protocol.socket === undefined) {
-      if (protocol.connection === undefined) {
-        throw new TypeError(
-          `Cannot mount protocol "${name}": it has none of "fetch", "socket", "connection"`,
-        );
-      }
-      if (!this.#raw) {
-        throw new TypeError(
-          `Cannot mount protocol "${name}": it takes raw connections only, which this runtime's own server does ` +
-            `not give; serve with the net host (serveNet of adapters/node), which runs on Deno, Bun and Node`,
-        );
-      }
+      throw new TypeError(`Cannot mount protocol "${name}": it has none of "fetch", "socket"`);
     }
     this.#protocols = [...this.#protocols, protocol];
     return {
@@ -91,14 +70,6 @@ export class Mounts {
   http(head: RequestHead): FetchProtocol | undefined {
     for (const protocol of this.#protocols) {
       if (protocol.fetch !== undefined && protocol.matches(head)) return protocol as FetchProtocol;
-    }
-    return undefined;
-  }
-
-  /** Returns the protocol that handles this connection. `head` is its first request. */
-  connection(head: RequestHead): ConnectionProtocol | undefined {
-    for (const protocol of this.#protocols) {
-      if (protocol.connection !== undefined && protocol.matches(head)) return protocol as ConnectionProtocol;
     }
     return undefined;
   }

@@ -32,6 +32,10 @@ export interface RequestHeader {
   readonly idempotent: boolean;
   /** Whether the call is only for an idempotent endpoint, as HTTP's GET. @default {false} */
   readonly idempotentOnly?: boolean;
+  /** Whether the timeout limits the whole call, up to the end of a stream. The client enforces it. @default {false} */
+  readonly totalTimeout?: boolean;
+  /** Compression of the input, if the protocol has it. @default {none} */
+  readonly compression?: "gzip" | undefined;
   /** Which side streams, if the caller knows. */
   readonly kind?: Kind | undefined;
 }
@@ -180,6 +184,8 @@ export interface CallHandler {
   (call: IncomingCall): void;
   /** Whether this process serves a service. @default {not known} */
   serves?(service: string): boolean;
+  /** Whether the input of an endpoint is a stream; `undefined` if there is no such endpoint. @default {not known} */
+  takesStream?(service: string, endpoint: string): boolean | undefined;
   /** Counts and logs a call that the transport refused. */
   refused?(call: RefusedCall): void;
 }

@@ -18,8 +18,6 @@ export interface HostSubject {
   dial(url: string, options: DialWebSocketOptions): Promise<MessageSocket>;
   /** Sends an HTTP request to the host. @default {the runtime's fetch} */
   fetch?(url: string, init?: RequestInit): Promise<Response>;
-  /** Whether the host supports raw connections. */
-  readonly raw: boolean;
   /**
    * Whether the host notices the end of a request's body while it streams the response. Over HTTP/1.1, Deno's own
    * server does not, once it has sent back a piece. @default {true}
@@ -514,9 +512,6 @@ export function testHost(name: string, subject: HostSubject): void {
       const matches = () => true;
       assert.throws(() => host.mount({ name: "p", matches }), /TypeError.*none of|none of/);
       assert.throws(() => host.mount({ name: "p", matches, socket: () => {} }), /needs "subprotocol"/);
-      const raw: Protocol = { name: "raw", matches, connection: () => {} };
-      if (subject.raw) host.mount(raw)[Symbol.dispose]();
-      else assert.throws(() => host.mount(raw), /net host/);
     });
 
     test("names the address that is in use", async () => {

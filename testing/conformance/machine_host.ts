@@ -12,7 +12,7 @@ import { connect, type Socket } from "node:net";
 import { describe, test } from "node:test";
 import { WebSocket } from "ws";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { ByteStream, Protocol } from "../../runtime/system/host.ts";
+import type { Protocol } from "../../runtime/system/host.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { Acceptor, Ear, type HostSubject, testHost } from "./host.ts";
 
@@ -272,8 +272,6 @@ export function testMachineHost(name: string, subject: HostSubject): void {
           error instanceof MuonError && error.status === "unavailable" && error.notProcessed,
       );
     });
-
-    if (subject.raw) rawTests(subject);
   });
 }
 
@@ -305,59 +303,6 @@ export function testClientCertificates(name: string, subject: HostSubject): void
       await assert.rejects(subject.dial(url, { protocol: "test.v1", tls: wrong }));
       assert.equal(acceptor.peers.length, 1);
     });
-  });
-}
-
-function rawTests(subject: HostSubject): void {
-  test("hands out raw connections, from their first byte, beside HTTP", async () => {
-    await using host = await subject.serve({});
-    const streams: ByteStream[] = [];
-    host.mount({
-      name: "raw",
-      matches: (head) => head.header("x-raw") === "yes" || head.method === "PRI",
-      async connection(stream) {
-        streams.push(stream);
-        await stream.readable.pipeTo(stream.writable);
-      },
-    });
-    host.mount(hello);
-    const acceptor = new Acceptor();
-    host.mount(acceptor);
-    const [hostname, port] = host.addresses[0]!.split(":");
-    const answer = await answerTo(httpRequest({ hostname, port, path: "/", agent: false }));
-    assert.equal(answer.status, 200);
-    const near = await subject.dial(`ws://${host.addresses[0]}/t`, { protocol: "test.v1" });
-    const far = new Ear(await acceptor.next());
-    near.send(new Uint8Array([1]));
-    await far.until(({ messages }) => messages.length === 1);
-    near.terminate();
-
-    const head = "POST /s HTTP/1.1\r\nHost: x\r\nX-Raw: yes\r\n\r\n";
-    const socket = await dialTcp(host.addresses[0]!);
-    socket.write(head.slice(0, 20));
-    await new Promise((resolve) => setTimeout(resolve, 20));
-    socket.write(`${head.slice(20)}first`);
-    assert.equal(await readUntil(socket, "first"), `${head}first`);
-    const large = "x".repeat(2_000_000);
-    socket.end(large);
-    assert.equal((await readAll(socket)).length, large.length);
-
-    const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-    const h2 = await dialTcp(host.addresses[0]!);
-    h2.end(preface);
-    assert.equal(await readAll(h2), preface);
-    assert.equal(streams.length, 2);
-  });
-
-  test("closes what says nothing sensible", async () => {
-    await using host = await subject.serve({});
-    host.mount({ name: "raw", matches: () => false, connection: () => {} });
-    for (const bytes of ["\x16\x03\x01nonsense\r\n\r\n", "lower case\r\n\r\n", ""]) {
-      const socket = await dialTcp(host.addresses[0]!);
-      socket.end(bytes);
-      const answer = await readAll(socket);
-      assert.ok(answer === "" || answer.startsWith("HTTP/1.1 400 "), answer);
-    }
   });
 }
 

@@ -6,7 +6,7 @@
 
 import type { BareHeaders, BareRequest, BareSignal, RequestHead } from "../../../runtime/system/host.ts";
 import { LONGEST_HEAD } from "../../web/bounds.ts";
-import { Departure } from "../abort_event.ts";
+import { Departure } from "../../../runtime/system/abort_event.ts";
 
 /** Number of bytes in which the end of the head is searched first. */
 const MOST_HEADS = 1_024;

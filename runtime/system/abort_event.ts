@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareSignal } from "../../runtime/system/host.ts";
+import type { BareSignal } from "./host.ts";
 
 /** Notifies listeners that the client disconnected before the response. */
 export class Departure implements BareSignal {

@@ -1,0 +1,93 @@
+/**
+ * TCP and TLS connections over `node:net`, on Node, Deno and Bun.
+ *
+ * @module
+ */
+
+import type { Socket } from "node:net";
+import process from "node:process";
+import type { ByteSocket, ByteSocketEvents } from "../../runtime/system/host.ts";
+import type { DialSocketOptions } from "../../runtime/system/platform.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+import { plainBytes } from "../../runtime/util/bytes.ts";
+import { noConnection } from "../web/dial_error.ts";
+
+/** A connected socket. */
+export class NetSocket implements ByteSocket {
+  readonly #socket: Socket;
+  #reason = "the peer has closed the connection";
+
+  constructor(socket: Socket) {
+    this.#socket = socket;
+    socket.on("error", (error) => this.#reason = `the connection is lost: ${error.message}`);
+  }
+
+  get buffered(): number {
+    return this.#socket.writableLength;
+  }
+
+  listen(events: ByteSocketEvents): void {
+    const socket = this.#socket;
+    socket.on("data", (chunk: Uint8Array) => events.data(plainBytes(chunk)));
+    socket.on("drain", () => events.drain());
+    socket.on("end", () => socket.destroySoon());
+    socket.on("close", () => events.close(this.#reason));
+    socket.resume();
+  }
+
+  send(bytes: Uint8Array): void {
+    if (this.#socket.writable) this.#socket.write(bytes);
+  }
+
+  close(): void {
+    this.#socket.end();
+  }
+
+  terminate(): void {
+    this.#socket.destroy();
+  }
+
+  hold(alive: boolean): void {
+    if (alive) this.#socket.ref();
+    else this.#socket.unref();
+  }
+}
+
+/**
+ * Connects to `host:port`.
+ *
+ * @throws {MuonError} `unavailable` with `notProcessed`, if that fails.
+ * @throws The signal's reason, if it is aborted first.
+ */
+export async function dialSocket(
+  address: string,
+  { tls, alpn, signal }: DialSocketOptions,
+): Promise<ByteSocket> {
+  signal?.throwIfAborted();
+  const net = process.getBuiltinModule("node:net");
+  const colon = address.lastIndexOf(":");
+  const to = {
+    host: address.slice(0, colon).replace(/^\[|\]$/g, ""),
+    port: Number(address.slice(colon + 1)),
+  };
+  const socket = tls === undefined ? net.connect(to) : process.getBuiltinModule("node:tls").connect({
+    ...to,
+    ca: tls.ca,
+    cert: tls.cert,
+    key: tls.key,
+    ALPNProtocols: [alpn],
+    ...(net.isIP(to.host) === 0 ? { servername: to.host } : {}),
+  });
+  const connected = new Promise((resolve, reject) => {
+    socket.once(tls === undefined ? "connect" : "secureConnect", resolve);
+    socket.on(
+      "error",
+      (error) => reject(noConnection(`${tls === undefined ? "tcp" : "tls"}://${address}`, error)),
+    );
+  });
+  await untilAborted(connected, signal).catch((error) => {
+    socket.destroy();
+    throw error;
+  });
+  return new NetSocket(socket.setNoDelay(true));
+}

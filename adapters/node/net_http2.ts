@@ -1,0 +1,45 @@
+/**
+ * HTTP/2 on the net host. Its code is loaded with the first connection that speaks it.
+ *
+ * @module
+ */
+
+import type { Socket } from "node:net";
+import type { Http2Server, Http2ServerOptions } from "../../runtime/http2/server.ts";
+import type { Peer } from "../../runtime/system/host.ts";
+import { plainBytes } from "../../runtime/util/bytes.ts";
+import { endOfTurn } from "./event_loop.ts";
+
+/** Passes sockets to an {@link Http2Server}. */
+export class NetHttp2 {
+  readonly #options: Http2ServerOptions;
+  #server: Http2Server | undefined;
+  #leaving = false;
+
+  constructor(options: Omit<Http2ServerOptions, "platform">) {
+    this.#options = { ...options, platform: { endOfTurn } };
+  }
+
+  /** Serves a connection. `first`: bytes that were already read from it. */
+  async accept(socket: Socket, peer: Peer, first: Uint8Array): Promise<void> {
+    socket.pause();
+    try {
+      const { Http2Server } = await import("../../runtime/http2/server.ts");
+      const { NetSocket } = await import("./byte_socket.ts");
+      if (this.#server === undefined) {
+        this.#server = new Http2Server(this.#options);
+        if (this.#leaving) void this.#server.goAway();
+      }
+      if (socket.readable) return this.#server.accept(new NetSocket(socket), peer, plainBytes(first));
+    } catch (error) {
+      this.#options.report("cannot serve an HTTP/2 connection", error);
+    }
+    socket.destroy();
+  }
+
+  /** As {@link Http2Server.goAway}. */
+  async goAway(): Promise<void> {
+    this.#leaving = true;
+    await this.#server?.goAway();
+  }
+}

@@ -1,0 +1,287 @@
+/**
+ * An HTTP/2 connection as a state machine. The socket and the clock are passed in, so it runs the same on every
+ * runtime and in simulations. This file has what clients and servers share.
+ * Source: {@link https://www.rfc-editor.org/rfc/rfc9113 | RFC 9113}.
+ *
+ * @module
+ */
+
+import type { Clock, Timer } from "../system/clock.ts";
+import type { ByteSocket } from "../system/host.ts";
+import type { Platform } from "../system/platform.ts";
+import { ConnectionError, ErrorCode, nameOfCode, protocolError } from "./errors.ts";
+import { type DecodedField, kindOfList } from "./fields.ts";
+import { FlowControl } from "./flow_control.ts";
+import { type FrameHandler, FrameReader } from "./frame_reader.ts";
+import { FrameWriter } from "./frame_writer.ts";
+import { MAX_WINDOW, Setting } from "./frames.ts";
+import { FloodGuard, type Http2Limits } from "./limits.ts";
+import type { Http2Stream, StreamOwner } from "./stream.ts";
+
+/** How often a connection checks whether its peer is silent, in ms. */
+export const TICK = 5_000;
+/** How long a peer has to respond to a ping, in ms. The same as in gRPC's libraries. */
+const PING_TIMEOUT = 20_000;
+/** How long a peer has to close its side, in ms. Closing both sides at once could discard our last frames. */
+const LINGER = { sent: 1_000, buffered: 30_000 };
+/** Most frames that may queue up for a peer that does not read. */
+const MAX_BACKLOG = 100_000;
+/** SETTINGS counts as this many other frames in a flood, because it affects every stream. */
+const SETTINGS_COST = 50;
+
+/** Options of a connection. */
+export interface Http2Options {
+  /** Clock for keepalive and floods. */
+  readonly clock: Clock;
+  /** Runs code at the end of the event loop's turn. */
+  readonly platform: Pick<Platform, "endOfTurn">;
+  /** What the connection may cost. */
+  readonly limits: Http2Limits;
+  /** Silence after which a connection with open streams sends a ping, in ms. */
+  readonly keepalive: number;
+  /** Called if a stream's listener throws. The connection then ends with INTERNAL_ERROR. */
+  readonly report: (error: unknown) => void;
+}
+
+/** The side of a connection that is the same for clients and servers. */
+export abstract class Http2Connection implements FrameHandler, StreamOwner {
+  readonly isServer: boolean;
+  readonly limits: Http2Limits;
+  readonly writer: FrameWriter;
+  readonly flow: FlowControl;
+  readonly floods: FloodGuard;
+  /** The open streams by id. */
+  readonly streams: Map<number, Http2Stream> = new Map();
+  /** Highest id that the client has used. */
+  protected lastId = 0;
+  /** Highest id of the peer's streams that this side may have processed. */
+  protected lastAccepted = 0;
+  /** Highest id that this side has reset. Frames of closed streams up to it may have been in transit. */
+  protected lastReset = 0;
+  readonly #socket: ByteSocket;
+  readonly #options: Http2Options;
+  readonly #reader: FrameReader;
+  #state: "open" | "draining" | "closed" = "open";
+  #timer: Timer;
+  /** Time with open streams since the last bytes arrived, in ms. */
+  #silence = 0;
+  #lastIdWhenHeard = 0;
+  #pingedAt: number | undefined;
+
+  constructor(socket: ByteSocket, options: Http2Options, role: "client" | "server") {
+    const { clock, platform, limits } = this.#options = options;
+    const server = this.isServer = role === "server";
+    this.#socket = socket;
+    this.limits = limits;
+    this.floods = new FloodGuard(clock, limits);
+    this.#reader = new FrameReader(this, { server, maxHeaders: limits.maxHeaders });
+    this.writer = new FrameWriter(socket, { platform, resume: () => this.flow.resume() });
+    if (!server) this.writer.preface();
+    this.writer.settings([
+      server ? [Setting.MAX_CONCURRENT_STREAMS, limits.maxStreams] : [Setting.ENABLE_PUSH, 0],
+      [Setting.INITIAL_WINDOW_SIZE, limits.window],
+      [Setting.MAX_HEADER_LIST_SIZE, limits.maxHeaders],
+    ]);
+    this.flow = new FlowControl(this.writer, limits);
+    this.#timer = clock.after(TICK, () => this.tick());
+    socket.listen({
+      data: (chunk) => this.receive(chunk),
+      drain: () => this.writer.drained(),
+      close: (reason) => this.terminate(reason),
+    });
+  }
+
+  abstract onHeaders(id: number, fields: readonly DecodedField[] | undefined, end: boolean): void;
+  abstract onGoAway(lastId: number, code: number, debug: string): void;
+  /** Called after all frames of a chunk. */
+  protected abstract onChunk(): void;
+  /** Called once, after all streams have ended. `reason` is `undefined` after a graceful shutdown. */
+  protected abstract onClose(reason: string | undefined): void;
+
+  /** Whether new streams are possible. */
+  get accepting(): boolean {
+    return this.#state === "open";
+  }
+
+  /** Processes received bytes. They must not change afterwards. */
+  receive(chunk: Uint8Array): void {
+    if (this.#state === "closed") return;
+    this.#silence = 0;
+    this.#pingedAt = undefined;
+    try {
+      this.#reader.read(chunk);
+      this.#lastIdWhenHeard = this.lastId;
+      this.flow.resume();
+      this.onChunk();
+      if (this.writer.backlog > MAX_BACKLOG) {
+        throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "the peer sends frames but reads none");
+      }
+      this.writer.flush();
+    } catch (error) {
+      if (error instanceof ConnectionError) return this.close(error.code, error.message);
+      this.close(ErrorCode.INTERNAL_ERROR, "internal error");
+      this.#options.report(error);
+    }
+  }
+
+  onData(id: number, bytes: Uint8Array, end: boolean, padding: number): void {
+    const { length } = bytes;
+    this.flow.received(length + padding);
+    if (length === 0 && !end) this.floods.spend("empty DATA frames");
+    const stream = this.find(id);
+    if (stream === undefined) {
+      if (id > this.lastReset) this.reject(id, ErrorCode.STREAM_CLOSED, "DATA follows the end of the stream");
+      return;
+    }
+    if (stream.ended) return this.reject(id, ErrorCode.STREAM_CLOSED, "DATA follows the end of the stream");
+    if (stream.headers.length === 0) {
+      return this.reject(id, ErrorCode.PROTOCOL_ERROR, "DATA precedes the headers");
+    }
+    if (length + padding > stream.receiveWindow) {
+      return this.reject(id, ErrorCode.FLOW_CONTROL_ERROR, "DATA exceeds the window");
+    }
+    if (this.flow.unread + length > this.limits.maxHeld) {
+      const reason = `more than ${this.limits.maxHeld} bytes on the connection are not read`;
+      return this.reject(id, ErrorCode.ENHANCE_YOUR_CALM, reason);
+    }
+    if (stream.expected !== undefined) stream.expected -= length;
+    stream.receive(bytes, padding);
+    this.deliver(stream, end);
+  }
+
+  /** Handles a header list on a stream that has its headers. */
+  protected onTrailers(stream: Http2Stream, fields: readonly DecodedField[], end: boolean): void {
+    if (stream.ended) {
+      return this.reject(stream.id, ErrorCode.STREAM_CLOSED, "HEADERS follows the end of the stream");
+    }
+    if (!end || kindOfList(fields) !== "trailers") {
+      return this.reject(stream.id, ErrorCode.PROTOCOL_ERROR, "the trailers are malformed");
+    }
+    stream.trailers = fields;
+    this.deliver(stream, end);
+  }
+
+  /** Notifies the reader of a frame, unless the body contradicts its `content-length`. */
+  protected deliver(stream: Http2Stream, end: boolean): void {
+    const { expected = 0 } = stream;
+    if (expected === 0 || (expected > 0 && !end)) stream.received(end);
+    else this.reject(stream.id, ErrorCode.PROTOCOL_ERROR, "the body does not match its content-length");
+  }
+
+  onReset(id: number, code: number): void {
+    const stream = this.find(id);
+    if (this.isServer) this.floods.spend("resets");
+    stream?.abort(code, `the peer reset the stream with ${nameOfCode(code)}`);
+  }
+
+  onSettings(settings: ReadonlyMap<number, number>): void {
+    this.floods.spend("SETTINGS frames", SETTINGS_COST);
+    const { flow, writer } = this;
+    writer.encoder.limitTable(settings.get(Setting.HEADER_TABLE_SIZE) ?? Infinity);
+    const change = (settings.get(Setting.INITIAL_WINDOW_SIZE) ?? flow.initialWindow) - flow.initialWindow;
+    flow.initialWindow += change;
+    for (const stream of this.streams.values()) {
+      checkWindow(stream.sendWindow += change);
+      stream.schedule();
+    }
+    writer.settings();
+  }
+
+  onPing(payload: Uint8Array, ack: boolean): void {
+    this.floods.spend("pings");
+    if (!ack) this.writer.ping(payload, true);
+  }
+
+  onWindowUpdate(id: number, increment: number): void {
+    if (increment === 0) throw protocolError("a window update is 0");
+    if (id === 0) return checkWindow(this.flow.sendWindow += increment);
+    const stream = this.find(id);
+    if (stream === undefined) return;
+    if ((stream.sendWindow += increment) <= MAX_WINDOW) stream.schedule();
+    else this.reject(id, ErrorCode.FLOW_CONTROL_ERROR, "the window is too large");
+  }
+
+  onIgnored(): void {
+    this.floods.spend("frames without effect");
+  }
+
+  /**
+   * Returns a stream, or `undefined` if it is closed.
+   *
+   * @throws {ConnectionError} If it was never opened.
+   */
+  protected find(id: number): Http2Stream | undefined {
+    if (id > this.lastId || id % 2 === 0) throw protocolError(`stream ${id} was not opened`);
+    return this.streams.get(id);
+  }
+
+  /** Resets a stream because of the peer. A client could use this instead of its own resets, so it counts like them. */
+  protected reject(id: number, code: number, reason: string): void {
+    this.floods.spend("invalid or refused streams");
+    const stream = this.streams.get(id);
+    if (stream === undefined) this.remove(id, code);
+    else stream.fail(code, reason);
+  }
+
+  remove(id: number, code: number | undefined): void {
+    this.streams.delete(id);
+    if (code !== undefined) {
+      this.lastReset = Math.max(this.lastReset, id);
+      this.writer.reset(id, code);
+    }
+    if (this.#state === "draining") this.closeWhenIdle();
+  }
+
+  /** Allows no new streams, and closes the connection after the last one. */
+  protected closeWhenIdle(): void {
+    if (this.#state === "closed") return;
+    this.#state = "draining";
+    // Not at once: the listener of the last stream has yet to be notified.
+    if (this.streams.size === 0) this.#options.platform.endOfTurn(() => this.close(ErrorCode.NO_ERROR));
+  }
+
+  /** Called every {@link TICK} ms until the connection is closed. */
+  protected tick(): void {
+    const { clock, keepalive } = this.#options;
+    this.#timer = clock.after(TICK, () => this.tick());
+    // A call that timed out between two ticks counts, too.
+    if (this.streams.size === 0 && this.lastId === this.#lastIdWhenHeard) return;
+    this.#silence += TICK;
+    if (this.#silence > keepalive && this.#pingedAt === undefined) {
+      this.#pingedAt = this.#silence;
+      this.writer.ping(new Uint8Array(8), false);
+    } else if (this.#silence - (this.#pingedAt ?? Infinity) >= PING_TIMEOUT) {
+      this.terminate(`the peer did not respond to a ping within ${PING_TIMEOUT} ms`);
+    }
+  }
+
+  /** Sends GOAWAY and closes the connection. Open streams are aborted. */
+  close(code: number, reason?: string): void {
+    if (this.#state === "closed") return;
+    const socket = this.#socket;
+    this.writer.goAway(this.lastAccepted, code, reason);
+    this.writer.flush();
+    this.#timer.cancel();
+    const linger = reason === undefined && socket.buffered > 0 ? LINGER.buffered : LINGER.sent;
+    this.#timer = this.#options.clock.after(linger, () => socket.terminate());
+    socket.close();
+    this.#end(reason);
+  }
+
+  /** Closes the socket at once. Open streams are aborted. */
+  terminate(reason: string): void {
+    this.#timer.cancel();
+    this.#socket.terminate();
+    if (this.#state !== "closed") this.#end(reason);
+  }
+
+  #end(reason: string | undefined): void {
+    this.#state = "closed";
+    for (const stream of this.streams.values()) stream.abort(undefined, reason ?? "the connection is closed");
+    this.onClose(reason);
+  }
+}
+
+function checkWindow(size: number): void {
+  if (size > MAX_WINDOW) throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "the window is too large");
+}

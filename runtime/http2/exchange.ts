@@ -1,0 +1,231 @@
+/**
+ * Serves an HTTP/2 stream with a protocol that knows only requests and responses: Connect, routes, health checks.
+ *
+ * @module
+ */
+
+import { Departure } from "../system/abort_event.ts";
+import type {
+  BareAnswer,
+  BareHeaders,
+  BareRequest,
+  HeaderField,
+  HttpStream,
+  HttpStreamEvents,
+  Peer,
+  RequestHead,
+} from "../system/host.ts";
+import type { FetchProtocol, Refusal } from "../system/protocol_router.ts";
+import { pathOfTarget } from "../system/request_path.ts";
+import { EMPTY, utf8 } from "../util/bytes.ts";
+import { ErrorCode } from "./errors.ts";
+import { CONNECTION_HEADERS, headerOf, isValidField, joinValues } from "./fields.ts";
+
+/** The head of a request, as it would be in HTTP/1.1: `:authority` is the header `host`. */
+export class Http2Head implements RequestHead, BareHeaders {
+  readonly method: string = "";
+  readonly path: string = "";
+  readonly #fields: readonly HeaderField[];
+
+  constructor(fields: readonly HeaderField[]) {
+    this.#fields = fields;
+    for (const { name, value } of fields) {
+      if (name === ":method") this.method = value;
+      else if (name === ":path") this.path = pathOfTarget(value);
+      else if (name[0] !== ":") break;
+    }
+  }
+
+  header(name: string): string | null {
+    return (name === "host" ? headerOf(this.#fields, ":authority") : null) ?? headerOf(this.#fields, name);
+  }
+
+  get(name: string): string | null {
+    return this.header(name);
+  }
+
+  forEach(each: (value: string, name: string) => void): void {
+    const headers = new Map<string, string>();
+    for (const field of this.#fields) {
+      const before = headers.get(field.name);
+      if (field.name[0] !== ":") {
+        headers.set(field.name, before === undefined ? field.value : joinValues(before, field));
+      }
+    }
+    const host = this.header("host");
+    if (host !== null) headers.set("host", host);
+    for (const [name, value] of headers) each(value, name);
+  }
+}
+
+/** A request and its response. */
+export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamEvents {
+  readonly signal: Departure = new Departure();
+  readonly #stream: HttpStream;
+  readonly #secure: boolean;
+  #body: ReadableStream<Uint8Array<ArrayBuffer>> | null | undefined;
+  #whole: Uint8Array | undefined;
+  #responding = false;
+  #wakeReader: (() => void) | undefined;
+  #wakeWriter: (() => void) | undefined;
+
+  constructor(stream: HttpStream, secure: boolean) {
+    super(stream.headers);
+    this.#stream = stream;
+    this.#secure = secure;
+    stream.events = this;
+    if (stream.ended && stream.available === 0) this.#body = null;
+  }
+
+  get headers(): BareHeaders {
+    return this;
+  }
+
+  get url(): string {
+    const scheme = this.#secure ? "https://" : "http://";
+    // Only the origin: an authority such as "a/b?" must not change the path.
+    const origin = URL.parse(scheme + (this.header("host") ?? ""))?.origin;
+    return (origin ?? `${scheme}localhost`) + this.path;
+  }
+
+  get whole(): Uint8Array | undefined {
+    const stream = this.#stream;
+    return this.#whole ??= stream.ended && !this.#body ? stream.read(stream.available) : undefined;
+  }
+
+  async bytes(): Promise<Uint8Array> {
+    const stream = this.#stream;
+    const length = this.header("content-length");
+    if (length === null || this.#body) return this.whole ?? await new Response(this.body).bytes();
+    // One byte more: some clients end a stream only while its window is open.
+    stream.want(Number(length) + 1);
+    while (!stream.ended) await this.#more();
+    return this.whole!;
+  }
+
+  get body(): ReadableStream<Uint8Array<ArrayBuffer>> | null {
+    if (this.#body !== undefined) return this.#body;
+    const stream = this.#stream;
+    let canceled = false;
+    return this.#body = new ReadableStream({
+      pull: async (controller) => {
+        while (stream.available === 0 && !stream.ended) await this.#more();
+        if (canceled) return;
+        const bytes = this.#whole ?? stream.read(stream.available);
+        if (bytes.length > 0) controller.enqueue(bytes as Uint8Array<ArrayBuffer>);
+        if (stream.ended) controller.close();
+      },
+      cancel: () => void (canceled = true),
+    }, { highWaterMark: 0 });
+  }
+
+  #more(): Promise<void> {
+    if (this.#stream.closed) {
+      throw new TypeError("The stream was closed before the request's body was complete");
+    }
+    return new Promise((resolve) => this.#wakeReader = resolve);
+  }
+
+  readable(): void {
+    this.#wakeReader?.();
+  }
+
+  writable(): void {
+    this.#wakeWriter?.();
+    // The end of the response closes the stream.
+    if (this.#stream.closed) this.readable();
+  }
+
+  aborted(): void {
+    this.signal.abort();
+    this.writable();
+  }
+
+  /** Passes the request to a protocol, and sends its response. Rejects if the protocol or its response fails. */
+  async serve(protocol: FetchProtocol, peer: Peer): Promise<void> {
+    if (this.header("expect")?.toLowerCase() === "100-continue") {
+      this.#stream.writeHeaders([{ name: ":status", value: "100" }], false);
+    }
+    if (protocol.answer === undefined) {
+      const { status, headers, body } = await protocol.fetch(this.#webRequest(), peer);
+      await this.#respond(status, headers, body);
+    } else {
+      const { status, headers, body } = await protocol.answer(this, peer);
+      await this.#respond(status, Object.entries(headers), body);
+    }
+    this.readable();
+  }
+
+  /** Responds with an error of the host. If the response has begun, resets the stream. */
+  refuse({ status, body }: Refusal): void {
+    if (this.#responding) this.#stream.reset(ErrorCode.INTERNAL_ERROR);
+    else void this.#respond(status, [["content-type", "application/json"]], body);
+    this.readable();
+  }
+
+  #webRequest(): Request {
+    const { method } = this;
+    const headers = new Headers();
+    this.forEach((value, name) => headers.append(name, value));
+    const abort = new AbortController();
+    const body = method === "GET" || method === "HEAD" ? null : this.body;
+    const init: RequestInit & { duplex: "half" } = {
+      method,
+      headers,
+      body,
+      signal: abort.signal,
+      duplex: "half",
+    };
+    this.signal.addEventListener(
+      "abort",
+      () => abort.abort(new DOMException("The client has disconnected", "AbortError")),
+    );
+    return new Request(this.url, init);
+  }
+
+  async #respond(
+    status: number,
+    headers: Iterable<[string, string]>,
+    body: BareAnswer["body"],
+  ): Promise<void> {
+    const stream = this.#stream;
+    const content = typeof body === "string" ? utf8(body) : body;
+    const fields = responseFields(status, headers);
+    if (content instanceof Uint8Array) fields.push({ name: "content-length", value: String(content.length) });
+    const bodiless = content === null || this.method === "HEAD" || stream.closed;
+    this.#responding = true;
+    stream.writeHeaders(fields, bodiless);
+    if (content instanceof ReadableStream) {
+      await (bodiless ? content.cancel() : this.#pipe(content.getReader()));
+    } else if (!bodiless) stream.write(content, true);
+  }
+
+  async #pipe(reader: ReadableStreamDefaultReader<Uint8Array>): Promise<void> {
+    const stream = this.#stream;
+    this.signal.addEventListener("abort", () => {
+      reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
+    });
+    for (let next = await reader.read(); !next.done; next = await reader.read()) {
+      if (!(next.value instanceof Uint8Array)) {
+        throw new TypeError("A response's body must yield Uint8Arrays");
+      }
+      if (next.value.length === 0 || stream.write(next.value, false)) continue;
+      await new Promise<void>((resolve) => this.#wakeWriter = resolve);
+    }
+    stream.write(EMPTY, true);
+  }
+}
+
+/** @throws {TypeError} If HTTP does not allow a header. */
+function responseFields(status: number, headers: Iterable<[string, string]>): HeaderField[] {
+  const fields = [{ name: ":status", value: String(status) }];
+  for (const [given, value] of headers) {
+    const name = given.toLowerCase();
+    if (CONNECTION_HEADERS.has(name)) continue;
+    if (!isValidField(name, value)) {
+      throw new TypeError(`A response has a header that HTTP cannot carry: ${JSON.stringify(name)}`);
+    }
+    fields.push({ name, value });
+  }
+  return fields;
+}

@@ -1,0 +1,70 @@
+/**
+ * Decodes HPACK's Huffman code.
+ * Source: {@link https://www.rfc-editor.org/rfc/rfc7541#appendix-B | RFC 7541, appendix B}.
+ *
+ * @module
+ */
+
+import { compressionError } from "./errors.ts";
+
+/** Bits of each byte's code. The code is canonical, so the lengths define it. */
+// deno-fmt-ignore
+const LENGTHS: readonly number[] = [
+  13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,
+  28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
+  6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6,
+  5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 8, 15, 6, 12, 10,
+  13, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7,
+  7, 7, 7, 7, 7, 7, 7, 7, 8, 7, 8, 13, 19, 13, 14, 6,
+  15, 5, 6, 5, 6, 5, 6, 6, 6, 5, 7, 7, 6, 6, 6, 5,
+  6, 7, 6, 5, 5, 6, 7, 7, 7, 7, 7, 15, 11, 14, 13, 28,
+  20, 22, 20, 20, 22, 22, 22, 23, 22, 23, 23, 23, 23, 23, 24, 23,
+  24, 24, 22, 23, 24, 23, 23, 23, 23, 21, 22, 23, 22, 23, 23, 24,
+  22, 21, 20, 22, 22, 23, 23, 21, 23, 22, 22, 24, 21, 22, 23, 23,
+  21, 21, 22, 21, 23, 22, 23, 23, 20, 22, 22, 22, 23, 22, 22, 23,
+  26, 26, 20, 19, 22, 23, 22, 25, 26, 26, 26, 27, 27, 26, 24, 25,
+  19, 21, 26, 27, 27, 26, 27, 24, 21, 21, 26, 26, 28, 27, 27, 27,
+  20, 24, 20, 21, 22, 21, 21, 23, 22, 22, 25, 25, 24, 24, 26, 23,
+  26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26,
+];
+const LONGEST = 30;
+
+/** The bytes in the order of their codes. */
+const SYMBOLS = Uint8Array.from(LENGTHS.keys()).sort((a, b) => LENGTHS[a]! - LENGTHS[b]! || a - b);
+/** Number of codes of each length. */
+const COUNTS = new Uint8Array(LONGEST + 1);
+for (const length of LENGTHS) COUNTS[length]!++;
+
+/**
+ * Decodes a string.
+ *
+ * @returns Its bytes.
+ * @throws {ConnectionError} If it contains the end-of-string symbol, or its padding is wrong.
+ */
+export function decodeHuffman(bytes: Uint8Array, from: number, to: number): number[] {
+  const decoded: number[] = [];
+  // Of the current code: its bits so far, its rank among the codes of that length, and the number of shorter codes.
+  let length = 0;
+  let rank = 0;
+  let shorter = 0;
+  for (let at = from; at < to; at++) {
+    const byte = bytes[at]!;
+    for (let bit = 7; bit >= 0; bit--) {
+      rank = rank << 1 | byte >> bit & 1;
+      const count = COUNTS[++length]!;
+      if (rank < count) {
+        decoded.push(SYMBOLS[shorter + rank]!);
+        length = rank = shorter = 0;
+      } else {
+        if (length === LONGEST) throw compressionError("a string contains the end-of-string symbol");
+        rank -= count;
+        shorter += count;
+      }
+    }
+  }
+  const padding = (1 << length) - 1;
+  if (length > 7 || (bytes[to - 1]! & padding) !== padding) {
+    throw compressionError("a string has invalid padding");
+  }
+  return decoded;
+}

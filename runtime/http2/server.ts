@@ -1,0 +1,103 @@
+/**
+ * Serves the protocols of a host over HTTP/2. A host loads this file with its first HTTP/2 connection.
+ *
+ * @module
+ */
+
+import type { Limits } from "../model/policy.ts";
+import type { Clock } from "../system/clock.ts";
+import type { ByteSocket, HttpStream, Peer } from "../system/host.ts";
+import type { Platform } from "../system/platform.ts";
+import { draining, failed, type Mounts } from "../system/protocol_router.ts";
+import { ErrorCode } from "./errors.ts";
+import { Http2Exchange, Http2Head } from "./exchange.ts";
+import { http2Limits } from "./limits.ts";
+import { ServerConnection } from "./server_connection.ts";
+
+/** Silence after which a client with open streams gets a ping, in ms. */
+const KEEPALIVE = 60_000;
+/** After `goAway`, how long a new connection has for its first request, in ms. */
+const NEWCOMER = 250;
+
+/** Options of {@link Http2Server}. */
+export interface Http2ServerOptions {
+  /** Clock for timeouts. */
+  readonly clock: Clock;
+  /** Runs code at the end of the event loop's turn. */
+  readonly platform: Pick<Platform, "endOfTurn">;
+  /** The host's protocols. */
+  readonly mounts: Mounts;
+  /** Limits of the process. */
+  readonly limits: Limits | undefined;
+  /** Whether the host refuses new requests. */
+  readonly draining: () => boolean;
+  /** Whether the connections use TLS. */
+  readonly secure: boolean;
+  /** Called with errors that no client receives. */
+  readonly report: (message: string, error: unknown) => void;
+}
+
+/** The HTTP/2 connections of one host. */
+export class Http2Server {
+  readonly #options: Http2ServerOptions;
+  readonly #connections = new Set<ServerConnection>();
+  #leaving = false;
+
+  constructor(options: Http2ServerOptions) {
+    this.#options = options;
+  }
+
+  /** Serves a connection. `first`: bytes that the host has already read from it. */
+  accept(socket: ByteSocket, peer: Peer, first?: Uint8Array): void {
+    const { clock, platform, limits, report } = this.#options;
+    const connection: ServerConnection = new ServerConnection(socket, {
+      clock,
+      platform,
+      limits: http2Limits(limits),
+      keepalive: KEEPALIVE,
+      report: (error) => report(`the HTTP/2 connection of ${peer.address} failed`, error),
+      serve: (stream) => {
+        connection.writer.corked = false;
+        if (this.#leaving) void connection.goAway();
+        this.#serve(stream, peer);
+      },
+      closed: () => this.#connections.delete(connection),
+    });
+    this.#connections.add(connection);
+    if (this.#leaving) {
+      // gRPC's clients reconnect after GOAWAY, and use the node again as soon as they get its settings. So they get
+      // none. Other clients send their request without waiting, such as a probe of /readyz.
+      connection.writer.corked = true;
+      clock.after(NEWCOMER, () => connection.writer.corked && socket.terminate());
+    }
+    if (first !== undefined) connection.receive(first);
+  }
+
+  /** Tells all clients to use other nodes. Resolves when their requests in transit have arrived. */
+  async goAway(): Promise<void> {
+    this.#leaving = true;
+    await Promise.all([...this.#connections].map((connection) => connection.goAway()));
+  }
+
+  #serve(stream: HttpStream, peer: Peer): void {
+    const { mounts, secure, report } = this.#options;
+    const head = new Http2Head(stream.headers);
+    const protocol = mounts.http(head);
+    const refuses = this.#options.draining();
+    if (protocol?.stream !== undefined) {
+      if (refuses) return stream.reset(ErrorCode.REFUSED_STREAM);
+      return void protocol.stream(stream, peer)?.catch((error) => {
+        report(`protocol "${protocol.name}" failed at ${head.method} ${head.path}`, error);
+        stream.reset(ErrorCode.INTERNAL_ERROR);
+      });
+    }
+    const exchange = new Http2Exchange(stream, secure);
+    if (refuses) return exchange.refuse(draining(head));
+    if (protocol === undefined) return exchange.refuse(mounts.notFound(head));
+    exchange.serve(protocol, peer).catch((error) => {
+      if (stream.closed) return;
+      report(`protocol "${protocol.name}" failed at ${head.method} ${head.path}`, error);
+      exchange.refuse(failed(head, protocol));
+    });
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * The server's side of an HTTP/2 connection.
+ *
+ * @module
+ */
+
+import type { Timer } from "../system/clock.ts";
+import type { ByteSocket, HttpStream } from "../system/host.ts";
+import { hasAt, utf8 } from "../util/bytes.ts";
+import { Http2Connection, type Http2Options, TICK } from "./connection.ts";
+import { ErrorCode, protocolError } from "./errors.ts";
+import { contentLength, type DecodedField, kindOfList } from "./fields.ts";
+import { MAX_STREAM_ID } from "./frames.ts";
+import { Http2Stream } from "./stream.ts";
+
+/** How long a connection without streams is kept, in ms. muon's clients close theirs earlier. */
+const IDLE = 900_000;
+/** The same for a connection that has not sent its settings, in ms. */
+const HANDSHAKE = 10_000;
+/** How long a client has to confirm that it has seen GOAWAY, in ms. */
+const CONFIRMATION = 1_000;
+const SHUTDOWN_PING = utf8("shutdown");
+
+/** Options of {@link ServerConnection}. */
+export interface ServerConnectionOptions extends Http2Options {
+  /** Handles a request. */
+  readonly serve: (stream: HttpStream) => void;
+  /** Called once, when the connection is closed. */
+  readonly closed: () => void;
+}
+
+/** Accepts the streams that a client opens. */
+export class ServerConnection extends Http2Connection {
+  readonly #options: ServerConnectionOptions;
+  /** Streams of the current chunk. They are served after it, when most have their whole body. */
+  #opened: Http2Stream[] = [];
+  /** Time until the connection is closed if it has no streams, in ms. */
+  #patience = HANDSHAKE;
+  #greeted = false;
+  #shutdown: PromiseWithResolvers<void> | undefined;
+  #confirmation: Timer | undefined;
+
+  constructor(socket: ByteSocket, options: ServerConnectionOptions) {
+    super(socket, options, "server");
+    this.#options = options;
+  }
+
+  onHeaders(id: number, fields: readonly DecodedField[] | undefined, end: boolean): void {
+    const isNew = id > this.lastId && id % 2 === 1;
+    const open = isNew ? undefined : this.find(id);
+    if (isNew) this.lastId = id;
+    else if (open === undefined) {
+      if (id > this.lastReset) throw protocolError(`stream ${id} is closed`);
+      return this.onIgnored();
+    }
+    if (fields === undefined) {
+      return this.reject(id, ErrorCode.ENHANCE_YOUR_CALM, "the headers are too large");
+    }
+    if (open !== undefined) return this.onTrailers(open, fields, end);
+    if (kindOfList(fields) !== "request") {
+      return this.reject(id, ErrorCode.PROTOCOL_ERROR, "the headers are malformed");
+    }
+    if (!this.accepting || this.streams.size >= this.limits.maxStreams) {
+      return this.reject(id, ErrorCode.REFUSED_STREAM, "no further streams are accepted");
+    }
+    const stream = new Http2Stream(this, id);
+    stream.headers = fields;
+    stream.expected = contentLength(fields);
+    this.streams.set(this.lastAccepted = id, stream);
+    this.#opened.push(stream);
+    this.#patience = IDLE;
+    this.deliver(stream, end);
+  }
+
+  protected onChunk(): void {
+    const opened = this.#opened;
+    if (opened.length === 0) return;
+    this.#opened = [];
+    for (const stream of opened) if (!stream.closed) this.#options.serve(stream);
+  }
+
+  override onSettings(settings: ReadonlyMap<number, number>): void {
+    super.onSettings(settings);
+    if (!this.#greeted) this.#patience = IDLE;
+    this.#greeted = true;
+  }
+
+  /** It concerns only pushed streams. The client closes the connection itself. */
+  onGoAway(): void {
+    this.onIgnored();
+  }
+
+  /**
+   * Shuts down gracefully: tells the client to open no more streams, serves those that are in transit, and closes after
+   * the last one. Resolves when no further stream is accepted.
+   * Source: {@link https://www.rfc-editor.org/rfc/rfc9113#section-6.8 | RFC 9113 §6.8}.
+   */
+  async goAway(): Promise<void> {
+    if (this.#shutdown === undefined && this.accepting) {
+      this.#shutdown = Promise.withResolvers();
+      this.writer.goAway(MAX_STREAM_ID, ErrorCode.NO_ERROR);
+      this.writer.ping(SHUTDOWN_PING, false);
+      this.#confirmation = this.#options.clock.after(CONFIRMATION, () => this.#stopAccepting());
+    }
+    await this.#shutdown?.promise;
+  }
+
+  override onPing(payload: Uint8Array, ack: boolean): void {
+    super.onPing(payload, ack);
+    if (!ack || this.#shutdown === undefined || !hasAt(payload, 0, SHUTDOWN_PING, payload.length)) return;
+    // Clients send acknowledgements before other queued frames, so requests may follow in the same chunk.
+    this.#options.platform.endOfTurn(() => this.#stopAccepting());
+  }
+
+  #stopAccepting(): void {
+    if (!this.accepting) return;
+    this.writer.goAway(this.lastAccepted, ErrorCode.NO_ERROR);
+    this.closeWhenIdle();
+    this.#shutdown?.resolve();
+  }
+
+  protected override tick(): void {
+    super.tick();
+    if (this.streams.size === 0 && (this.#patience -= TICK) <= 0) void this.goAway();
+  }
+
+  protected onClose(): void {
+    this.#confirmation?.cancel();
+    this.#shutdown?.resolve();
+    this.#options.closed();
+  }
+}

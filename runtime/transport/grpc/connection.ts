@@ -1,0 +1,183 @@
+/**
+ * A gRPC client's connection to one node.
+ *
+ * @module
+ */
+
+import { ClientConnection } from "../../http2/client_connection.ts";
+import { ErrorCode } from "../../http2/errors.ts";
+import { sizeOfList } from "../../http2/fields.ts";
+import { http2Limits } from "../../http2/limits.ts";
+import { messageOf, MuonError } from "../../model/errors.ts";
+import type { Node } from "../../model/record.ts";
+import type { Timer } from "../../system/clock.ts";
+import type { ByteSocket, Peer } from "../../system/host.ts";
+import { untilAborted } from "../../util/async.ts";
+import { Later } from "../../util/lazy_promise.ts";
+import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
+import { type GrpcContext, ID } from "./context.ts";
+import { MessageReader } from "./messages.ts";
+import { type CallCarrier, OutboundCall } from "./outbound.ts";
+import { RequestWriter } from "./request_writer.ts";
+import type { ResponseHead } from "./response.ts";
+
+/** Silence after which the server gets a ping, in ms. gRPC's own servers disconnect clients that ping more often. */
+const KEEPALIVE = { muon: 10_000, other: 300_000 };
+/** How long a server has to send its settings, in ms. */
+const HANDSHAKE = 20_000;
+
+/** Makes calls over one HTTP/2 connection. Calls beyond the server's limit of streams wait. */
+export class GrpcConnection implements Connection, CallCarrier {
+  readonly context: GrpcContext;
+  readonly peer: Peer;
+  readonly reader: MessageReader;
+  readonly contentType: string;
+  lastResponse: ResponseHead | undefined;
+  inflight = 0;
+  readonly #socket: ByteSocket;
+  readonly #http2: ClientConnection;
+  readonly #requests: RequestWriter;
+  readonly #waiting = new Set<OutboundCall>();
+  readonly #ready = new Later<void>();
+  readonly #closed = new Later<MuonError | undefined>();
+  #handshake: Timer | undefined;
+  /** Exists once the connection drains. */
+  #idle: Later<void> | undefined;
+  #scheduled = false;
+
+  constructor(socket: ByteSocket, { node, context }: { readonly node: Node; readonly context: GrpcContext }) {
+    const { clock, platform, limits } = this.context = context;
+    const isMuon = node.metadata.server === "muon";
+    this.peer = { address: node.address };
+    this.contentType = isMuon ? "application/cbor" : "application/json";
+    this.reader = new MessageReader("output", limits.maxMessage);
+    this.#requests = new RequestWriter(node, limits.maxMetadata);
+    this.#socket = socket;
+    this.#handshake = clock.after(
+      HANDSHAKE,
+      () => this.#http2.terminate(`no response within ${HANDSHAKE} ms`),
+    );
+    this.#http2 = new ClientConnection(socket, {
+      clock,
+      platform,
+      limits: http2Limits(limits),
+      keepalive: isMuon ? KEEPALIVE.muon : KEEPALIVE.other,
+      report: (error) =>
+        platform.writeError(`muon: the gRPC connection to ${node.address} failed: ${messageOf(error)}\n`),
+      changed: () => this.#changed(),
+      closed: (reason) => this.#onClose(reason),
+    });
+  }
+
+  /** Resolves when the server has sent its settings. */
+  get ready(): Promise<void> {
+    return this.#ready.promise;
+  }
+
+  get closed(): Promise<MuonError | undefined> {
+    return this.#closed.promise;
+  }
+
+  get accepting(): boolean {
+    return this.#idle === undefined && this.#http2.accepting;
+  }
+
+  unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
+    return this.#add(new OutboundCall(this, head, body, sink));
+  }
+
+  open(head: RequestHeader, signal?: AbortSignal): ClientStream {
+    const call = this.#add(new OutboundCall(this, head));
+    if (signal !== undefined) call.follow(signal);
+    return call;
+  }
+
+  #add(call: OutboundCall): OutboundCall {
+    if (this.inflight++ === 0) this.#socket.hold?.(true);
+    if (!this.accepting) refuse(call, closing());
+    else if (this.#waiting.size === 0 && this.#http2.hasRoom) this.#start(call, call.head.timeout);
+    else this.#waiting.add(call);
+    return call;
+  }
+
+  #start(call: OutboundCall, timeout: number): void {
+    const { maxHeaders } = this.#http2;
+    try {
+      const fields = this.#requests.fields(call.head, timeout, call.hasInputStream);
+      if (sizeOfList(fields) <= maxHeaders) return call.start(this.#http2.open(fields));
+      const detail = `the headers have ${
+        sizeOfList(fields)
+      } bytes, and the server accepts ${maxHeaders}: send less metadata`;
+      refuse(call, new MuonError("resource_exhausted", detail, { id: ID, notProcessed: true }));
+    } catch (error) {
+      refuse(call, MuonError.from(error));
+    }
+  }
+
+  finished(call: OutboundCall): void {
+    if (--this.inflight === 0) {
+      this.#socket.hold?.(false);
+      this.#idle?.resolve();
+    }
+    if (this.#waiting.size === 0 || this.#waiting.delete(call) || this.#scheduled) return;
+    // Not at once: the waiting calls may be about to be canceled, too.
+    this.#scheduled = true;
+    this.context.platform.endOfTurn(() => {
+      this.#scheduled = false;
+      this.#startWaiting();
+    });
+  }
+
+  #changed(): void {
+    if (this.#handshake !== undefined && this.#http2.ready) {
+      this.#handshake.cancel();
+      this.#handshake = undefined;
+      this.#socket.hold?.(false);
+      this.#ready.resolve();
+    }
+    this.#startWaiting();
+  }
+
+  #startWaiting(): void {
+    for (const call of this.#waiting) {
+      const { accepting, hasRoom } = this.#http2;
+      if (accepting && !hasRoom) return;
+      this.#waiting.delete(call);
+      const left = Math.ceil((call.deadline ?? Infinity) - this.context.clock.now());
+      if (!accepting) call.cancel(closing());
+      else if (left <= 0) call.fire();
+      else this.#start(call, left === Infinity ? 0 : left);
+    }
+  }
+
+  #onClose(reason: string | undefined): void {
+    const options = { id: ID, where: this.peer };
+    if (this.#handshake !== undefined) {
+      this.#handshake.cancel();
+      const detail = `cannot start HTTP/2 with ${this.peer.address}: ${reason}. ` +
+        "Check that it serves gRPC (in muon, --enable_grpc), and whether it needs TLS (grpcs://)";
+      this.#ready.reject(new MuonError("unavailable", detail, { ...options, notProcessed: true }));
+    }
+    this.#startWaiting();
+    this.#closed.resolve(reason === undefined ? undefined : new MuonError("unavailable", reason, options));
+  }
+
+  async drain(signal?: AbortSignal): Promise<void> {
+    this.#idle ??= new Later();
+    if (this.inflight > 0) await untilAborted(this.#idle.promise, signal).catch(() => {});
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#http2.close(ErrorCode.NO_ERROR);
+    return Promise.resolve();
+  }
+}
+
+function closing(): MuonError {
+  return new MuonError("unavailable", "the connection accepts no more calls", { id: ID, notProcessed: true });
+}
+
+/** A sink must not be called before `unary` has returned. */
+function refuse(call: OutboundCall, error: MuonError): void {
+  void Promise.resolve().then(() => call.cancel(error));
+}

@@ -1,0 +1,72 @@
+/**
+ * Connects to a gRPC server.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import type { Node } from "../../model/record.ts";
+import { authorityOf } from "../../system/host_port.ts";
+import { untilAborted } from "../../util/async.ts";
+import { createMucpTransport } from "../mucp/mucp.ts";
+import type { Connection } from "../transport.ts";
+import { GrpcConnection } from "./connection.ts";
+import { type GrpcContext, ID } from "./context.ts";
+
+/**
+ * Connects to a node, and waits for its HTTP/2 settings.
+ *
+ * @throws {MuonError} `unavailable` with `notProcessed`, if that fails.
+ * @throws The signal's reason, if it is aborted first.
+ */
+export async function dialGrpc(
+  node: Node,
+  context: GrpcContext,
+  signal: AbortSignal | undefined,
+): Promise<Connection> {
+  signal?.throwIfAborted();
+  const { platform, tls = {} } = context;
+  const { secure, muon, protocol } = node.metadata;
+  if (platform.dialSocket === undefined) {
+    const detail = "gRPC needs sockets, which this runtime does not have: use the transport http";
+    throw new MuonError("unimplemented", detail, { id: ID, notProcessed: true });
+  }
+  const socket = await platform.dialSocket(authorityOf(node), {
+    signal,
+    alpn: "h2",
+    tls: secure === "true" ? tls : undefined,
+  });
+  const connection = new GrpcConnection(socket, { node, context });
+  try {
+    await untilAborted(connection.ready, signal);
+    return muon === undefined && protocol === "mucp" ? await tunnel(connection, node) : connection;
+  } catch (error) {
+    socket.terminate();
+    throw error;
+  }
+}
+
+/** Returns a connection for a Go Micro node that uses its gRPC transport. */
+async function tunnel(carrier: GrpcConnection, node: Node): Promise<Connection> {
+  const { context, peer, closed } = carrier;
+  const fetch = (await import("./mucp_tunnel.ts")).tunnelFetch(carrier);
+  const calls = await createMucpTransport({ system: context, limits: context.limits, fetch }).dial(node);
+  return {
+    peer,
+    closed,
+    contentType: "application/json",
+    get inflight() {
+      return calls.inflight;
+    },
+    get accepting() {
+      return calls.accepting && carrier.accepting;
+    },
+    unary: (head, body, sink) => calls.unary(head, body, sink),
+    open: (head, signal) => calls.open(head, signal),
+    drain: (signal) => calls.drain(signal),
+    async [Symbol.asyncDispose]() {
+      await calls[Symbol.asyncDispose]();
+      await carrier[Symbol.asyncDispose]();
+    },
+  };
+}

@@ -1,0 +1,117 @@
+/**
+ * The `grpc` transport: gRPC over HTTP/2 on the shared port. Its client and its server are loaded when they are first
+ * used, so a process without gRPC calls loads only this file.
+ * Source: {@link https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md | gRPC over HTTP2}.
+ *
+ * @module
+ */
+
+import { type Limits, limitsOf } from "../../model/policy.ts";
+import type { Node } from "../../model/record.ts";
+import { definePlugin } from "../../plugin/plugin.ts";
+import { clockInContext } from "../../system/async_context.ts";
+import type { HttpStream, Peer, RequestHead } from "../../system/host.ts";
+import type { DialTlsOptions, System } from "../../system/platform.ts";
+import { TimerWheel } from "../../util/timer_wheel.ts";
+import { speaksOf } from "../speaks.ts";
+import type { ServedProtocol, Transport } from "../transport.ts";
+import type { GrpcContext } from "./context.ts";
+import type { GrpcServer } from "./server.ts";
+
+/** Name of the transport, and of the protocol in a node's record. */
+const NAME = "grpc";
+const CONTENT_TYPE = /^application\/grpc(?:$|[+; ])/i;
+
+/** Options of {@link createGrpcTransport}. */
+export interface GrpcOptions {
+  /** Clock, sockets, and random source for ids. */
+  readonly system: Pick<System, "clock" | "platform" | "entropy">;
+  /** Limits of this process. @default {LIMITS} */
+  readonly limits?: Partial<Limits>;
+  /** TLS options for nodes whose record says `secure`. @default {the system's authorities} */
+  readonly tls?: DialTlsOptions | undefined;
+}
+
+/**
+ * Creates a transport for calls to and from any gRPC implementation.
+ *
+ * @example
+ * ```ts
+ * const transport = createGrpcTransport({ system });
+ * const host = await system.platform.serve({ http2: true });
+ * host.mount(transport.protocol!((call) => call.reply(call.body!)));
+ * const connection = await transport.dial({ id: "echo-1", address: host.addresses[0]!, metadata: { muon: "grpc" } });
+ * ```
+ */
+export function createGrpcTransport({ system, limits: given, tls }: GrpcOptions): Transport {
+  const { platform, entropy } = system;
+  const clock = clockInContext(system);
+  const limits = limitsOf(given);
+  let shared: GrpcContext | undefined;
+  const context = () => shared ??= { clock, platform, entropy, limits, tls, wheel: new TimerWheel(clock) };
+  return {
+    name: NAME,
+    speaks,
+    dial: async (node, { signal } = {}) => (await import("./dial.ts")).dialGrpc(node, context(), signal),
+    protocol: (accept) =>
+      new GrpcProtocol(async () => new (await import("./server.ts")).GrpcServer(context(), accept)),
+  };
+}
+
+/** Go Micro's nodes say `protocol=grpc` for its gRPC server, and `transport=grpc` for its gRPC transport. */
+function speaks(node: Node): boolean {
+  const { muon, protocol, transport } = node.metadata;
+  return muon === undefined ? protocol === NAME || transport === NAME : speaksOf(node, NAME);
+}
+
+class GrpcProtocol implements ServedProtocol {
+  readonly name = NAME;
+  readonly #load: () => Promise<GrpcServer>;
+  #loading: Promise<GrpcServer> | undefined;
+  #server: GrpcServer | undefined;
+  #drained: AbortSignal | undefined;
+
+  constructor(load: () => Promise<GrpcServer>) {
+    this.#load = load;
+  }
+
+  matches(head: RequestHead): boolean {
+    // Go Micro uses the same content types over mucp, at the path "/".
+    return head.path !== "/" && CONTENT_TYPE.test(head.header("content-type") ?? "");
+  }
+
+  stream(stream: HttpStream, peer: Peer): Promise<void> | void {
+    if (this.#server !== undefined) return this.#server.serve(stream, peer);
+    const drained = this.#drained;
+    return (this.#loading ??= this.#load()).then((server) => {
+      this.#server = server;
+      if (drained !== undefined) void server.drain(drained);
+      if (!stream.closed) server.serve(stream, peer);
+    });
+  }
+
+  /** Gets only the requests that cannot be served. gRPC's clients show the message. */
+  fetch(request: Request): Response {
+    request.body?.cancel().catch(() => {});
+    return new Response(null, {
+      headers: {
+        "content-type": "application/grpc",
+        "grpc-status": "12",
+        "grpc-message": "gRPC is off, or the request is not HTTP/2: start the service with --enable_grpc",
+      },
+    });
+  }
+
+  async drain(signal: AbortSignal): Promise<void> {
+    this.#drained = signal;
+    await (await this.#loading)?.drain(signal);
+  }
+}
+
+/** The plugin for `--transport grpc`. */
+export default definePlugin({
+  kind: "transport",
+  name: NAME,
+  takesAddress: false,
+  create: ({ system, limits, tls }) => createGrpcTransport({ system, limits, tls }),
+});

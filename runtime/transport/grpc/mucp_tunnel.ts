@@ -1,0 +1,139 @@
+/**
+ * Go Micro's gRPC transport. It does not make gRPC calls: it sends the messages of mucp, headers and a body, over one
+ * bidirectional stream. This file converts them to and from the HTTP requests that muon's mucp code handles.
+ * Source: go-micro v5 `transport/grpc`.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import { Metadata } from "../../model/metadata.ts";
+import { concat, EMPTY } from "../../util/bytes.ts";
+import { bytesField, fieldsOf } from "../../util/protobuf_fields.ts";
+import { MucpServer } from "../mucp/server.ts";
+import type { CallHandler, Connection, IncomingCall, RequestHeader } from "../transport.ts";
+import { type GrpcContext, ID } from "./context.ts";
+import type { CallOwner, InboundCall } from "./inbound.ts";
+import type { MessageReader } from "./messages.ts";
+
+const TUNNEL: RequestHeader = {
+  service: "go.micro.transport.grpc",
+  endpoint: "Transport.Stream",
+  kind: "bidi",
+  contentType: "application/protobuf",
+  metadata: Metadata.EMPTY,
+  timeout: 0,
+  idempotent: false,
+};
+
+// Keys of the fields of `Message { map<string, string> header = 1; bytes body = 2; }`: number << 3 | wire type.
+const HEADER = 1 << 3 | 2;
+const BODY = 2 << 3 | 2;
+const ENTRY_KEY = 1 << 3 | 2;
+const ENTRY_VALUE = 2 << 3 | 2;
+/** Most bytes of headers in a message, as over HTTP. */
+const MAX_HEADERS = 65_536;
+
+/** Whether a call opens such a stream. */
+export function isTunnel({ service, endpoint }: RequestHeader): boolean {
+  return service === TUNNEL.service && endpoint === TUNNEL.endpoint;
+}
+
+/** Serves these streams. Clients keep them open in a pool, so a drain waits only for the calls in them. */
+export class TunnelServer implements CallOwner {
+  readonly context: GrpcContext;
+  readonly reader: MessageReader;
+  readonly streaming: Set<InboundCall> = new Set();
+  readonly accept: CallHandler = (call) => {
+    this.#serve(call).catch((error) =>
+      call.fail(MuonError.from(error, { status: "invalid_argument", id: ID }))
+    );
+  };
+  readonly #mucp: MucpServer;
+
+  constructor({ context, reader, accept }: CallOwner) {
+    this.context = context;
+    this.reader = reader;
+    this.#mucp = new MucpServer({ ...context, accept });
+  }
+
+  finished(): void {}
+
+  async #serve(call: IncomingCall): Promise<void> {
+    for await (const message of call.messages) {
+      // A signal of its own: a request would leave a listener on the stream's.
+      const controller = new AbortController();
+      call.watcher = { ended: () => controller.abort() };
+      const request = new Request("http://localhost/", {
+        method: "POST",
+        ...decode(message),
+        signal: controller.signal,
+      });
+      const response = await this.#mucp.fetch(request, call.peer);
+      await call.send(encode(response.headers, await response.bytes()));
+    }
+    call.end();
+  }
+
+  /** Waits until no more calls arrive, or for the signal. Then ends the streams. */
+  async drain(signal: AbortSignal): Promise<void> {
+    await this.#mucp.drain(signal);
+    for (const call of this.streaming) {
+      call.stop(new MuonError("unavailable", "the service stops", { id: ID }));
+    }
+  }
+}
+
+/** Returns a `fetch` for mucp's client that sends each request over a stream of its own. */
+export function tunnelFetch(connection: Connection): typeof globalThis.fetch {
+  return async (url, init) => {
+    const request = new Request(url, init);
+    const message = encode(request.headers, await request.bytes());
+    const stream = connection.open(TUNNEL, init?.signal ?? undefined);
+    await stream.send(message);
+    const response = await stream.messages[Symbol.asyncIterator]().next();
+    stream.end();
+    if (response.done) throw new MuonError("unavailable", "the stream ended without a response", { id: ID });
+    const { headers, body } = decode(response.value);
+    return new Response(body, { headers });
+  };
+}
+
+function encode(headers: Headers, body: Uint8Array): Uint8Array {
+  const bytesOf = (text: string) => Uint8Array.from(text, (character) => character.charCodeAt(0));
+  const entries = Array.from(headers, ([name, value]) => {
+    // Go Micro looks keys up as they are written.
+    const key = name === "micro-id"
+      ? "Micro-ID"
+      : name.replace(/(?:^|-)[a-z]/g, (start) => start.toUpperCase());
+    return bytesField(
+      HEADER,
+      concat([bytesField(ENTRY_KEY, bytesOf(key)), bytesField(ENTRY_VALUE, bytesOf(value))]),
+    );
+  });
+  return concat([...entries, bytesField(BODY, body)]);
+}
+
+function decode(message: Uint8Array): { readonly headers: Headers; readonly body: Uint8Array<ArrayBuffer> } {
+  // As in HTTP, each byte is one character, and line breaks become spaces.
+  const textOf = (bytes = EMPTY) =>
+    Array.from(bytes, (byte) => String.fromCharCode(Math.max(byte, 0x20))).join("");
+  const headers = new Headers();
+  let body = EMPTY;
+  let size = 0;
+  for (const [key, value] of fieldsOf(message, "the message")) {
+    if (key === BODY) body = value;
+    if (key !== HEADER) continue;
+    if ((size += value.length) > MAX_HEADERS) {
+      throw new MuonError("resource_exhausted", `the headers have more than ${MAX_HEADERS} bytes`, {
+        id: ID,
+      });
+    }
+    const entry = new Map(fieldsOf(value, "a header"));
+    const name = textOf(entry.get(ENTRY_KEY));
+    // Go Micro forwards the pseudo-headers of a gRPC call as metadata.
+    if (!name.startsWith(":")) headers.set(name, textOf(entry.get(ENTRY_VALUE)));
+  }
+  headers.set("content-length", String(body.length));
+  return { headers, body: body as Uint8Array<ArrayBuffer> };
+}

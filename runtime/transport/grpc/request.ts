@@ -1,0 +1,146 @@
+/**
+ * Reads the headers of a gRPC request.
+ *
+ * @module
+ */
+
+import { indexedField } from "../../http2/fields.ts";
+import { MuonError } from "../../model/errors.ts";
+import { Metadata } from "../../model/metadata.ts";
+import type { HeaderField } from "../../system/host.ts";
+import { routeOf } from "../http/paths.ts";
+import { countedBytes, tooMuchMetadata } from "../metadata_limit.ts";
+import type { RequestHeader } from "../transport.ts";
+import { ID } from "./context.ts";
+import {
+  ACCEPT_GZIP,
+  FIRST_MESSAGE_TIMEOUT,
+  INPUT_STREAM,
+  OUTPUT_STREAM,
+  OUTPUT_VALUE,
+  USER_AGENT,
+} from "./headers.ts";
+import { parseContentType, parseTimeout, readMetadata } from "./wire.ts";
+
+/** What follows from a `content-type` header. */
+interface Format {
+  /** Content type of the messages. */
+  readonly contentType: string;
+  /** Headers of the response. */
+  readonly plain: readonly HeaderField[];
+  /** The same for muon's client, if the output is a single value. */
+  readonly value: readonly HeaderField[];
+  /** The same for muon's client, if the output is a stream. */
+  readonly stream: readonly HeaderField[];
+}
+
+const STATUS_OK = indexedField(":status", "200");
+/** Most formats in the cache. Clients may send any number of content types. */
+const MAX_FORMATS = 32;
+const formats = new Map<string, Format>();
+
+function formatOf(header: string): Format {
+  let format = formats.get(header);
+  if (format !== undefined) return format;
+  const plain = [STATUS_OK, indexedField("content-type", header), ACCEPT_GZIP];
+  const contentType = parseContentType(header)?.contentType ?? header;
+  format = { contentType, plain, value: [...plain, OUTPUT_VALUE], stream: [...plain, OUTPUT_STREAM] };
+  if (formats.size >= MAX_FORMATS) formats.clear();
+  formats.set(header, format);
+  return format;
+}
+
+/** The headers of a request. */
+export class GrpcRequest implements RequestHeader {
+  readonly service: string;
+  readonly endpoint: string;
+  readonly contentType: string;
+  readonly idempotent = false;
+  readonly metadata: Metadata = Metadata.EMPTY;
+  readonly timeout: number = 0;
+  readonly method: string = "";
+  /** Which library sent the request. */
+  readonly client: "muon" | "go-micro" | "other" = "other";
+  /** Whether muon's client says that the input is a stream. */
+  readonly inputStream: boolean = false;
+  /** Whether messages may be compressed. */
+  readonly gzip: boolean;
+  readonly format: Format;
+  /** Why the request must be refused. */
+  readonly error: MuonError | undefined;
+
+  /** @param maxMetadata Most bytes of metadata. */
+  constructor(fields: readonly HeaderField[], maxMetadata: number) {
+    let path = "", type = "", encoding = "identity";
+    let timeout: string | undefined, firstTimeout: string | undefined, others: string[] | undefined;
+    for (const { name, value } of fields) {
+      switch (name) {
+        case ":method":
+          this.method = value;
+          break;
+        case ":path":
+          path = value;
+          break;
+        case "content-type":
+          type = value;
+          break;
+        case ":scheme":
+        case ":authority":
+        case "te":
+        case "grpc-accept-encoding":
+          break;
+        case "user-agent":
+          if (value === USER_AGENT.value) this.client = "muon";
+          break;
+        case "grpc-timeout":
+          timeout = value;
+          break;
+        case "grpc-encoding":
+          encoding = value;
+          break;
+        case "x-content-type":
+          if (this.client === "other") this.client = "go-micro";
+          break;
+        case FIRST_MESSAGE_TIMEOUT:
+          firstTimeout = value;
+          break;
+        case INPUT_STREAM.name:
+          this.inputStream = true;
+          break;
+        default:
+          (others ??= []).push(name, value);
+      }
+    }
+    const route = routeOf(path);
+    // Without a package in the .proto file, the path is /Handler/Method, and the server finds the service.
+    this.service = route?.service ?? "";
+    this.endpoint = route?.endpoint ?? path.slice(1).replace("/", ".");
+    this.format = formatOf(type);
+    this.contentType = this.format.contentType;
+    this.gzip = encoding === "gzip";
+    if (this.client === "muon") timeout ??= firstTimeout;
+    try {
+      if (others !== undefined) this.metadata = checkedMetadata(others, maxMetadata);
+      if (timeout !== undefined) this.timeout = parseTimeout(timeout);
+      if (!this.gzip && encoding !== "identity") throw unknownEncoding(encoding);
+    } catch (error) {
+      this.error = MuonError.from(error);
+    }
+  }
+}
+
+function checkedMetadata(pairs: readonly string[], limit: number): Metadata {
+  const metadata = readMetadata(pairs);
+  let characters = 0;
+  for (const text of pairs) characters += text.length;
+  // A character of a header has at most two bytes in UTF-8, so most metadata need not be measured.
+  if (2 * characters <= limit || countedBytes(metadata) <= limit) return metadata;
+  throw tooMuchMetadata(countedBytes(metadata), { limit, id: ID, notProcessed: true });
+}
+
+function unknownEncoding(encoding: string): MuonError {
+  const detail = `grpc-encoding must be gzip or identity: current value is ${
+    JSON.stringify(encoding.slice(0, 40))
+  }`;
+  return new MuonError("unimplemented", detail, { id: ID, notProcessed: true });
+}

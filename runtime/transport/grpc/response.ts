@@ -1,0 +1,113 @@
+/**
+ * Reads the headers and the status of a gRPC response.
+ *
+ * @module
+ */
+
+import { ErrorCode } from "../../http2/errors.ts";
+import { headerOf } from "../../http2/fields.ts";
+import { MuonError, type Status } from "../../model/errors.ts";
+import { Metadata } from "../../model/metadata.ts";
+import type { HeaderField } from "../../system/host.ts";
+import { MUON_ERROR, statusOfHttp } from "../error_fields.ts";
+import { readError } from "../mucp/errors.ts";
+import { ID } from "./context.ts";
+import { OUTPUT_STREAM, pairsOf } from "./headers.ts";
+import { parseContentType, readMetadata, readStatus } from "./wire.ts";
+
+/** What the headers of a response say. */
+export interface ResponseHead {
+  /** The fields that were read. */
+  readonly fields: readonly HeaderField[];
+  /** Content type of the call. */
+  readonly contentType: string;
+  /** The headers that are metadata. */
+  readonly metadata: Metadata;
+  /** Whether messages may be compressed. */
+  readonly gzip: boolean;
+  /** Whether the output is a stream. Only muon's servers say it. */
+  readonly streaming: boolean | undefined;
+}
+
+/**
+ * Reads the headers of a response.
+ *
+ * @param contentType Content type of the call's messages.
+ * @param last The connection's last result. It is returned if the fields are the same, as they mostly are.
+ * @throws {MuonError} If the response is not gRPC, or its messages cannot be read.
+ */
+export function readResponseHead(
+  fields: readonly HeaderField[],
+  contentType: string,
+  last?: ResponseHead,
+): ResponseHead {
+  if (
+    last?.contentType === contentType && last.fields.length === fields.length &&
+    last.fields.every((field, at) => field === fields[at])
+  ) return last;
+  const status = Number(headerOf(fields, ":status"));
+  const type = headerOf(fields, "content-type") ?? "";
+  const parsed = parseContentType(type);
+  if (status !== 200 || parsed?.web !== false) {
+    const detail = `the response is not gRPC: HTTP ${status}, content type ${
+      JSON.stringify(type.slice(0, 100))
+    }`;
+    throw new MuonError(statusOfHttp(status), detail, { id: ID });
+  }
+  // grpc-js and others name protobuf, whatever the codec.
+  if (parsed.contentType !== contentType && parsed.contentType !== "application/protobuf") {
+    throw new MuonError("internal", `the response is ${parsed.contentType} instead of ${contentType}`, {
+      id: ID,
+    });
+  }
+  const encoding = headerOf(fields, "grpc-encoding") ?? "identity";
+  if (encoding !== "identity" && encoding !== "gzip") {
+    const detail = `the response has the unsupported grpc-encoding ${JSON.stringify(encoding.slice(0, 40))}`;
+    throw new MuonError("internal", detail, { id: ID });
+  }
+  const output = headerOf(fields, OUTPUT_STREAM.name);
+  const metadata = readMetadata(pairsOf(fields));
+  const streaming = output === null ? undefined : output === OUTPUT_STREAM.value;
+  return { fields, contentType, metadata, gzip: encoding === "gzip", streaming };
+}
+
+/** How a call ended. */
+export interface Outcome {
+  /** The error; `undefined` if the call succeeded. */
+  readonly error: MuonError | undefined;
+  /** The trailers that are metadata. */
+  readonly trailer: Metadata;
+}
+
+const SUCCESS: Outcome = { error: undefined, trailer: Metadata.EMPTY };
+/** How the JSON of Go Micro's errors begins. */
+const GO_MICRO_ERROR = /^\{(?:"id":"[^"]*",)?"code":\d+,"(?:detail|status)":/;
+
+/** Reads the trailers of a response. */
+export function readOutcome(trailers: readonly HeaderField[]): Outcome {
+  if (trailers[0]?.name === "grpc-status" && trailers[0].value === "0") {
+    if (trailers.length === 1 || (trailers.length === 2 && trailers[1]!.name === "grpc-message")) {
+      return SUCCESS;
+    }
+  }
+  const pairs = pairsOf(trailers);
+  let error = readStatus(pairs, {});
+  if (error !== undefined && GO_MICRO_ERROR.test(error.detail) && headerOf(trailers, MUON_ERROR) === null) {
+    error = readError(error.detail, { id: ID, answered: true });
+  }
+  return { error, trailer: readMetadata(pairs) };
+}
+
+/** Source: {@link https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md#errors | gRPC over HTTP2}. */
+const STATUS_OF_RESET: Readonly<Record<number, Status>> = {
+  [ErrorCode.REFUSED_STREAM]: "unavailable",
+  [ErrorCode.CANCEL]: "canceled",
+  [ErrorCode.ENHANCE_YOUR_CALM]: "resource_exhausted",
+  [ErrorCode.INADEQUATE_SECURITY]: "permission_denied",
+};
+
+/** Returns the error for a stream that was reset, or without a code for a lost connection. */
+export function resetError(code: number | undefined, reason: string): MuonError {
+  const status = code === undefined ? "unavailable" : STATUS_OF_RESET[code] ?? "internal";
+  return new MuonError(status, reason, { id: ID, notProcessed: code === ErrorCode.REFUSED_STREAM });
+}

@@ -1,0 +1,64 @@
+/**
+ * Serves gRPC calls.
+ *
+ * @module
+ */
+
+import { ErrorCode } from "../../http2/errors.ts";
+import { MuonError } from "../../model/errors.ts";
+import type { HttpStream, Peer } from "../../system/host.ts";
+import { untilAborted } from "../../util/async.ts";
+import { STOPPED } from "../muon_v1/errors.ts";
+import type { CallHandler } from "../transport.ts";
+import { type GrpcContext, ID } from "./context.ts";
+import { appendPairs } from "./headers.ts";
+import { type CallOwner, InboundCall } from "./inbound.ts";
+import { MessageReader } from "./messages.ts";
+import { isTunnel, TunnelServer } from "./mucp_tunnel.ts";
+import { GrpcRequest } from "./request.ts";
+
+const ONLY_POST = appendPairs([], [":status", "405", "allow", "POST"]);
+
+/** Turns HTTP/2 streams into calls. */
+export class GrpcServer implements CallOwner {
+  readonly context: GrpcContext;
+  readonly reader: MessageReader;
+  readonly accept: CallHandler;
+  readonly streaming: Set<InboundCall> = new Set();
+  #calls = 0;
+  #tunnels: TunnelServer | undefined;
+  /** Exists once the server drains. */
+  #idle: PromiseWithResolvers<void> | undefined;
+
+  constructor(context: GrpcContext, accept: CallHandler) {
+    this.context = context;
+    this.accept = accept;
+    this.reader = new MessageReader("input", context.limits.maxMessage);
+  }
+
+  /** Serves a request whose content type is gRPC's. */
+  serve(stream: HttpStream, peer: Peer): void {
+    // Clients retry a refused stream on another node, also if the call is not idempotent.
+    if (this.#idle !== undefined) return stream.reset(ErrorCode.REFUSED_STREAM);
+    const head = new GrpcRequest(stream.headers, this.context.limits.maxMetadata);
+    if (head.method !== "POST") return stream.writeHeaders(ONLY_POST, true);
+    const owner = isTunnel(head) ? this.#tunnels ??= new TunnelServer(this) : this;
+    if (owner === this) this.#calls++;
+    new InboundCall(owner, stream, head, peer).start();
+  }
+
+  finished(): void {
+    if (--this.#calls === 0) this.#idle?.resolve();
+  }
+
+  /** Refuses new calls, and waits for running ones. At the signal, it ends the streams that are still open. */
+  async drain(signal: AbortSignal): Promise<void> {
+    this.#idle ??= Promise.withResolvers();
+    if (this.#calls === 0) this.#idle.resolve();
+    await Promise.all([
+      untilAborted(this.#idle.promise, signal).catch(() => {}),
+      this.#tunnels?.drain(signal),
+    ]);
+    for (const call of this.streaming) call.stop(new MuonError("unavailable", STOPPED, { id: ID }));
+  }
+}
