@@ -163,6 +163,7 @@ export { MuonError } from "./runtime/model/errors.ts";
 export { BROKER_SERVICE, parseRecord } from "./runtime/model/record.ts";
 export type { ResourceReport } from "./runtime/model/resource.ts";
 export { applyChange } from "./runtime/model/record_set.ts";
+export type { ProtoSource } from "./runtime/protobuf/print.ts";
 export { type CachedRegistry, createCachedRegistry } from "./runtime/registry/cache.ts";
 export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "./runtime/model/span.ts";
 export type { Description, Health, Stats } from "./runtime/server/debug.ts";

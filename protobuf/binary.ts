@@ -4,17 +4,32 @@
  * @module
  */
 
-import { create, type DescMessage, fromBinary, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescField,
+  type DescMessage,
+  fromBinary,
+  ScalarType,
+  toBinary,
+} from "@bufbuild/protobuf";
+import { Edition, FeatureSet_FieldPresence as Presence, isWrapperDesc } from "@bufbuild/protobuf/wkt";
 import type { Marshal } from "../runtime/codec/codec.ts";
 import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
-import { initOf } from "./init.ts";
+import { type Field, fieldsOf, MessageType } from "../runtime/protobuf/message_type.ts";
+import { type FieldType, SCALARS } from "../runtime/protobuf/scalars.ts";
 
-/** Creates the encoder and decoder of a message type. */
+const SCALARS_BY_ID = new Map(Object.values(SCALARS).map((type) => [type.id, type]));
+const types = new WeakMap<DescMessage, MessageType>();
+
+/**
+ * Returns the encoder and decoder of a message type. muon's own codec handles proto3. protobuf-es handles types that
+ * contain proto2, editions, wrappers or a `Struct`, which have special rules.
+ */
 export function binaryMarshal(desc: DescMessage): Marshal {
-  return {
-    encode(value) {
+  return isPlainProto3(desc) ? messageType(desc) : {
+    encode(value = {}) {
       try {
-        return toBinary(desc, create(desc, initOf(value)));
+        return toBinary(desc, create(desc, fieldsOf(value)));
       } catch (cause) {
         throw unwritable(desc.typeName, cause);
       }
@@ -27,4 +42,39 @@ export function binaryMarshal(desc: DescMessage): Marshal {
       }
     },
   };
+}
+
+function isPlainProto3(root: DescMessage): boolean {
+  const all = new Set([root]);
+  for (const desc of all) {
+    if (desc.file.edition !== Edition.EDITION_PROTO3 || desc.typeName === "google.protobuf.Struct") {
+      return false;
+    }
+    if (isWrapperDesc(desc)) return false;
+    for (const { message } of desc.fields) if (message !== undefined) all.add(message);
+  }
+  return true;
+}
+
+function messageType(desc: DescMessage): MessageType {
+  const known = types.get(desc);
+  if (known !== undefined) return known;
+  const type = new MessageType(desc.typeName, { generated: true });
+  types.set(desc, type);
+  return type.define(desc.fields.map(fieldOf));
+}
+
+function fieldOf(field: DescField): Field {
+  const common = { number: field.number, key: field.localName, type: valueType(field) };
+  if (field.fieldKind === "list") return { ...common, repeated: field.packed || "expanded" };
+  if (field.fieldKind === "map") return { ...common, mapKey: SCALARS_BY_ID.get(field.mapKey) };
+  return { ...common, optional: field.presence !== Presence.IMPLICIT, oneof: field.oneof?.localName };
+}
+
+function valueType(field: DescField): FieldType {
+  if (field.message !== undefined) return messageType(field.message);
+  // An enum is an int32.
+  const type = SCALARS_BY_ID.get(field.scalar ?? ScalarType.INT32)!;
+  const asString = "longAsString" in field && field.longAsString;
+  return asString ? { ...type, zero: "0", read: (reader) => String(type.read(reader)) } : type;
 }

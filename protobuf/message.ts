@@ -18,10 +18,10 @@ import { type Marshal, PROTOBUF, type TypeInfo } from "../runtime/codec/codec.ts
 import { valueText } from "../runtime/model/errors.ts";
 import type { StandardSchemaV1 } from "../runtime/model/schema.ts";
 import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
+import { fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
 import { binaryMarshal } from "./binary.ts";
 import { fileOf, registryOf } from "./files.ts";
-import { initOf, isInit } from "./init.ts";
 import { jsonSchemaOf } from "./json_schema.ts";
 
 /** Options of {@link message}. */
@@ -69,7 +69,7 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
       version: 1,
       vendor: "protobuf",
       validate: (value = {}) =>
-        isInit(value)
+        hasFields(value)
           ? { value: create(desc, value) }
           : { issues: [{ message: `expected a ${desc.typeName}` }] },
       jsonSchema: { input: () => jsonSchemaOf(desc, "input"), output: () => jsonSchemaOf(desc, "output") },
@@ -92,9 +92,9 @@ function jsonMarshal(
   desc: DescMessage,
   { plain, registry }: { readonly plain: Marshal; readonly registry: Registry },
 ): Marshal {
-  const json = (value: unknown): JsonValue => {
+  const json = (value: unknown = {}): JsonValue => {
     try {
-      return toJson(desc, create(desc, initOf(value)), { registry });
+      return toJson(desc, create(desc, fieldsOf(value)), { registry });
     } catch (cause) {
       throw unwritable(desc.typeName, cause);
     }

@@ -30,9 +30,10 @@ test("a service that uses the defaults loads no code of other registries and bro
   ]);
   assert.ok(loaded.has("runtime/transport/http/server.ts"));
   const others = [...loaded].filter((file) =>
-    /^toolkit|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|mucp\/(server|connection)/.test(
-      file,
-    )
+    /^toolkit|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|mucp\/(server|connection)/
+      .test(
+        file,
+      )
   );
   assert.deepEqual(others, []);
 });

@@ -38,6 +38,11 @@ export function asksForDescription(args: readonly string[]): boolean {
   return beforeDashes(args).includes("--describe");
 }
 
+/** Whether the command line asks for the `.proto` files of the services, as `muon proto` does. */
+export function asksForProto(args: readonly string[]): boolean {
+  return beforeDashes(args).includes("--describe=proto");
+}
+
 function beforeDashes(args: readonly string[]): readonly string[] {
   const end = args.indexOf("--");
   return end < 0 ? args : args.slice(0, end);

@@ -6,8 +6,7 @@
 
 import { utf8 } from "../util/bytes.ts";
 import type { EndpointDefinition } from "./definition.ts";
-import { isPromise } from "../util/async.ts";
-import { type AnySchema, jsonSchema } from "./schema.ts";
+import { accepts, jsonSchema } from "./schema.ts";
 
 /** Description of an endpoint, as `Debug.Describe` returns it. */
 export interface EndpointDescription {
@@ -52,7 +51,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
     input: input.schema,
-    ...(takesNothing(endpoint.input) ? { inputOptional: true } : {}),
+    ...(endpoint.input !== undefined && accepts(endpoint.input, undefined) ? { inputOptional: true } : {}),
     output: output.schema,
     ...(notes.length === 0 ? {} : { notes }),
   };
@@ -67,17 +66,4 @@ export function schemaHash({ input, output, inputOptional }: EndpointDescription
   let hash = 0xcbf29ce484222325n;
   for (const byte of utf8(schemas)) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
   return hash.toString(16).padStart(16, "0");
-}
-
-/** Whether a schema accepts `undefined`, which JSON Schema cannot express. */
-function takesNothing(schema: AnySchema | undefined): boolean {
-  if (schema === undefined) return false;
-  try {
-    const result = schema["~standard"].validate(undefined);
-    if (!isPromise(result)) return result.issues === undefined;
-    Promise.resolve(result).catch(() => {});
-  } catch {
-    // The schema is user code and may throw.
-  }
-  return false;
 }

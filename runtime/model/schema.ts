@@ -125,6 +125,18 @@ export function validate(
   return settle(result, what, status);
 }
 
+/** Whether a schema accepts a value. False if the schema throws or is asynchronous. */
+export function accepts(schema: AnySchema, value: unknown): boolean {
+  try {
+    const result = schema["~standard"].validate(value);
+    if (!isPromise(result)) return result.issues === undefined;
+    Promise.resolve(result).catch(() => {});
+  } catch {
+    // The schema is user code and may throw.
+  }
+  return false;
+}
+
 function settle(
   result: StandardResult<unknown>,
   what: string,
@@ -183,13 +195,18 @@ const LENIENT = { unrepresentable: "any" };
  *
  * @param schema Any Standard Schema, or none.
  * @param side Whether to describe what the schema accepts (`input`) or what it returns (`output`).
+ * @param libraryOptions Options of the schema's library.
  *
  * @example
  * ```ts
  * jsonSchema(z.object({ id: z.string() }), "input").schema.type; // "object"
  * ```
  */
-export function jsonSchema(schema: AnySchema | undefined, side: "input" | "output"): JsonSchema {
+export function jsonSchema(
+  schema: AnySchema | undefined,
+  side: "input" | "output",
+  libraryOptions?: Record<string, unknown>,
+): JsonSchema {
   if (schema === undefined) return { schema: {}, note: NO_SCHEMA };
   const standard = schema["~standard"];
   if (standard.jsonSchema === undefined) {
@@ -197,7 +214,7 @@ export function jsonSchema(schema: AnySchema | undefined, side: "input" | "outpu
   }
   const target = "draft-2020-12";
   try {
-    return { schema: standard.jsonSchema[side]({ target }) };
+    return { schema: standard.jsonSchema[side]({ target, libraryOptions }) };
   } catch (error) {
     const note = messageOf(error);
     try {

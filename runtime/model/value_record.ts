@@ -113,7 +113,7 @@ function choicesOf(schema: Readonly<Record<string, unknown>>): readonly unknown[
 }
 
 /** Returns the target of a reference such as `#/$defs/User`. */
-function pointed(reference: string, root: unknown): unknown {
+export function pointed(reference: string, root: unknown): unknown {
   if (!reference.startsWith("#")) return undefined;
   let found = root;
   for (const part of reference.slice(1).split("/").filter((one) => one !== "")) {

@@ -4,16 +4,18 @@
  * @module
  */
 
-import type { Marshal } from "../codec/codec.ts";
+import { joinMarshals, type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { packageOf } from "../model/proto_file.ts";
+import type { ProtobufServices } from "../protobuf/protobuf.ts";
+import type { Clock } from "../system/clock.ts";
 import type { RequestHeader } from "../transport/transport.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
-import type { ServiceEntry, TableEntry } from "./table.ts";
+import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
 
 /** An endpoint, and the codec for its input and output. */
 export interface FoundEndpoint {
@@ -25,9 +27,14 @@ export interface FoundEndpoint {
   readonly marshal: Marshal;
 }
 
+/** Packages of gRPC's standard services. Like `Debug`, they are in no record, and interceptors do not run for them. */
+const STANDARD_PACKAGES = new Set(["grpc.health.v1", "grpc.reflection.v1", "grpc.reflection.v1alpha"]);
+
 /** The endpoints of all services of a server. */
 export class EndpointLookup {
   readonly #codecs: Codecs;
+  readonly #clock: Clock;
+  readonly #debug: DebugInfo;
   readonly #services = new Map<string, ServiceEntry>();
   /** Definitions as they were added, before they were merged. */
   readonly #definitions: ServiceDefinition[] = [];
@@ -37,9 +44,14 @@ export class EndpointLookup {
   readonly #marshals = new Map<TableEntry, { readonly contentType: string; readonly marshal: Marshal }>();
   /** The last result: connections pass the same header object for calls with equal headers. */
   #last: FoundEndpoint | undefined;
+  #protobuf: ProtobufServices | undefined;
 
-  constructor(codecs: Codecs) {
+  constructor(
+    { codecs, clock, debug }: { readonly codecs: Codecs; readonly clock: Clock; readonly debug: DebugInfo },
+  ) {
     this.#codecs = codecs;
+    this.#clock = clock;
+    this.#debug = debug;
   }
 
   /** The services, by name. */
@@ -52,23 +64,42 @@ export class EndpointLookup {
    *
    * @throws {TypeError} If they cannot be one service.
    */
-  add({ definition, endpoints: own, unknown }: ServiceEntry, debug: DebugInfo): void {
+  add({ definition, endpoints: own, unknown }: ServiceEntry): void {
     const { name } = definition;
     checkMergeable(definition, this.#definitions);
     this.#definitions.push(definition);
     const endpoints = new Map([...this.#services.get(name)?.endpoints ?? [], ...own]);
     const [merged] = mergeDefinitions(this.#definitions.filter((one) => one.name === name));
     const service = { definition: merged!, endpoints, unknown };
-    for (const [endpoint, entry] of debugEntries(service, debug)) endpoints.set(endpoint, entry);
+    for (const [endpoint, entry] of debugEntries(service, this.#debug)) endpoints.set(endpoint, entry);
     this.#services.set(name, service);
     const alias = packageOf(definition);
     if (alias !== name) this.#packages.set(alias, new Map([...this.#packages.get(alias) ?? [], ...own]));
-    this.#last = undefined;
+    this.#last = this.#protobuf = undefined;
+  }
+
+  /** Loads gRPC's standard services, and protobuf for endpoints with schemas. */
+  async loadProtobuf(): Promise<void> {
+    const { ProtobufServices } = await import("../protobuf/protobuf.ts");
+    if (this.#protobuf !== undefined) return;
+    this.#protobuf = new ProtobufServices(this.#definitions, {
+      clock: this.#clock,
+      health: () => this.#debug.health(),
+    });
+    for (const { definition, implementation } of this.#protobuf.standard) {
+      // The program may implement a standard service itself.
+      if (this.#definitions.some(({ type }) => type === definition.type)) continue;
+      const entries = [...serviceEntry(definition, implementation).endpoints];
+      this.#packages.set(
+        definition.name,
+        new Map(entries.map(([name, entry]) => [name, { ...entry, internal: true }])),
+      );
+    }
   }
 
   /** Whether a service has this name or this protobuf package. */
   serves(service: string): boolean {
-    return this.#services.has(service) || this.#packages.has(service);
+    return this.#services.has(service) || this.#packages.has(service) || STANDARD_PACKAGES.has(service);
   }
 
   /** Returns an endpoint. `service` is the name of its service, or its protobuf package. */
@@ -85,23 +116,36 @@ export class EndpointLookup {
   /**
    * Finds the endpoint and the codec of a call.
    *
+   * @returns `undefined` if the call needs {@link EndpointLookup.loadProtobuf} first.
    * @throws {MuonError} If there is no such endpoint or codec.
    */
-  find(head: RequestHeader): FoundEndpoint {
+  find(head: RequestHeader): FoundEndpoint | undefined {
     if (this.#last?.head === head) return this.#last;
     const service = head.service === "" ? this.serviceOf(head.endpoint) : head.service;
     const entry = this.entry(service, head.endpoint);
+    if (entry === undefined && this.#protobuf === undefined && STANDARD_PACKAGES.has(service)) {
+      return undefined;
+    }
     if (entry === undefined) throw this.#unknown(service, head.endpoint);
     if (head.idempotentOnly === true && !entry.definition.idempotent) throw notIdempotent(head.endpoint);
-    return this.#last = { head, entry, marshal: this.#marshal(entry, head.contentType) };
+    const marshal = this.#marshal(entry, head.contentType);
+    return this.#last = marshal && { head, entry, marshal };
   }
 
-  #marshal(entry: TableEntry, contentType: string): Marshal {
+  #marshal(entry: TableEntry, contentType: string): Marshal | undefined {
     const last = this.#marshals.get(entry);
     if (last?.contentType === contentType) return last.marshal;
     const { input, output } = entry.definition;
-    const marshal = this.#codecs.between(contentType, { reads: input, writes: output });
+    let marshal = this.#codecs.between(contentType, { reads: input, writes: output });
     if (marshal === undefined) throw this.#codecs.unknown(contentType);
+    const isProtobuf = this.#codecs.find(contentType) === this.#codecs.find(PROTOBUF);
+    if (
+      isProtobuf && [input, output].some((schema) => schema !== undefined && typeOf(schema) === undefined)
+    ) {
+      if (this.#protobuf === undefined) return undefined;
+      const derived = this.#protobuf.marshals(entry.service, entry.definition);
+      marshal = joinMarshals(derived.input ?? marshal, derived.output ?? marshal);
+    }
     this.#marshals.set(entry, { contentType, marshal });
     return marshal;
   }
@@ -117,7 +161,7 @@ export class EndpointLookup {
   }
 
   #unknown(service: string, endpoint: string): MuonError {
-    const known = this.#services.get(service);
+    const known = this.#services.get(service)?.endpoints ?? this.#packages.get(service);
     if (known === undefined) {
       const names = [...this.#services.keys()];
       return new MuonError(
@@ -127,7 +171,7 @@ export class EndpointLookup {
         { id: "muon.server", code: 404, notProcessed: true },
       );
     }
-    const names = [...known.endpoints.keys()].filter((name) => !isDebug(name));
+    const names = [...known.keys()].filter((name) => !isDebug(name));
     return new MuonError(
       "unimplemented",
       `Service "${service}" has no endpoint "${endpoint}"; it has ${names.join(", ") || "none"}` +

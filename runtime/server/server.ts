@@ -98,13 +98,13 @@ export interface Server {
  * ```
  */
 export function createServer(options: ServerOptions): Server {
-  const { clock, codecs, log, platform = {}, recorder } = options;
+  const { clock, log, platform = {}, recorder } = options;
   const slow = recorder?.slow ?? Infinity;
   const maxConcurrentCalls = options.maxConcurrentCalls ?? Infinity;
   if (!(maxConcurrentCalls >= 1)) {
     throw new RangeError(`maxConcurrentCalls must be from 1: the current value is ${maxConcurrentCalls}`);
   }
-  const endpoints = new EndpointLookup(codecs);
+  const endpoints = new EndpointLookup(options);
   const { services } = endpoints;
   const unknown = new CallStats();
   const calls = new CallLog({ log, clock, entropy: options.entropy });
@@ -126,11 +126,15 @@ export function createServer(options: ServerOptions): Server {
 
   function accept(call: IncomingCall): void {
     const { head } = call;
-    let found: FoundEndpoint;
+    let found: FoundEndpoint | undefined;
     try {
       found = endpoints.find(head);
     } catch (error) {
       return refuse(call, error as MuonError);
+    }
+    if (found === undefined) {
+      endpoints.loadProtobuf().then(() => accept(call), (error) => refuse(call, MuonError.from(error)));
+      return;
     }
     const { entry, marshal } = found;
     if (!entry.internal) {
@@ -402,7 +406,7 @@ export function createServer(options: ServerOptions): Server {
         interceptors: options.interceptors ?? [],
         platform,
       });
-      endpoints.add(entry, options.debug);
+      endpoints.add(entry);
     },
   };
 }

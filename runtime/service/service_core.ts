@@ -34,7 +34,7 @@ import { openMesh } from "./connect.ts";
 import { handledOf, subscribedOf } from "./declarations.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import { StopSignals } from "./stop_signals.ts";
-import { asksForDescription, asksForHelp, findFlag } from "../config/command_line.ts";
+import { asksForDescription, asksForHelp, asksForProto, findFlag } from "../config/command_line.ts";
 import { readSettings, type Settings, withSettings } from "../config/flags.ts";
 import { checkOwn } from "../config/check_flags.ts";
 import { formatAsked, giveUp } from "./startup_failure.ts";
@@ -207,6 +207,11 @@ export class ServiceCore implements Service {
         describeService,
       );
       platform.write(`${JSON.stringify(services)}\n`);
+      return platform.exit(0);
+    }
+    if (asksForProto(platform.args)) {
+      const { protoSources } = await import("../protobuf/print.ts");
+      platform.write(`${JSON.stringify(protoSources(this.#handled.map(({ definition }) => definition)))}\n`);
       return platform.exit(0);
     }
     const { logFormat } = this.#options;

@@ -1,19 +1,13 @@
 /** `muon check` */
-import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
-import { resolve } from "node:path";
-import process from "node:process";
 import type { CommandLine, Description, Stats } from "../../../command_line.ts";
 import { breakingChanges, type ServiceRecord } from "../../../plugin.ts";
-import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
-import { argumentsFor, RUNTIME_VARIABLES } from "../dev/program.ts";
+import { type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
+import { describeFile } from "../describe_file.ts";
 import { describeRecord, eachNode } from "../nodes.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
-
-/** How long a file has to describe its services, in ms. */
-const PATIENCE = 15_000;
 
 type Line = CommandLine<typeof COMMON_FLAGS>;
 type Described = Omit<Description, "node">;
@@ -72,7 +66,7 @@ interface Compared {
 }
 
 async function pairsOfFile(io: Io, line: Line, file: string): Promise<Compared> {
-  const services = await describeFile(file, io.signal);
+  const services = await describeFile<Described>(file, { flag: "--describe", signal: io.signal });
   const registry = await line.registry();
   const pairs: Pair[] = [];
   const alone: Described[] = [];
@@ -97,42 +91,6 @@ async function describeAll(
 ): Promise<readonly Described[]> {
   const described = await Promise.all(records.map((record) => describeRecord(line, record, io.signal)));
   return described.flatMap(({ describe }) => describe ?? []);
-}
-
-/** Runs a file with `--describe`. If it does not read the command line, it may start: then where nobody finds it. */
-async function describeFile(file: string, signal: AbortSignal): Promise<readonly Described[]> {
-  const path = resolve(file);
-  const env = { ...process.env, ...RUNTIME_VARIABLES, MUON_REGISTRY: "memory", MUON_BROKER: "memory" };
-  const [stdout, stderr] = await new Promise<[string, string]>((done) => {
-    const args = [...argumentsFor(path), path, "--describe"];
-    execFile(
-      process.execPath,
-      args,
-      { env, signal, timeout: PATIENCE, killSignal: "SIGKILL" },
-      (_, out, err) => {
-        done([out, err]);
-      },
-    );
-  });
-  signal.throwIfAborted();
-  const last = stdout.trim().split("\n").at(-1) ?? "";
-  try {
-    const services = JSON.parse(last) as readonly Described[];
-    if (
-      Array.isArray(services) && services.every(({ name, endpoints }) => name && Array.isArray(endpoints))
-    ) {
-      return services;
-    }
-  } catch {
-    // It printed something else.
-  }
-  const reason = stderr.trim().split("\n").find((text) => /error/i.test(text));
-  throw new CommandError(
-    `${file} does not describe a service${reason === undefined ? "" : `: ${clean(reason)}`}`,
-    {
-      next: "start its services with run(…), which knows --describe",
-    },
-  );
 }
 
 async function findingsIn(io: Io, line: Line, pairs: readonly Pair[]): Promise<readonly Finding[]> {

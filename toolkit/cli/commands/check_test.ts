@@ -6,8 +6,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT } from "../../../mod.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
-import type { Io } from "../command.ts";
-import { main } from "../main.ts";
+import { runMuon } from "../../../tests/support/run_muon.ts";
 
 @Service("shop.notes", { version: "1.0.0" })
 class Notes {
@@ -42,22 +41,7 @@ test("a file is compared with the running versions of its services", async () =>
   const service = createService({ ...options, log: SILENT }).handle(Notes);
   try {
     await service.start();
-    const check = async (file: string) => {
-      let text = "";
-      const write = (more: string) => void (text += more);
-      const io: Io = {
-        out: write,
-        err: write,
-        json: false,
-        terminal: true,
-        width: 200,
-        colour: false,
-        signal: new AbortController().signal,
-        async *input() {},
-      };
-      const code = await main(["check", join(folder, file)], io, { code: options });
-      return { text, code };
-    };
+    const check = (file: string) => runMuon(["check", join(folder, file)], { code: options });
     await writeFile(join(folder, "notes.ts"), NEW);
     const { text, code } = await check("notes.ts");
     assert.equal(code, 1, text);

@@ -1,0 +1,90 @@
+/**
+ * Derives a `.proto` file from services that have schemas, so that any gRPC client can call them.
+ *
+ * @module
+ */
+
+import { type Marshal, typeOf } from "../codec/codec.ts";
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { Endpoint } from "../model/endpoint.ts";
+import { packageOf } from "../model/proto_file.ts";
+import { type FileDeclaration, type MethodDeclaration, shortName } from "./descriptor.ts";
+import { SchemaTypes, takesBytes } from "./schema_types.ts";
+
+/** Protobuf codecs of an endpoint. A side has none if its values are bytes or generated messages. */
+export interface EndpointMarshals {
+  /** Decodes inputs. */
+  readonly input?: Marshal;
+  /** Encodes outputs. */
+  readonly output?: Marshal;
+}
+
+/** The services of one package, in protobuf. */
+export interface Derived {
+  /** Their file. */
+  readonly file: FileDeclaration;
+  /** The codecs of their endpoints. */
+  readonly marshals: ReadonlyMap<Endpoint, EndpointMarshals>;
+}
+
+/** Groups the services that need a derived file by their package. */
+export function derivablePackages(
+  definitions: readonly ServiceDefinition[],
+): Map<string, ServiceDefinition[]> {
+  return Map.groupBy(definitions.filter(({ file, endpoints }) => !file && endpoints.length > 0), packageOf);
+}
+
+/**
+ * Derives the file of one package. The method `hello` gets the messages `HelloRequest` and `HelloResponse`.
+ *
+ * @throws {TypeError} If a field number is invalid, or two fields of a message have the same one.
+ */
+export function derive(name: string, definitions: readonly ServiceDefinition[]): Derived {
+  const handlers = Map.groupBy(definitions.flatMap(({ endpoints }) => endpoints), protoServiceOf);
+  const types = new SchemaTypes(name, [...handlers.keys()]);
+  const marshals = new Map<Endpoint, EndpointMarshals>();
+  const methodOf = (endpoint: Endpoint): MethodDeclaration => {
+    const input = sideOf(endpoint, "input", types);
+    const output = sideOf(endpoint, "output", types);
+    marshals.set(endpoint, { input: input.marshal, output: output.marshal });
+    return {
+      name: shortName(endpoint.name),
+      kind: endpoint.kind ?? "unary",
+      input: input.name,
+      output: output.name,
+      idempotency: endpoint.readOnly ? "NO_SIDE_EFFECTS" : endpoint.idempotent ? "IDEMPOTENT" : undefined,
+      comment: endpoint.description,
+    };
+  };
+  const services = [...handlers].map(([name, endpoints]) => ({ name, methods: endpoints.map(methodOf) }));
+  const byName = new Map([...types.imports].map((file) => [file.name, file]));
+  const imports = [...byName.keys()].sort().map((name) => byName.get(name)!);
+  // The folder avoids a conflict with a file of the user.
+  return {
+    file: { name: `muon/${name}.proto`, package: name, imports, messages: types.messages, services },
+    marshals,
+  };
+}
+
+/** Returns the first part of an endpoint's name, which is its service in protobuf. */
+export function protoServiceOf({ name }: Endpoint): string {
+  return name.slice(0, name.lastIndexOf("."));
+}
+
+function sideOf(
+  endpoint: Endpoint,
+  side: "input" | "output",
+  types: SchemaTypes,
+): { readonly name: string; readonly marshal?: Marshal } {
+  const schema = endpoint[side];
+  const generated = typeOf(schema);
+  if (generated !== undefined) {
+    types.imports.add(generated.file());
+    return { name: generated.name };
+  }
+  // A handler of bytes decodes its messages itself. Their fields are unknown here, so they are declared as empty.
+  const isRaw = [endpoint.input, endpoint.output].every((one) => one === undefined || takesBytes(one));
+  const name = shortName(endpoint.name) + (side === "input" ? "Request" : "Response");
+  const type = types.derive(isRaw ? undefined : schema, { name, side });
+  return { name: type.name, marshal: isRaw ? undefined : type };
+}

@@ -1,0 +1,90 @@
+/**
+ * The {@link https://github.com/grpc/grpc/blob/master/doc/health-checking.md | gRPC health checking protocol}.
+ *
+ * @module
+ */
+
+import type { Context } from "../model/context.ts";
+import { MuonError, valueText } from "../model/errors.ts";
+import { type Clock, sleep } from "../system/clock.ts";
+import { MessageType } from "./message_type.ts";
+import { enumType, SCALARS } from "./scalars.ts";
+import { standardDefinition, type StandardService } from "./standard_service.ts";
+
+/** Options of {@link healthService}. */
+export interface HealthOptions {
+  /** Clock. */
+  readonly clock: Clock;
+  /** Returns the status of `Debug.Health`: `ok` while the process accepts calls. */
+  health(): string;
+  /** Names of the services that callers may ask about. */
+  readonly services: readonly string[];
+}
+
+/** How often `Watch` checks for a change, in ms. It reports a stop immediately. */
+const INTERVAL = 1_000;
+
+const ServingStatus = enumType("grpc.health.v1.HealthCheckResponse.ServingStatus", [
+  "UNKNOWN",
+  "SERVING",
+  "NOT_SERVING",
+  "SERVICE_UNKNOWN",
+]);
+const input = new MessageType("grpc.health.v1.HealthCheckRequest")
+  .define([{ number: 1, key: "service", type: SCALARS.string }]);
+const output = new MessageType("grpc.health.v1.HealthCheckResponse")
+  .define([{ number: 1, key: "status", type: ServingStatus }]);
+
+const definition = standardDefinition(
+  {
+    name: "grpc/health/v1/health.proto",
+    package: "grpc.health.v1",
+    messages: [input, output],
+    enums: [ServingStatus],
+  },
+  {
+    handler: "Health",
+    methods: [{ name: "Check", kind: "unary", input, output }, {
+      name: "Watch",
+      kind: "server",
+      input,
+      output,
+    }],
+  },
+);
+
+type Request = { readonly service?: string } | undefined;
+
+/** Creates `grpc.health.v1.Health`. The empty name stands for the whole process. */
+export function healthService({ clock, health, services }: HealthOptions): StandardService {
+  const statusOf = (request: Request) => {
+    if (request?.service && !services.includes(request.service)) return "SERVICE_UNKNOWN";
+    return health() === "ok" ? "SERVING" : "NOT_SERVING";
+  };
+  const implementation = {
+    Check(request: Request) {
+      const status = statusOf(request);
+      if (status !== "SERVICE_UNKNOWN") return { status };
+      throw new MuonError(
+        "not_found",
+        `This node does not serve ${valueText(request?.service).slice(0, 200)}; it serves ${
+          services.join(", ")
+        }`,
+      );
+    },
+    async *Watch(request: Request, context: Context) {
+      // The stream ends when the service stops. Otherwise it would delay the graceful shutdown.
+      const signal = AbortSignal.any([context.signal, context.stopping]);
+      let sent: string | undefined;
+      while (true) {
+        const isLast = signal.aborted;
+        const status = statusOf(request);
+        if (status !== sent) yield { status };
+        if (isLast) return;
+        sent = status;
+        await sleep(clock, INTERVAL, { signal, background: true }).catch(() => {});
+      }
+    },
+  };
+  return { definition, implementation };
+}

@@ -1,0 +1,73 @@
+/**
+ * What a server needs for gRPC's tools: protobuf for services with schemas, reflection and health checks. The server loads
+ * this module when a call first needs it.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { Endpoint } from "../model/endpoint.ts";
+import { messageOf, MuonError } from "../model/errors.ts";
+import { packageOf } from "../model/proto_file.ts";
+import { derivablePackages, derive, type Derived, type EndpointMarshals, protoServiceOf } from "./derive.ts";
+import { compileFile } from "./descriptor.ts";
+import { type HealthOptions, healthService } from "./health.ts";
+import { ReflectionIndex, reflectionService } from "./reflection.ts";
+import type { StandardService } from "./standard_service.ts";
+
+/** The services of one server, in protobuf. */
+export class ProtobufServices {
+  /** Reflection and health. */
+  readonly standard: readonly StandardService[];
+  readonly #definitions: readonly ServiceDefinition[];
+  readonly #derived = new Map<string, Derived>();
+  #index: ReflectionIndex | undefined;
+
+  constructor(definitions: readonly ServiceDefinition[], options: Omit<HealthOptions, "services">) {
+    const services = [...new Set([...definitions.map(({ name }) => name), ...fullNames(definitions)])];
+    const index = () => this.#index ??= this.#createIndex();
+    this.standard = [
+      healthService({ ...options, services }),
+      reflectionService("v1", index),
+      reflectionService("v1alpha", index),
+    ];
+    this.#definitions = [...definitions, ...this.standard.map(({ definition }) => definition)];
+  }
+
+  /**
+   * Returns the derived codecs of an endpoint.
+   *
+   * @throws {MuonError} `internal`, if the schemas of its service have invalid field numbers.
+   */
+  marshals(service: ServiceDefinition, endpoint: Endpoint): EndpointMarshals {
+    return this.#derive(packageOf(service)).marshals.get(endpoint) ?? {};
+  }
+
+  #derive(name: string): Derived {
+    try {
+      const derived = this.#derived.get(name) ??
+        derive(name, derivablePackages(this.#definitions).get(name) ?? []);
+      this.#derived.set(name, derived);
+      return derived;
+    } catch (cause) {
+      throw new MuonError("internal", messageOf(cause), { id: "muon.codec", notProcessed: true, cause });
+    }
+  }
+
+  #createIndex(): ReflectionIndex {
+    const definitions = this.#definitions;
+    return new ReflectionIndex(fullNames(definitions), [
+      ...definitions.flatMap(({ file }) => file?.() ?? []),
+      ...derivablePackages(definitions).keys().map((name) => compileFile(this.#derive(name).file)),
+    ]);
+  }
+}
+
+/** Returns the names under which gRPC's clients know the services. */
+function fullNames(definitions: readonly ServiceDefinition[]): string[] {
+  const names = definitions.flatMap((definition) =>
+    definition.type ??
+      definition.endpoints.map((endpoint) => `${packageOf(definition)}.${protoServiceOf(endpoint)}`)
+  );
+  return [...new Set(names)];
+}

@@ -1,0 +1,183 @@
+/**
+ * {@link https://github.com/grpc/grpc/blob/master/doc/server-reflection.md | gRPC server reflection}: tools such as grpcurl
+ * download the `.proto` files of a server with it.
+ *
+ * @module
+ */
+
+import type { Context } from "../model/context.ts";
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { ProtoFile } from "../model/proto_file.ts";
+import { iterateUntil } from "../util/async.ts";
+import { type ProtoSymbol, symbolsOf } from "./descriptor.ts";
+import { type Field, type Fields, MessageType } from "./message_type.ts";
+import { SCALARS } from "./scalars.ts";
+import { standardDefinition, type StandardService } from "./standard_service.ts";
+
+/** gRPC status codes. */
+const INVALID_ARGUMENT = 3;
+const NOT_FOUND = 5;
+
+interface Request {
+  readonly host?: string;
+  readonly fileByFilename?: string;
+  readonly fileContainingSymbol?: string;
+  readonly fileContainingExtension?: { readonly containingType: string; readonly extensionNumber: number };
+  readonly allExtensionNumbersOfType?: string;
+  readonly listServices?: string;
+}
+
+/** The files and services of a server. */
+export class ReflectionIndex {
+  readonly #services: readonly string[];
+  readonly #files = new Map<string, ProtoFile>();
+  readonly #symbols = new Map<string, ProtoSymbol & { readonly file: ProtoFile }>();
+
+  /**
+   * @param services Full names of the services.
+   * @param files Their files. If two files or imports have the same name, the first one is used.
+   */
+  constructor(services: readonly string[], files: readonly ProtoFile[]) {
+    this.#services = services;
+    for (const file of files) this.#add(file);
+  }
+
+  #add(file: ProtoFile): void {
+    if (this.#files.has(file.name)) return;
+    this.#files.set(file.name, file);
+    for (const symbol of symbolsOf(file)) {
+      if (!this.#symbols.has(symbol.name)) this.#symbols.set(symbol.name, { ...symbol, file });
+    }
+    for (const imported of file.imports) this.#add(imported);
+  }
+
+  /**
+   * Returns the `message_response` for a request.
+   *
+   * @param sent Names of the files that the caller already has. This adds to it.
+   */
+  respond(request: Request, sent: Set<string>): Fields {
+    const { fileByFilename: path, fileContainingSymbol: symbol, fileContainingExtension: extension } =
+      request;
+    const { allExtensionNumbersOfType: type } = request;
+    const send = (file: ProtoFile | undefined, what: string) =>
+      file === undefined
+        ? notFound(what)
+        : { fileDescriptorResponse: { fileDescriptorProto: [...this.#descriptors(file, sent)] } };
+    if (request.listServices !== undefined) {
+      return { listServicesResponse: { service: this.#services.map((name) => ({ name })) } };
+    }
+    if (path !== undefined) return send(this.#files.get(path), `file ${path}`);
+    if (symbol !== undefined) return send(this.#symbols.get(symbol)?.file, `symbol ${symbol}`);
+    if (extension) {
+      const { containingType, extensionNumber } = extension;
+      const file = this.#extensions(containingType).get(extensionNumber);
+      return send(file, `extension ${extensionNumber} of ${containingType}`);
+    }
+    if (type === undefined) {
+      return {
+        errorResponse: { errorCode: INVALID_ARGUMENT, errorMessage: "The request has no message_request" },
+      };
+    }
+    if (!this.#symbols.has(type)) return notFound(`type ${type}`);
+    return {
+      allExtensionNumbersResponse: {
+        baseTypeName: type,
+        extensionNumber: [...this.#extensions(type).keys()],
+      },
+    };
+  }
+
+  /** Yields a file, then those of its imports that the caller does not have. */
+  *#descriptors(file: ProtoFile, sent: Set<string>): Generator<Uint8Array> {
+    sent.add(file.name);
+    yield file.descriptor;
+    for (const { name } of file.imports) {
+      if (!sent.has(name)) yield* this.#descriptors(this.#files.get(name)!, sent);
+    }
+  }
+
+  /** Returns the files that extend a message, by field number. */
+  #extensions(type: string): Map<number, ProtoFile> {
+    const found = new Map<number, ProtoFile>();
+    for (const { extension, file } of this.#symbols.values()) {
+      if (extension !== undefined && extension.of === type) found.set(extension.number, file);
+    }
+    return found;
+  }
+}
+
+function notFound(what: string): Fields {
+  return { errorResponse: { errorCode: NOT_FOUND, errorMessage: `This node has no ${what}` } };
+}
+
+/**
+ * Creates `ServerReflection`. The two versions differ only in their package. Older tools know only `v1alpha`.
+ *
+ * @param index Called for each request.
+ */
+export function reflectionService(version: "v1" | "v1alpha", index: () => ReflectionIndex): StandardService {
+  const implementation = {
+    async *ServerReflectionInfo(requests: AsyncIterable<Request | undefined>, { stopping }: Context) {
+      const sent = new Set<string>();
+      // Tools keep this stream open. It must not delay a graceful shutdown.
+      for await (const item of iterateUntil(requests, stopping)) {
+        const request = item ?? {};
+        yield { validHost: request.host, originalRequest: request, ...index().respond(request, sent) };
+      }
+    },
+  };
+  return { definition: definitionOf(version), implementation };
+}
+
+function definitionOf(version: string): ServiceDefinition {
+  const { string, int32, bytes } = SCALARS;
+  const messages: MessageType[] = [];
+  const message = (name: string, fields: readonly Field[]) => {
+    const type = new MessageType(`grpc.reflection.${version}.${name}`).define(fields);
+    messages.push(type);
+    return type;
+  };
+  const extension = message("ExtensionRequest", [
+    { number: 1, key: "containingType", type: string },
+    { number: 2, key: "extensionNumber", type: int32 },
+  ]);
+  const input = message("ServerReflectionRequest", [
+    { number: 1, key: "host", type: string },
+    { number: 3, key: "fileByFilename", type: string, oneof: "message_request" },
+    { number: 4, key: "fileContainingSymbol", type: string, oneof: "message_request" },
+    { number: 5, key: "fileContainingExtension", type: extension, oneof: "message_request" },
+    { number: 6, key: "allExtensionNumbersOfType", type: string, oneof: "message_request" },
+    { number: 7, key: "listServices", type: string, oneof: "message_request" },
+  ]);
+  const files = message("FileDescriptorResponse", [
+    { number: 1, key: "fileDescriptorProto", type: bytes, repeated: true },
+  ]);
+  const numbers = message("ExtensionNumberResponse", [
+    { number: 1, key: "baseTypeName", type: string },
+    { number: 2, key: "extensionNumber", type: int32, repeated: true },
+  ]);
+  const service = message("ServiceResponse", [{ number: 1, key: "name", type: string }]);
+  const services = message("ListServiceResponse", [{
+    number: 1,
+    key: "service",
+    type: service,
+    repeated: true,
+  }]);
+  const error = message("ErrorResponse", [
+    { number: 1, key: "errorCode", type: int32 },
+    { number: 2, key: "errorMessage", type: string },
+  ]);
+  const output = message("ServerReflectionResponse", [
+    { number: 1, key: "validHost", type: string },
+    { number: 2, key: "originalRequest", type: input },
+    { number: 4, key: "fileDescriptorResponse", type: files, oneof: "message_response" },
+    { number: 5, key: "allExtensionNumbersResponse", type: numbers, oneof: "message_response" },
+    { number: 6, key: "listServicesResponse", type: services, oneof: "message_response" },
+    { number: 7, key: "errorResponse", type: error, oneof: "message_response" },
+  ]);
+  return standardDefinition(
+    { name: `grpc/reflection/${version}/reflection.proto`, package: `grpc.reflection.${version}`, messages },
+    { handler: "ServerReflection", methods: [{ name: "ServerReflectionInfo", kind: "bidi", input, output }] },
+  );
+}

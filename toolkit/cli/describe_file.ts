@@ -1,0 +1,60 @@
+/**
+ * Asks a source file which services it has.
+ *
+ * @module
+ */
+
+import { execFile } from "node:child_process";
+import { resolve } from "node:path";
+import process from "node:process";
+import { CommandError } from "./command.ts";
+import { argumentsFor, RUNTIME_VARIABLES } from "./dev/program.ts";
+import { clean } from "./view/style.ts";
+
+/** How long a file has to describe its services, in ms. */
+const PATIENCE = 15_000;
+
+/**
+ * Runs a file with a flag that makes it print its services as JSON. A file that ignores the command line starts its
+ * services, so it gets a registry in memory.
+ *
+ * @throws {CommandError} If it prints no services.
+ */
+export async function describeFile<T>(
+  file: string,
+  { flag, signal }: { readonly flag: "--describe" | "--describe=proto"; readonly signal: AbortSignal },
+): Promise<readonly T[]> {
+  const path = resolve(file);
+  const env = { ...process.env, ...RUNTIME_VARIABLES, MUON_REGISTRY: "memory", MUON_BROKER: "memory" };
+  const [stdout, stderr] = await new Promise<[string, string]>((done) => {
+    const args = [...argumentsFor(path), path, flag];
+    execFile(
+      process.execPath,
+      args,
+      { env, signal, timeout: PATIENCE, killSignal: "SIGKILL", maxBuffer: Infinity },
+      (_, out, err) => {
+        done([out, err]);
+      },
+    );
+  });
+  signal.throwIfAborted();
+  const last = stdout.trim().split("\n").at(-1) ?? "";
+  try {
+    const services: unknown = JSON.parse(last);
+    if (
+      Array.isArray(services) &&
+      services.every(({ name, endpoints, proto }) => name && (Array.isArray(endpoints) || proto))
+    ) {
+      return services;
+    }
+  } catch {
+    // It printed something else.
+  }
+  const reason = stderr.trim().split("\n").find((text) => /^\s*\w*error\b/i.test(text));
+  throw new CommandError(
+    `${file} does not describe a service${reason === undefined ? "" : `: ${clean(reason)}`}`,
+    {
+      next: "start its services with run(…), which knows --describe",
+    },
+  );
+}

@@ -1,0 +1,65 @@
+/**
+ * Runs the protobuf tools that the user's project has installed from npm.
+ *
+ * @module
+ */
+
+import { execFile } from "node:child_process";
+import { createRequire } from "node:module";
+import { dirname, join } from "node:path";
+import process from "node:process";
+import { CommandError } from "../cli/command.ts";
+import { argumentsFor, RUNTIME_VARIABLES } from "../cli/dev/program.ts";
+
+/** A program in the package `@bufbuild/<name>`. */
+export type Tool = "buf" | "protoc-gen-es";
+
+/** Exit code of buf if it found problems in the files. */
+export const FOUND_PROBLEMS = 100;
+
+/**
+ * Returns the script of a tool. Looks in the current project first, then beside muon.
+ *
+ * @throws {CommandError} If it is not installed.
+ */
+export function findTool(name: Tool): string {
+  for (const from of [join(process.cwd(), "x"), import.meta.url]) {
+    try {
+      return join(dirname(createRequire(from).resolve(`@bufbuild/${name}/package.json`)), "bin", name);
+    } catch {
+      // Not installed there.
+    }
+  }
+  throw new CommandError(`The package @bufbuild/${name} is not installed`, {
+    next: "npm install --save-dev @bufbuild/buf @bufbuild/protoc-gen-es",
+  });
+}
+
+/** Returns the command that runs a tool on this runtime. The machine may have no Node. */
+export function commandOf(name: Tool): [string, ...string[]] {
+  const script = findTool(name);
+  // The scripts are JavaScript, although their names have no extension.
+  return [process.execPath, ...argumentsFor(`${script}.js`), script];
+}
+
+/**
+ * Runs buf.
+ *
+ * @param options `next`: what the user can do if it fails. `allow`: an exit code that is not a failure.
+ * @returns What it printed to stdout.
+ * @throws {CommandError} If buf is not installed or fails. The message has buf's output.
+ */
+export function buf(
+  args: readonly string[],
+  { signal, next, allow }: { readonly signal: AbortSignal; readonly next: string; readonly allow?: number },
+): Promise<string> {
+  const [program, ...before] = commandOf("buf");
+  const options = { env: { ...process.env, ...RUNTIME_VARIABLES }, signal, maxBuffer: Infinity };
+  return new Promise((resolve, reject) => {
+    execFile(program, [...before, ...args], options, (error, stdout, stderr) => {
+      if (signal.aborted) reject(signal.reason);
+      else if (error === null || (allow !== undefined && error.code === allow)) resolve(stdout);
+      else reject(new CommandError((stderr || stdout || error.message).trim(), { next }));
+    });
+  });
+}

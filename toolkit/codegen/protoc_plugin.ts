@@ -1,0 +1,77 @@
+/**
+ * The plugin `protoc-gen-muon`. For `shop.proto`, it writes `shop_muon.ts` with the definition of each service.
+ *
+ * @module
+ */
+
+import { createRequire } from "node:module";
+import type { DescService } from "@bufbuild/protobuf";
+import type { Plugin, Schema } from "@bufbuild/protoplugin";
+import { VERSION } from "../cli/version.ts";
+import { findTool } from "./buf.ts";
+
+/** The packages that the plugin needs. */
+export interface Packages {
+  /** `@bufbuild/protoplugin`. */
+  readonly protoplugin: typeof import("@bufbuild/protoplugin");
+  /** `@bufbuild/protobuf`. */
+  readonly protobuf: typeof import("@bufbuild/protobuf");
+  /** `@bufbuild/protobuf/wkt`. */
+  readonly wkt: typeof import("@bufbuild/protobuf/wkt");
+}
+
+/**
+ * Loads the packages. They are dependencies of `protoc-gen-es`, so users need not install them.
+ *
+ * @throws {CommandError} If `protoc-gen-es` is not installed.
+ */
+export function loadPackages(): Packages {
+  const load = createRequire(findTool("protoc-gen-es"));
+  return {
+    protoplugin: load("@bufbuild/protoplugin"),
+    protobuf: load("@bufbuild/protobuf"),
+    wkt: load("@bufbuild/protobuf/wkt"),
+  };
+}
+
+/** Creates the plugin. It has the options that all plugins of protobuf-es have, such as `target` and `import_extension`. */
+export function createPlugin({ protoplugin }: Packages): Plugin {
+  return protoplugin.createEcmaScriptPlugin({
+    name: "protoc-gen-muon",
+    version: `v${VERSION}`,
+    generateTs: generate,
+    generateJs: generate,
+    generateDts: generate,
+  });
+}
+
+function generate(schema: Schema, target: "ts" | "js" | "dts"): void {
+  for (const file of schema.files) {
+    if (file.services.length === 0) continue;
+    const out = schema.generateFile(`${file.name}_muon.${target === "dts" ? "d.ts" : target}`);
+    out.preamble(file);
+    for (const service of file.services) {
+      const name = exportName(service);
+      const desc = out.importSchema(service);
+      out.print(out.jsDoc(service));
+      if (target === "dts") {
+        const type = out.import("ProtoService", "@muon/muon/protobuf", true);
+        out.print(out.export("declare const", name), ": ", type, "<typeof ", desc, ".method>;");
+      } else {out.print(
+          out.export("const", name),
+          " = ",
+          out.import("proto", "@muon/muon/protobuf"),
+          "(",
+          desc,
+          ");",
+        );}
+      out.print();
+    }
+  }
+}
+
+/** `Shop` becomes `ShopService`. `ShopService` keeps its name, unless the file also has `Shop`. */
+function exportName({ name, file }: DescService): string {
+  const isTaken = file.services.some((other) => `${other.name}Service` === name);
+  return /.Service$/.test(name) && !isTaken ? name : `${name}Service`;
+}
