@@ -384,13 +384,18 @@ describe(`Connect's server, called by muon on ${runtime}`, () => {
       metadata: { "x-tenant": "acme" },
     });
     assert.deepEqual(await call, { greeting: "Hello Zoë", number: "7" });
+    assert.equal((await call.header).get("x-lead"), "1");
     assert.equal((await call.trailer).get("x-tenant"), "acme");
 
     const failing = mesh.call("acme.greeter", "Greeter.Fail", { name: "42" }, { address });
     await assert.rejects(Promise.resolve(failing), (error: unknown) => {
       assert.ok(error instanceof MuonError);
       assert.deepEqual([error.status, error.detail], ["not_found", "no user 42"]);
-      assert.deepEqual(error.details, [{ type: "acme.greeter.Missing", value: { id: "42" } }]);
+      assert.deepEqual(error.details, [{
+        type: "acme.greeter.Missing",
+        value: toBinary(MissingSchema, create(MissingSchema, { id: "42" })),
+      }]);
+      assert.equal(error.header.get("x-failed") ?? error.trailer.get("x-failed"), "yes");
       return true;
     });
     await assert.rejects(

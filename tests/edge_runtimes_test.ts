@@ -24,7 +24,7 @@ import { spawnProgram } from "./processes.ts";
 const FIXTURES = join(ROOT, "tests", "fixtures", "edge");
 
 /** What the smallest service weighs, minified, in bytes, as measured; it may become a tenth more before somebody looks. */
-const MEASURED = 317_555;
+const MEASURED = 302_464;
 
 /** Serves the fixture on a port. */
 type Serve = (port: number, environment: Environment) => Promise<AsyncDisposable>;

@@ -18,7 +18,8 @@ import {
 } from "../mod.ts";
 import { concat, text, utf8 } from "../runtime/util/bytes.ts";
 import { Metadata } from "../runtime/model/metadata.ts";
-import { END, envelope, EnvelopeReader } from "../runtime/transport/http/envelope.ts";
+import { CONNECT_STREAM } from "../runtime/transport/http/stream_protocol.ts";
+import { envelope, EnvelopeReader } from "../runtime/transport/http/envelope.ts";
 import { createHttpTransport } from "../runtime/transport/http/http.ts";
 import { createMucpTransport } from "../runtime/transport/mucp/mucp.ts";
 import type { IncomingCall } from "../runtime/transport/transport.ts";
@@ -118,9 +119,13 @@ describe(`the http transport on ${runtime}`, () => {
   /** The error of an answer, with the HTTP status. */
   async function refusal(answer: ReturnType<typeof post>) {
     const { response, body } = await answer;
-    assert.equal(response.headers.get("content-type"), "application/json");
-    const { code, message, notProcessed } = JSON.parse(body);
-    return { http: response.status, code, message, notProcessed: notProcessed === true };
+    assert.match(
+      response.headers.get("content-type")!,
+      response.status === 415 ? /^text\/plain/ : /^application\/json$/,
+    );
+    const { code = "plain text", message = body } = response.status === 415 ? {} : JSON.parse(body);
+    const notProcessed = response.headers.get("muon-error")!.includes("notProcessed=true");
+    return { http: response.status, code, message, notProcessed };
   }
 
   describe("called by muon", () => {
@@ -283,8 +288,8 @@ describe(`the http transport on ${runtime}`, () => {
         code: "not_found",
         message: "no user 42",
         details: [{ type: "acme.Missing", value: "eyJpZCI6IjQyIn0", debug: { id: "42" } }],
-        id: "acme.greeter",
       });
+      assert.equal(response.headers.get("muon-error"), "id=acme.greeter");
       const plain = await refusal(post("Fail", '{"status":"internal"}'));
       assert.deepEqual([plain.http, plain.code], [500, "internal"]);
       // What it says may be a path, or a query: it is in the log, under this id.
@@ -308,7 +313,7 @@ describe(`the http transport on ${runtime}`, () => {
         [
           post("Hello", "name=x", { "content-type": "application/x-www-form-urlencoded" }),
           415,
-          "invalid_argument",
+          "plain text",
           /x-www-form-urlencoded.*application\/json/,
           true,
         ],
@@ -362,7 +367,7 @@ describe(`the http transport on ${runtime}`, () => {
     test("GET calls only idempotent endpoints, and OPTIONS returns the accepted types and limits", async () => {
       const got = await fetch(`${base}Hello`);
       assert.deepEqual([got.status, got.headers.get("allow")], [405, "POST, GET, OPTIONS"]);
-      assert.match((await got.json()).message, /Greeter\.Hello must be called with POST/);
+      assert.match(await got.text(), /Greeter\.Hello must be called with POST/);
       const options = await fetch(`${base}Hello`, { method: "OPTIONS" });
       assert.equal(options.status, 204);
       assert.equal(options.headers.get("muon-max-message"), "10000");
@@ -398,7 +403,11 @@ describe(`the http transport on ${runtime}`, () => {
         });
         assert.equal(response.status, 200);
         assert.equal(response.headers.get("content-type"), "application/connect+json");
-        const reader = new EnvelopeReader(response.body!, 10_000);
+        const reader = new EnvelopeReader(response.body!, {
+          maxMessage: 10_000,
+          what: "input",
+          endFlag: CONNECT_STREAM.endFlag,
+        });
         const messages: unknown[] = [];
         for (let item = await reader.next(); item !== undefined; item = await reader.next()) {
           messages.push(item.end ? { end: JSON.parse(text(item.body)) } : JSON.parse(text(item.body)));
@@ -423,7 +432,7 @@ describe(`the http transport on ${runtime}`, () => {
         body: new Uint8Array([0, 255, 255, 255, 255]),
       });
       assert.match(await lie.text(), /resource_exhausted.*4294967295 bytes: at most 10000/);
-      assert.equal(END, 2);
+      assert.equal(CONNECT_STREAM.endFlag, 2);
     });
   });
 });

@@ -107,7 +107,7 @@ describe("a stream without envelopes", () => {
     const answer = await fetch(base + path, init);
     return [answer.status, answer.headers.get("content-type"), await answer.text()];
   };
-  const error = '{"code":"aborted","message":"no three","id":"greeter"}';
+  const error = '{"code":"aborted","message":"no three"}';
 
   test("is lines of JSON for curl, of which the last may be an error", async () => {
     const post = (body: string, type = "application/json") =>

@@ -30,6 +30,8 @@ const IDEMPOTENT: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS", "PUT"
 const RETRY = Symbol("retry");
 /** Statuses of responses without a body, whatever their headers say. */
 const NO_BODY: ReadonlySet<number> = new Set([204, 205, 304]);
+/** Highest status that the constructor of `Response` accepts. `fetch` also returns higher ones. */
+const MAX_STATUS = 599;
 
 type Fetch = typeof globalThis.fetch;
 type Agents = Readonly<Record<"http:" | "https:", Agent>>;
@@ -42,7 +44,7 @@ const made = new Map<string, Fetch>();
  * Further requests wait for a free connection, or until their signal is aborted.
  *
  * Unlike the web's `fetch`, it follows no redirects: it returns the redirect itself, or fails with `redirect: "error"`.
- * It does not ask for compression and does not decompress.
+ * It does not ask for compression by itself, and decompresses only gzip.
  *
  * @param tls `ca`: authorities to trust instead of the system's. `cert` and `key`: identify this client.
  *
@@ -238,7 +240,7 @@ class ClientStream {
 
   #answer(message: IncomingMessage): void {
     const status = message.statusCode!;
-    if (status < 200 || status > 599) throw new RangeError(`the server responded with HTTP status ${status}`);
+    if (status < 200) throw new RangeError(`the server responded with HTTP status ${status}`);
     const headers = new Headers();
     const { rawHeaders } = message;
     for (let i = 0; i < rawHeaders.length; i += 2) headers.append(rawHeaders[i]!, rawHeaders[i + 1]!);
@@ -255,7 +257,13 @@ class ClientStream {
       cancel: () => void this.#request.destroy(),
       error: (cause) => this.#init.signal?.aborted ? this.#init.signal.reason : failed(cause),
     });
-    this.#resolve(new Response(body, { status, headers }));
+    const isGzip = headers.get("content-encoding")?.toLowerCase() === "gzip";
+    const content = isGzip
+      ? (body as ReadableStream<BufferSource>).pipeThrough(new DecompressionStream("gzip"))
+      : body;
+    const response = new Response(content, { status: Math.min(status, MAX_STATUS), headers });
+    if (status > MAX_STATUS) Object.defineProperty(response, "status", { value: status });
+    this.#resolve(response);
   }
 
   #fail(error: Error): void {

@@ -223,7 +223,7 @@ export class Attempt implements ReplySink {
       contentType,
       timeout: timeout === Infinity ? 0 : timeout,
       metadata: this.#credentials?.with(metadata) ?? metadata,
-    });
+    }, options);
   }
 
   /** Sends a stream of inputs and returns the response. */

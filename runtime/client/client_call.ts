@@ -197,7 +197,9 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   /** Sets the timeout: that of the call's options, else that of the endpoint's definition, else that of the policy. */
   #limit(endpoint: string, defined?: number): void {
     const { client: { policy }, options } = this.#plan;
-    this.#life.limit(options?.timeout ?? defined ?? policy.call(this.service, endpoint).timeout);
+    this.#life.limit(
+      options?.totalTimeout ?? options?.timeout ?? defined ?? policy.call(this.service, endpoint).timeout,
+    );
   }
 
   /** Sends the input to the picked node and returns the response. The attempt's interceptors run around this. */
@@ -310,7 +312,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
       this.#count(client.aroundCall === undefined ? answered! : this.#now());
       return pending.succeed(output, trailer, header);
     }
-    this.#life.unwatch();
+    if (this.#plan.options?.totalTimeout === undefined) this.#life.unwatch();
+    else this.#life.watch();
     answers.trailer
       .then(() => this.#count(this.#now()), (error) => client.calls.fail(this.#made, MuonError.from(error)))
       .finally(() => this.#life.end());
@@ -348,7 +351,9 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     this.cancel(
       new MuonError(
         "deadline_exceeded",
-        `No answer within ${Math.round(this.#life.timeout)} ms` +
+        `${this.#plan.pending.settled ? "The stream did not end" : "No answer"} within ${
+          Math.round(this.#life.timeout)
+        } ms` +
           (unknown ? `: the registry has not said who serves "${this.service}"` : ""),
         { id: "muon.client" },
       ),

@@ -318,5 +318,6 @@ function keyOf({ address, metadata }: Node, transport: Transport): string {
   // A node whose record names no protocol is called with Go Micro's first protocol. It gets its own connection, even if
   // its address supports other protocols too.
   const silent = muon === undefined && !protocol ? "silent " : "";
-  return `${transport.name} ${silent}${secure === "true" ? "tls " : ""}${address}`;
+  const name = protocol === "grpc-web" ? protocol : transport.name;
+  return `${name} ${silent}${secure === "true" ? "tls " : ""}${address}`;
 }

@@ -11,10 +11,14 @@ import type { Node, ServiceRecord } from "../model/record.ts";
 import type { Pick } from "../selector/selector.ts";
 
 /** Transports and default ports of web schemes. Any other scheme is the name of a transport, for example `mucp://`. */
-const SCHEMES: Readonly<Record<string, { transport: string; port: number; secure?: boolean }>> = {
+const SCHEMES: Readonly<
+  Record<string, { transport: string; port: number; secure?: boolean; protocol?: string }>
+> = {
   http: { transport: "http", port: 80 },
   https: { transport: "http", port: 443, secure: true },
   grpcs: { transport: "grpc", port: 443, secure: true },
+  "grpc-web": { transport: "http", port: 80, protocol: "grpc-web" },
+  "grpc-webs": { transport: "http", port: 443, secure: true, protocol: "grpc-web" },
   ws: { transport: "ws", port: 80 },
   wss: { transport: "ws", port: 443, secure: true },
 };
@@ -73,6 +77,7 @@ export function pickOfAddress(given: string, transport?: string): Pick {
     metadata: {
       muon: transport ?? transportOfAddress(given) ?? "muon.v1",
       ...(known?.secure === true ? { secure: "true" } : {}),
+      ...(known?.protocol === undefined ? {} : { protocol: known.protocol }),
     },
   };
   const service: ServiceRecord = { name: "", version: "", metadata: {}, endpoints: [], nodes: [node] };

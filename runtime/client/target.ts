@@ -151,11 +151,16 @@ export class Target {
   head(
     route: Route,
     { contentType, timeout, metadata }: Pick<RequestHeader, "contentType" | "timeout" | "metadata">,
+    options?: CallOptions,
   ): RequestHeader {
+    const compression = options?.compression;
+    const totalTimeout = options?.totalTimeout !== undefined;
+    const idempotentOnly = options?.httpGet === true && route.idempotent;
     const head = this.#head;
     if (
       head !== undefined && head.endpoint === route.endpoint && head.timeout === timeout &&
-      head.metadata === metadata &&
+      head.metadata === metadata && head.compression === compression && head.totalTimeout === totalTimeout &&
+      head.idempotentOnly === idempotentOnly &&
       head.contentType === contentType && head.idempotent === route.idempotent && head.kind === route.kind
     ) {
       return head;
@@ -169,6 +174,9 @@ export class Target {
       timeout,
       idempotent: route.idempotent,
       kind: route.kind,
+      idempotentOnly,
+      totalTimeout,
+      compression,
     };
   }
 
@@ -221,15 +229,22 @@ export function checkOptions(options: CallOptions): CallOptions {
       throw new TypeError(`Unknown call option ${unknownName(options, { names: [...CALL_OPTIONS] })}`);
     }
   }
-  const { timeout, retries, strategy, ejection, filters, weights, signal } = options;
+  const { compression, httpGet, retries, strategy, ejection, filters, weights, signal } = options;
   for (const name of ["address", "contentType", "transport"] as const) {
     const value: unknown = options[name];
     if (value === undefined || typeof value === "string") continue;
     throw new TypeError(`Call option "${name}" must be a string: current value is ${valueText(value)}`);
   }
-  if (timeout !== undefined && !(typeof timeout === "number" && timeout > 0)) {
-    throw new RangeError(
-      `Call option "timeout" must be a number of ms above 0: current value is ${valueText(timeout)}`,
+  checkTimeout("timeout", options.timeout);
+  checkTimeout("totalTimeout", options.totalTimeout);
+  if (compression !== undefined && compression !== "gzip") {
+    throw new TypeError(
+      `Call option "compression" must be "gzip": current value is ${valueText(compression)}`,
+    );
+  }
+  if (httpGet !== undefined && typeof httpGet !== "boolean") {
+    throw new TypeError(
+      `Call option "httpGet" must be true or false: current value is ${valueText(httpGet)}`,
     );
   }
   if (retries !== undefined && !(Number.isInteger(retries) && retries >= 0)) {
@@ -275,9 +290,19 @@ const EVERY: Readonly<Record<keyof CallOptions, true>> = {
   explain: true,
   contentType: true,
   transport: true,
+  totalTimeout: true,
+  compression: true,
+  httpGet: true,
 };
 /** Names of the options of a call. */
 export const CALL_OPTIONS: ReadonlySet<string> = new Set(Object.keys(EVERY));
+
+function checkTimeout(name: string, ms: unknown): void {
+  if (ms === undefined || (typeof ms === "number" && ms > 0)) return;
+  throw new RangeError(
+    `Call option "${name}" must be a number of ms above 0: current value is ${valueText(ms)}`,
+  );
+}
 
 function checkList(name: string, list: unknown, method: string): void {
   if (list === undefined) return;

@@ -16,6 +16,13 @@ export interface CallOptions {
    * @default {5000}
    */
   readonly timeout?: number;
+  /**
+   * Time for the whole call, up to the end of a stream, in ms. This is what gRPC and Connect call a deadline. It
+   * replaces `timeout`.
+   *
+   * @default {a stream that has begun has no time limit}
+   */
+  readonly totalTimeout?: number;
   /** Cancels the call, also on the server. */
   readonly signal?: AbortSignal;
   /** Metadata that is sent with the call. */
@@ -45,6 +52,15 @@ export interface CallOptions {
   readonly explain?: (decision: Decision) => void;
   /** Encoding of the input: `application/json`, `application/cbor`, or a content type of the option `codecs`. */
   readonly contentType?: string;
+  /** Compresses the input and asks for a compressed output. Only Connect, gRPC and gRPC-Web compress. @default {none} */
+  readonly compression?: "gzip";
+  /**
+   * Over Connect, calls idempotent endpoints with GET, so that HTTP caches can store the response. Inputs that are too
+   * long for a URL still use POST.
+   *
+   * @default {false}
+   */
+  readonly httpGet?: boolean;
   /** Name of the transport to use. Overrides the preference in the node's record. */
   readonly transport?: string;
 }

@@ -65,7 +65,7 @@ const RETRY_INFO = "google.rpc.RetryInfo";
 const KNOWN = knownType(JSON_TYPE)!;
 const TYPE: KnownType = {
   ...KNOWN,
-  streamed: undefined,
+  other: undefined,
   form: { ...KNOWN.form, noContent: true, errorText },
 };
 
@@ -172,7 +172,7 @@ export class RestServer<T extends RestTarget> {
       head,
       timeout,
       arrived: clock.now(),
-      enveloped: false,
+      type: TYPE,
       form: formOf(TYPE, given.accept),
       maxMessage,
       maxMetadata,

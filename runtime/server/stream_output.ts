@@ -51,7 +51,6 @@ export async function sendStream(
   try {
     items = output[Symbol.asyncIterator]();
     if (signal.aborted) void stop();
-    call.begin?.(context.header);
     // Reads the source of `Items` directly and transforms the items here, which saves a promise for each item. `stop`
     // still closes the `Items`.
     const mapped = items instanceof Items && !items.places ? items as Items<unknown, unknown> : undefined;
@@ -59,7 +58,10 @@ export async function sendStream(
     let sent = 0;
     while (!finished) {
       running = source;
-      const { done, value } = await source.next();
+      const next = source.next();
+      // A generator has now run up to its first `await`, and may have set headers.
+      if (sent === 0) call.begin?.(context.header);
+      const { done, value } = await next;
       running = undefined;
       if (done || call.over) break;
       let item = value;

@@ -14,11 +14,14 @@ import { headersRefusal } from "../metadata_limit.ts";
 import { Later } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
-import { envelopedType, writeMetadata } from "./headers.ts";
-import type { HttpPost, Outbound, OutboundHost } from "./outbound.ts";
+import { writeMetadata } from "./headers.ts";
+import type { Outbound, OutboundHost } from "./outbound.ts";
 import { HttpStream } from "./outbound_stream.ts";
 import { UnaryCall } from "./outbound_unary.ts";
 import { pathOf } from "./paths.ts";
+import { envelopedType } from "./media_type.ts";
+import type { HttpRequest } from "./request.ts";
+import { CONNECT_STREAM, GRPC_WEB, type StreamProtocol } from "./stream_protocol.ts";
 import { MAX_MESSAGE, MAX_METADATA } from "./server.ts";
 
 /** What the connections of a transport share. */
@@ -43,6 +46,7 @@ const GREETING = pathOf({ service: "muon", endpoint: "Connection.Open" });
 export class HttpConnection implements Connection, OutboundHost {
   readonly peer: Peer;
   readonly contentType?: string;
+  readonly protocol: StreamProtocol;
   readonly #context: HttpConnectionContext;
   readonly #base: string;
   readonly #calls = new Set<Outbound>();
@@ -63,13 +67,15 @@ export class HttpConnection implements Connection, OutboundHost {
     other: {
       readonly peer: Peer;
       readonly base: string;
-      readonly maxMessage: number | undefined;
-      readonly maxMetadata: number | undefined;
+      readonly protocol: StreamProtocol;
+      readonly maxMessage?: number | undefined;
+      readonly maxMetadata?: number | undefined;
     },
   ) {
     this.#context = context;
     this.#used = context.clock.wall();
     this.peer = other.peer;
+    this.protocol = other.protocol;
     this.#base = other.base;
     this.#maxMessage = other.maxMessage;
     this.#maxMetadata = other.maxMetadata ?? context.limits.maxMetadata;
@@ -104,7 +110,7 @@ export class HttpConnection implements Connection, OutboundHost {
     }
     if (response.status === 503) {
       const body = await readBody(response, ERROR_BODY);
-      const { detail, id } = errorOfBody(body, 503, where);
+      const { detail, id } = errorOfBody(body, response, where);
       throw new MuonError("unavailable", detail, { id, where, notProcessed: true });
     }
     await response.body?.cancel();
@@ -115,6 +121,7 @@ export class HttpConnection implements Connection, OutboundHost {
     return new HttpConnection(context, {
       peer,
       base,
+      protocol: CONNECT_STREAM,
       maxMessage: limit(MAX_MESSAGE),
       maxMetadata: limit(MAX_METADATA),
     });
@@ -153,8 +160,8 @@ export class HttpConnection implements Connection, OutboundHost {
   unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
     const call = new UnaryCall(this, { head, sink });
     this.#calls.add(call);
-    const refusal = this.#refusal(head) ?? this.refusedSize(body.length);
-    if (refusal === undefined) call.start(body as Uint8Array<ArrayBuffer>);
+    const refusal = this.#refusal(head, this.protocol === GRPC_WEB) ?? this.refusedSize(body.length);
+    if (refusal === undefined) call.start(body);
     else void Promise.resolve().then(() => call.stop(refusal.at(this.where(head))));
     return call;
   }
@@ -162,37 +169,27 @@ export class HttpConnection implements Connection, OutboundHost {
   open(head: RequestHeader, signal?: AbortSignal): ClientStream {
     const call = new HttpStream(this, head);
     this.#calls.add(call);
-    const refusal = this.#refusal(head);
+    const refusal = this.#refusal(head, true);
     if (refusal !== undefined) call.stop(refusal.at(this.where(head)));
     else call.start(signal);
     return call;
   }
 
-  post(
+  send(
     head: RequestHeader,
-    { body, enveloped, signal }: HttpPost,
+    { headers, query = "", body }: HttpRequest,
+    signal: AbortSignal,
   ): Promise<Response> {
-    const { contentType, timeout, metadata } = head;
-    const streamed = envelopedType(contentType);
-    const headers: Record<string, string> = {
-      "content-type": enveloped ? streamed! : contentType,
-      "connect-protocol-version": "1",
-    };
-    // muon may respond with one value or with a stream, so accept both. Connect servers respond in the form of the
-    // request.
-    if (this.isMuon) headers.accept = streamed === undefined ? contentType : `${contentType}, ${streamed}`;
-    if (timeout > 0) headers["connect-timeout-ms"] = String(Math.min(Math.ceil(timeout), 9_999_999_999));
-    if (metadata.size > 0) writeMetadata(metadata, headers);
     const once = this.#context.resends && !head.idempotent && body instanceof Uint8Array;
     const init: RequestInit & { duplex: "half" } = {
-      method: "POST",
+      method: body === null ? "GET" : "POST",
       headers,
-      body: once ? streamOf(body) : body,
+      body: once ? streamOf(body) : body as BodyInit | null,
       signal,
       redirect: "manual",
       duplex: "half",
     };
-    return this.#context.fetch(this.#base + pathOf(head), init);
+    return this.#context.fetch(this.#base + pathOf(head) + query, init);
   }
 
   where({ service, endpoint }: RequestHeader): Where {
@@ -248,7 +245,7 @@ export class HttpConnection implements Connection, OutboundHost {
     await this.closed;
   }
 
-  #refusal(head: RequestHeader): MuonError | undefined {
+  #refusal(head: RequestHeader, enveloped: boolean): MuonError | undefined {
     if (!this.#accepting) {
       const why = this.#why === undefined ? "it is closed" : this.#why.detail;
       return new MuonError("unavailable", `no call is made to ${this.peer.address} any more: ${why}`, {
@@ -256,7 +253,11 @@ export class HttpConnection implements Connection, OutboundHost {
         notProcessed: true,
       });
     }
-    const { metadata } = head;
+    const { metadata, contentType } = head;
+    if (enveloped && envelopedType(contentType, this.protocol) === undefined) {
+      const detail = `there are no streams of "${contentType}" over HTTP`;
+      return new MuonError("invalid_argument", detail, { id: "muon.http", notProcessed: true });
+    }
     if (metadata.size === 0) return undefined;
     try {
       writeMetadata(metadata, {});
@@ -279,7 +280,7 @@ export class HttpConnection implements Connection, OutboundHost {
   }
 }
 
-function streamOf(body: Uint8Array<ArrayBuffer>): ReadableStream<Uint8Array<ArrayBuffer>> {
+function streamOf(body: Uint8Array): ReadableStream<Uint8Array> {
   return new ReadableStream({
     start(controller) {
       if (body.length > 0) controller.enqueue(body);

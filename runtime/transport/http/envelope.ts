@@ -1,19 +1,18 @@
 /**
- * Connect's envelopes for the messages of a stream: one byte of flags, four bytes of length (big-endian), then the
+ * The envelopes of Connect's streams and of gRPC-Web: one byte of flags, four bytes of length (big-endian), then the
  * message.
  * Source: {@link https://connectrpc.com/docs/protocol#streaming-request | Connect, streaming RPCs}.
  *
  * @module
  */
 
-import { concat } from "../../util/bytes.ts";
+import { concat, fromBase64, looseText } from "../../util/bytes.ts";
+import { gunzip } from "../../util/compression.ts";
 import { MuonError } from "../../model/errors.ts";
 
 /** Flag: the message is compressed. */
-const COMPRESSED = 1;
-/** Flag: this is the last message, JSON that says how the stream ended. */
-export const END = 2;
-/** Flag of muon: ignore the envelope. */
+export const COMPRESSED = 1;
+/** Flag of muon in Connect's streams: ignore the envelope. */
 export const NOTHING = 0x80;
 const HEAD = 5;
 
@@ -99,42 +98,64 @@ export interface Envelope {
   readonly end: boolean;
 }
 
+/** Options of {@link EnvelopeReader}. */
+export interface EnvelopeReaderOptions {
+  /** Largest message that is accepted, in bytes, both before and after decompression. */
+  readonly maxMessage: number;
+  /** Whether the body is that of a request or a response. */
+  readonly what: "input" | "output";
+  /** Flag of the last envelope. */
+  readonly endFlag: number;
+  /** Whether messages may be compressed with gzip. @default {false} */
+  readonly gzip?: boolean;
+}
+
 /** Reads the messages of a body one by one. */
 export class EnvelopeReader {
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
-  readonly #maxMessage: number;
+  readonly #options: EnvelopeReaderOptions;
   #chunk: Uint8Array = new Uint8Array(0);
 
-  /** @param maxMessage Largest message that is accepted, in bytes. */
-  constructor(body: ReadableStream<Uint8Array>, maxMessage: number) {
+  constructor(body: ReadableStream<Uint8Array>, options: EnvelopeReaderOptions) {
     this.#reader = body.getReader();
-    this.#maxMessage = maxMessage;
+    this.#options = options;
   }
 
   /**
    * Returns the next message, or `undefined` at the end of the body.
    *
-   * @throws {MuonError} `invalid_argument` if the body is malformed, `resource_exhausted` if a message is too large.
+   * @throws {MuonError} If the body is malformed or a message is too large.
    */
   async next(): Promise<Envelope | undefined> {
+    const { maxMessage, what, endFlag, gzip = false } = this.#options;
     for (;;) {
       const head = await this.#take(HEAD, true);
       if (head === undefined) return undefined;
       const flags = head[0]!;
       const length = new DataView(head.buffer, head.byteOffset).getUint32(1);
-      if ((flags & COMPRESSED) !== 0) {
-        throw broken("a message is compressed, and no compression was agreed on");
+      const compressed = (flags & COMPRESSED) !== 0;
+      if (compressed && !gzip) {
+        throw new MuonError("internal", "a message is compressed, but no header names a compression", {
+          id: "muon.http",
+        });
       }
-      if ((flags & ~(END | NOTHING)) !== 0) throw broken(`an envelope has the unknown flags ${flags}`);
-      if (length > this.#maxMessage) {
+      if ((flags & ~(COMPRESSED | endFlag | NOTHING)) !== 0) {
+        throw broken(`an envelope has the unknown flags ${flags}`, what);
+      }
+      if (length > maxMessage) {
         throw new MuonError(
           "resource_exhausted",
-          `a message has ${length} bytes: at most ${this.#maxMessage} are taken (limit maxMessage)`,
+          `a message has ${length} bytes: at most ${maxMessage} are taken (limit maxMessage)`,
           { id: "muon.http" },
         );
       }
       const body = (await this.#take(length, false))!;
-      if ((flags & NOTHING) === 0) return { body, end: (flags & END) !== 0 };
+      const end = (flags & endFlag) !== 0;
+      if (!end && (flags & NOTHING) !== 0) continue;
+      return {
+        body: compressed ? await gunzip(body, { limit: maxMessage, what, id: "muon.http" }) : body,
+        end,
+      };
     }
   }
 
@@ -156,7 +177,7 @@ export class EnvelopeReader {
       const { done, value } = await this.#reader.read();
       if (done) {
         if (mayEnd && parts.length === 0) return undefined;
-        throw broken("the stream ends amid an envelope");
+        throw broken("the stream ends amid an envelope", this.#options.what);
       }
       this.#chunk = value;
     }
@@ -166,8 +187,35 @@ export class EnvelopeReader {
   }
 }
 
-function broken(why: string): MuonError {
-  return new MuonError("invalid_argument", `cannot read the stream of envelopes: ${why}`, {
-    id: "muon.http",
-  });
+/** Decodes a request of `application/grpc-web-text`: base64 in pieces, each of which may be padded. */
+export function decodeBase64(body: ReadableStream<Uint8Array>): ReadableStream<Uint8Array> {
+  let rest = "";
+  const decode = (encoded: string): Uint8Array => {
+    try {
+      return concat(encoded.split(/=+/).map(fromBase64));
+    } catch {
+      throw broken("the body is not base64", "input");
+    }
+  };
+  return body.pipeThrough(
+    new TransformStream({
+      transform(chunk, controller) {
+        const encoded = rest + looseText(chunk).replace(/\s+/g, "");
+        const whole = encoded.length - encoded.length % 4;
+        rest = encoded.slice(whole);
+        controller.enqueue(decode(encoded.slice(0, whole)));
+      },
+      flush: (controller) => controller.enqueue(decode(rest)),
+    }),
+  );
+}
+
+function broken(why: string, what: "input" | "output"): MuonError {
+  return new MuonError(
+    what === "input" ? "invalid_argument" : "internal",
+    `cannot read the stream of envelopes: ${why}`,
+    {
+      id: "muon.http",
+    },
+  );
 }

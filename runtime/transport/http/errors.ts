@@ -6,20 +6,25 @@
  */
 
 import type { Reading } from "../../util/body.ts";
-import { isBytes, looseText, text, toBase64, utf8, withoutBom } from "../../util/bytes.ts";
 import {
-  codeOf,
+  fromBase64,
+  isBytes,
+  looseText,
+  text,
+  toUnpaddedBase64,
+  utf8,
+  withoutBom,
+} from "../../util/bytes.ts";
+import {
   type ErrorDetail,
   MuonError,
   type MuonErrorOptions,
   type Status,
   STATUSES,
-  textOf,
   type Where,
 } from "../../model/errors.ts";
-import { readJson, readRawJson, writeJson } from "../../util/json.ts";
-import { LIMITS } from "../../model/policy.ts";
-import { headTooLong } from "../metadata_limit.ts";
+import { readJson, readRawJson } from "../../util/json.ts";
+import { detailJson, MUON_ERROR, readErrorFields, statusOfHttp } from "../error_fields.ts";
 
 /** Limits for reading the body of an error. */
 export const ERROR_BODY: Reading = { limit: 1_048_576, what: "output", id: "muon.http" };
@@ -27,7 +32,7 @@ export const ERROR_BODY: Reading = { limit: 1_048_576, what: "output", id: "muon
  * Most bytes of error details that are sent. Details that fit into muon.v1 fit here too, although base64 and `debug`
  * make them larger.
  */
-const MAX_DETAILS = 262_144;
+export const MAX_DETAILS = 262_144;
 /** Most characters of an error message that are sent. */
 const MAX_TEXT = 65_536;
 
@@ -47,17 +52,14 @@ const HTTP: Partial<Record<Status, number>> = {
   unauthenticated: 401,
 };
 
-/** Meaning of an HTTP status without an error in the body, as proxies send it. */
-const OF_HTTP: Readonly<Record<number, Status>> = {
-  400: "internal",
-  401: "unauthenticated",
-  403: "permission_denied",
-  404: "unimplemented",
-  429: "unavailable",
-  502: "unavailable",
-  503: "unavailable",
-  504: "unavailable",
-};
+/**
+ * HTTP statuses for requests that are not calls of the protocol. As Connect specifies, their body is not an error in
+ * JSON. The values are what muon's servers mean by them.
+ */
+export const PLAIN_TEXT_ERRORS: ReadonlyMap<number, Status> = new Map([[405, "unimplemented"], [
+  415,
+  "invalid_argument",
+]]);
 
 /**
  * Returns the HTTP status that Connect assigns to an error status.
@@ -98,7 +100,7 @@ export interface DetailBody {
 }
 
 /**
- * An error in Connect's format. The fields `id`, `number` and `notProcessed` are muon's own; other clients ignore them.
+ * An error in Connect's format. It must have no other fields: muon's own are sent as the metadata `muon-error`.
  *
  * Connect's details are protobuf messages. So a value of bytes is sent as an encoded message. For other values, `value`
  * has the same JSON as `debug`.
@@ -110,17 +112,11 @@ export interface ErrorBody {
   readonly message: string;
   /** Details that a program can read. */
   readonly details?: readonly DetailBody[];
-  /** Who reported the error. */
-  readonly id: string;
-  /** Go Micro's number, if it differs from the one of the status. */
-  readonly number?: number;
-  /** Set if the handler certainly did not run. */
-  readonly notProcessed?: true;
 }
 
 /** Converts an error to Connect's format. Leaves out details that are too large; the message then says so. */
 export function errorBody(error: MuonError): ErrorBody {
-  const { status, detail, id, code, notProcessed } = error;
+  const { status, detail } = error;
   let message = detail.length > MAX_TEXT ? `${detail.slice(0, MAX_TEXT)}…` : detail;
   let details = error.details?.map(detailBody);
   const size = details === undefined ? 0 : utf8(JSON.stringify(details)).length;
@@ -128,96 +124,97 @@ export function errorBody(error: MuonError): ErrorBody {
     details = undefined;
     message += ` (its details were left out: written they have ${size} bytes, more than ${MAX_DETAILS})`;
   }
-  return {
-    code: status,
-    message,
-    ...(details === undefined ? {} : { details }),
-    id,
-    ...(code === codeOf(status) ? {} : { number: code }),
-    ...(notProcessed ? { notProcessed } : {}),
-  };
+  return { code: status, message, ...(details === undefined ? {} : { details }) };
+}
+
+/** Writes an error as Connect's JSON. */
+export function errorJson(error: MuonError): string {
+  return JSON.stringify(errorBody(error));
 }
 
 function detailBody({ type, value }: ErrorDetail): DetailBody {
-  if (isBytes(value)) return { type, value: unpadded(value) };
-  let json: string;
-  try {
-    json = writeJson(value, LIMITS.maxDepth) ?? "null";
-  } catch {
-    // Send a value that JSON cannot write as text, so that the error itself is not lost.
-    json = JSON.stringify(textOf(value));
-  }
-  return { type, value: unpadded(utf8(json)), debug: readRawJson(json) };
-}
-
-function unpadded(bytes: Uint8Array): string {
-  return toBase64(bytes).replace(/=+$/, "");
+  if (isBytes(value)) return { type, value: toUnpaddedBase64(value) };
+  const json = detailJson(value);
+  return { type, value: toUnpaddedBase64(utf8(json)), debug: readRawJson(json) };
 }
 
 /**
  * Reads the error from the body of a failed response.
  *
- * @param http HTTP status of the response.
+ * @param response Its HTTP status and headers.
  * @param where What was called.
  */
-export function errorOfBody(body: Uint8Array, http: number, where: Where): MuonError {
-  let parsed: unknown;
-  try {
-    parsed = readJson(text(withoutBom(body)));
-  } catch {
-    // Not JSON: text from a proxy.
-  }
-  const known = errorOf(parsed, where);
+export function errorOfBody(
+  body: Uint8Array,
+  { status: http, headers }: Pick<Response, "status" | "headers">,
+  where: Where,
+): MuonError {
+  const options = { id: "muon.http", ...readErrorFields(headers.get(MUON_ERROR)), where };
+  const own = headers.has(MUON_ERROR) ? PLAIN_TEXT_ERRORS.get(http) : undefined;
+  if (own !== undefined) return new MuonError(own, looseText(body).trim(), { ...options, answered: true });
+  const parsed = jsonIn(withoutBom(body));
+  const known = errorOfHost(parsed, where) ??
+    (isStatus(Object(parsed).code) ? errorOf(parsed, "unknown", options) : undefined);
   if (known !== undefined) return known;
-  if (http === 431) return headTooLong({ id: "muon.http" }).at(where);
+  // A proxy or another program responded. With 404, there is no endpoint at the path, so no handler ran.
+  const foreign = { ...options, answered: false, ...(http === 404 ? { code: 404, notProcessed: true } : {}) };
+  const status = statusOfHttp(http);
   const said = looseText(body.subarray(0, 500)).trim();
-  return new MuonError(
-    OF_HTTP[http] ?? "unknown",
-    `the server responded with HTTP ${http}${said === "" ? "" : `: ${said}`}`,
-    // With 404, there is no endpoint at the path, so no handler ran.
-    { id: "muon.http", where, notProcessed: http === 404, ...(http === 404 ? { code: 404 } : {}) },
-  );
+  return errorOf(parsed, status, foreign) ??
+    new MuonError(status, `the server responded with HTTP ${http}${said === "" ? "" : `: ${said}`}`, foreign);
 }
 
 /**
- * Reads an error from a parsed body, in the format of Connect or of muon's host. Returns `undefined` if it is neither.
+ * Reads an error in Connect's format. Returns `undefined` if it has neither a code nor a message.
+ *
+ * @param fallback The status if the code is missing or unknown.
  */
-export function errorOf(parsed: unknown, where: Where): MuonError | undefined {
-  if (typeof parsed !== "object" || parsed === null) return undefined;
-  const { code, status, message, detail, details, id, number, notProcessed } = parsed as Record<
-    string,
-    unknown
-  >;
-  const options: MuonErrorOptions = { id: typeof id === "string" ? id : "muon.http", where, answered: true };
-  if (isStatus(code)) {
-    const read = Array.isArray(details) ? details.map(detailOf).filter((one) => one !== undefined) : [];
-    return new MuonError(code, typeof message === "string" ? message : "", {
-      ...options,
-      notProcessed: notProcessed === true,
-      ...(typeof number === "number" ? { code: number } : {}),
-      ...(read.length === 0 ? {} : { details: read }),
-    });
-  }
-  if (isStatus(status) && typeof detail === "string") {
-    // muon's host responds like this if it passed the request to no protocol: it is stopping, or the path is not
-    // served.
-    if (id === "muon.host" && status === "not_found") {
-      return new MuonError("unimplemented", detail, { ...options, code: 404, notProcessed: true });
-    }
-    return new MuonError(status, detail, {
+export function errorOf(parsed: unknown, fallback: Status, options: MuonErrorOptions): MuonError | undefined {
+  const { code, message, details }: Record<string, unknown> = Object(parsed);
+  if (!isStatus(code) && typeof message !== "string") return undefined;
+  const read = Array.isArray(details) ? details.map(detailOf).filter((one) => one !== undefined) : [];
+  return new MuonError(isStatus(code) ? code : fallback, typeof message === "string" ? message : "", {
+    id: "muon.http",
+    answered: true,
+    ...options,
+    ...(read.length === 0 ? {} : { details: read }),
+  });
+}
+
+/** Reads Go Micro's format. muon's host uses it if it is stopping, or no protocol serves the path. */
+function errorOfHost(parsed: unknown, where: Where): MuonError | undefined {
+  const { status, detail, id }: Record<string, unknown> = Object(parsed);
+  if (!isStatus(status) || typeof detail !== "string") return undefined;
+  const options = { id: typeof id === "string" ? id : "muon.http", where, answered: true };
+  return id === "muon.host" && status === "not_found"
+    ? new MuonError("unimplemented", detail, { ...options, code: 404, notProcessed: true })
+    : new MuonError(status, detail, {
       ...options,
       notProcessed: id === "muon.host" && status === "unavailable",
     });
-  }
-  return undefined;
 }
 
+/** Returns a detail with the bytes of its protobuf message, or with its value if muon sent JSON. */
 function detailOf(detail: unknown): ErrorDetail | undefined {
-  if (typeof detail !== "object" || detail === null) return undefined;
-  const { type, value, debug } = detail as { type?: unknown; value?: unknown; debug?: unknown };
-  if (typeof type !== "string") return undefined;
-  // Without `debug`, the value is a protobuf message in base64.
-  return { type, value: debug === undefined ? value : debug };
+  const { type, value = "", debug }: Record<string, unknown> = Object(detail);
+  if (typeof type !== "string" || typeof value !== "string") return undefined;
+  let bytes: Uint8Array;
+  try {
+    bytes = fromBase64(value);
+  } catch {
+    return { type, value: debug ?? value };
+  }
+  const isJson = debug !== undefined && detailJson(jsonIn(bytes)) === detailJson(debug);
+  return { type, value: isJson ? debug : bytes };
+}
+
+/** Returns `undefined` if the bytes are not JSON. */
+function jsonIn(bytes: Uint8Array): unknown {
+  try {
+    return readJson(text(bytes));
+  } catch {
+    return undefined;
+  }
 }
 
 function isStatus(value: unknown): value is Status {

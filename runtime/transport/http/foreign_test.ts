@@ -5,7 +5,8 @@ import { concat, text, utf8 } from "../../util/bytes.ts";
 import type { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Connection, RequestHeader } from "../transport.ts";
-import { END, envelope, EnvelopeReader } from "./envelope.ts";
+import { CONNECT_STREAM } from "./stream_protocol.ts";
+import { envelope, EnvelopeReader } from "./envelope.ts";
 import { createHttpTransport } from "./http.ts";
 
 const system = ownSystem();
@@ -24,7 +25,11 @@ async function answer(request: Request): Promise<Response> {
         headers: { "content-type": "application/json" },
       });
   }
-  const reader = new EnvelopeReader(request.body!, 1_000);
+  const reader = new EnvelopeReader(request.body!, {
+    maxMessage: 1_000,
+    what: "input",
+    endFlag: CONNECT_STREAM.endFlag,
+  });
   const sent: string[] = [];
   for (let item = await reader.next(); item !== undefined; item = await reader.next()) {
     assert.equal(item.end, false, "a caller's stream ends with its body");
@@ -33,7 +38,10 @@ async function answer(request: Request): Promise<Response> {
   const end = sent[0] === "fail"
     ? { error: { code: "aborted", message: "half way" } }
     : { metadata: { "X-End": ["2"] } };
-  const whole = concat([envelope(utf8(sent.join("+"))), envelope(utf8(JSON.stringify(end)), END)]);
+  const whole = concat([
+    envelope(utf8(sent.join("+"))),
+    envelope(utf8(JSON.stringify(end)), CONNECT_STREAM.endFlag),
+  ]);
   return new Response(whole as Uint8Array<ArrayBuffer>, { headers: { "content-type": type } });
 }
 
@@ -82,7 +90,7 @@ describe(`Connect's servers, called from ${runtime}`, () => {
 
     const good = await unary(connection, "{}");
     assert.equal(good.body, "{}");
-    assert.deepEqual(good.trailer.toJSON(), { "x-lead": "1", "x-end": "2" });
+    assert.deepEqual(good.trailer.toJSON(), { "x-end": "2" });
     await assert.rejects(unary(connection, '{"code":"aborted"}'), {
       status: "aborted",
       detail: "why",
@@ -125,7 +133,7 @@ describe(`Connect's servers, called from ${runtime}`, () => {
     const errors: MuonError[] = [];
     for (let i = 0; i < 3; i++) await unary(connection, "{}").catch((error) => errors.push(error));
     assert.deepEqual(errors.map(({ status, notProcessed }) => [status, notProcessed]), [
-      ["internal", false],
+      ["unknown", false],
       ["unavailable", false],
       ["unknown", false],
     ]);

@@ -1,13 +1,13 @@
 /**
- * Converts between HTTP headers and metadata, and reads content types, `Accept` and timeouts.
+ * Converts between HTTP headers and metadata, and reads `Accept`, compressions and timeouts.
  *
  * @module
  */
 
 import { decodeValue, encodeValue } from "../header_values.ts";
-import { MuonError } from "../../model/errors.ts";
+import { MuonError, type ResponseMetadata } from "../../model/errors.ts";
 import type { BareHeaders } from "../../system/host.ts";
-import { isKey, Metadata } from "../../model/metadata.ts";
+import { isReservedHeader, Metadata } from "../../model/metadata.ts";
 import { isTrace, TRACEPARENT } from "../../model/trace.ts";
 import { countedBytes } from "../metadata_limit.ts";
 
@@ -40,12 +40,10 @@ const TRANSPORT: ReadonlySet<string> = new Set([
   "upgrade",
   "user-agent",
   "vary",
+  "x-grpc-web",
 ]);
-const TRANSPORT_FAMILIES = /^(?:connect|content|proxy|sec|access-control|trailer)-/;
+const TRANSPORT_FAMILIES = /^(?:connect|grpc|content|proxy|sec|access-control|trailer)-/;
 const TRAILER = "trailer-";
-
-const CONNECT = "application/connect+";
-const PLAIN = "application/";
 
 /** Whether a header is not metadata. */
 function isTransport(name: string): boolean {
@@ -75,22 +73,6 @@ export function writeTrailer(trailer: Metadata, into: Record<string, string>): v
   for (const [key, value] of trailer) into[TRAILER + key] = encodeValue(value);
 }
 
-/** Returns a trailer as in the last message of a Connect stream: a list of values for each key. */
-export function trailerRecord(trailer: Metadata): Record<string, string[]> {
-  return Object.fromEntries(Array.from(trailer, ([key, value]) => [key, [encodeValue(value)]]));
-}
-
-/** Reads what {@link trailerRecord} returns. Ignores entries that are not valid metadata. */
-export function trailerOf(record: unknown): Metadata {
-  if (typeof record !== "object" || record === null) return Metadata.EMPTY;
-  const entries = new Map<string, string>();
-  for (const [name, values] of Object.entries(record)) {
-    const key = name.toLowerCase();
-    if (isKey(key) && Array.isArray(values)) entries.set(key, decodeValue(values.map(String).join(", ")));
-  }
-  return Metadata.trusted(entries);
-}
-
 /**
  * The headers of a request that a call needs. They are read in one pass, because lookups in a runtime's `Headers` are
  * slow.
@@ -103,11 +85,13 @@ export class CallHeaders {
   /** Compression of the body. */
   contentEncoding: string | null = null;
   /** Compression of the messages in a stream. */
-  connectContentEncoding: string | null = null;
+  messageEncoding: string | null = null;
   /** `Connect-Protocol-Version`. */
   version: string | null = null;
   /** `Connect-Timeout-Ms`. */
   timeout: string | null = null;
+  /** `Grpc-Timeout`. */
+  grpcTimeout: string | null = null;
   /** `Accept`. */
   accept: string | null = null;
   #metadata: Map<string, string> | undefined;
@@ -136,8 +120,12 @@ export class CallHeaders {
       case "content-encoding":
         this.contentEncoding = value;
         return;
+      case "grpc-timeout":
+        this.grpcTimeout = value;
+        return;
+      case "grpc-encoding":
       case "connect-content-encoding":
-        this.connectContentEncoding = value;
+        this.messageEncoding = value;
         return;
       case "connect-protocol-version":
         this.version = value;
@@ -182,50 +170,14 @@ export class CallHeaders {
 }
 
 /** Returns the metadata of a response: `header` comes before the output, `trailer` after it. */
-export function answerMetadata(headers: Headers): { readonly header: Metadata; readonly trailer: Metadata } {
+export function answerMetadata(headers: Headers): ResponseMetadata {
   const header = new Map<string, string>();
   const trailer = new Map<string, string>();
   for (const [key, value] of headers) {
     if (key.startsWith(TRAILER)) trailer.set(key.slice(TRAILER.length), decodeValue(value));
-    else if (!isTransport(key)) header.set(key, decodeValue(value));
+    else if (!isReservedHeader(key)) header.set(key, decodeValue(value));
   }
   return { header: Metadata.trusted(header), trailer: Metadata.trusted(trailer) };
-}
-
-/** A parsed content type. */
-export interface MediaType {
-  /** Content type of a message, such as `application/json`. */
-  readonly contentType: string;
-  /** Whether messages are in envelopes, as in `application/connect+json`. */
-  readonly enveloped: boolean;
-}
-
-/**
- * Parses a `Content-Type` header. The result is in lower case and has no parameters. Returns `undefined` if the charset
- * is not UTF-8.
- *
- * @example
- * ```ts
- * mediaType("application/connect+json"); // { contentType: "application/json", enveloped: true }
- * ```
- */
-export function mediaType(header: string): MediaType | undefined {
-  let type = header;
-  const end = header.indexOf(";");
-  if (end >= 0) {
-    const charset = /;\s*charset\s*=\s*"?([^";\s]*)/i.exec(header)?.[1];
-    if (charset !== undefined && !/^utf-?8$/i.test(charset)) return undefined;
-    type = header.slice(0, end);
-  }
-  type = type.trim().toLowerCase();
-  return type.startsWith(CONNECT)
-    ? { contentType: PLAIN + type.slice(CONNECT.length), enveloped: true }
-    : { contentType: type, enveloped: false };
-}
-
-/** Returns the content type of a stream of such messages, or `undefined` if Connect has none. */
-export function envelopedType(contentType: string): string | undefined {
-  return contentType.startsWith(PLAIN) ? CONNECT + contentType.slice(PLAIN.length) : undefined;
 }
 
 /** Whether an `Accept` header names a content type. Ignores wildcards. */
@@ -251,4 +203,19 @@ export function timeoutOf(header: string | null): number | undefined {
     );
   }
   return Number(header);
+}
+
+/**
+ * Whether a header that names a compression says gzip.
+ *
+ * @throws {MuonError} If it names another compression: `unimplemented` for an input, `internal` for an output.
+ */
+export function isGzip(header: string | null, what: "input" | "output"): boolean {
+  const name = header?.toLowerCase() || "identity";
+  if (name === "gzip" || name === "identity") return name === "gzip";
+  throw new MuonError(
+    what === "input" ? "unimplemented" : "internal",
+    `the ${what} is compressed with ${JSON.stringify(name.slice(0, 40))}: only gzip is supported`,
+    { id: "muon.http", notProcessed: what === "input" },
+  );
 }

@@ -1,6 +1,6 @@
 /**
- * The `http` transport: JSON or CBOR over `POST /<service>.<Handler>/<Method>` on the shared port, with the Connect
- * protocol.
+ * The `http` transport: calls as `POST /<service>.<Handler>/<Method>` on the shared port, with Connect and
+ * gRPC-Web.
  * Source: {@link https://connectrpc.com/docs/protocol | Connect protocol reference}.
  *
  * @module
@@ -13,6 +13,7 @@ import { type Limits, limitsOf } from "../../model/policy.ts";
 import type { Transport } from "../transport.ts";
 import { HttpConnection } from "./connection.ts";
 import { HttpServer } from "./server.ts";
+import { GRPC_WEB } from "./stream_protocol.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 
 /** Name of the protocol in a node's record. */
@@ -23,6 +24,7 @@ export const CONTENT_TYPES: readonly string[] = [
   "application/cbor",
   "application/json",
   "application/octet-stream",
+  "application/protobuf",
 ];
 
 /** Options of {@link createHttpTransport}. */
@@ -34,7 +36,7 @@ export interface HttpOptions {
   /**
    * Content types that are accepted. Requests with others get HTTP 415 before their input is read.
    *
-   * @default {["application/cbor", "application/json", "application/octet-stream"]}
+   * @default {["application/cbor", "application/json", "application/octet-stream", "application/protobuf"]}
    */
   readonly contentTypes?: readonly string[];
   /**
@@ -79,11 +81,11 @@ export function createHttpTransport(options: HttpOptions): Transport {
     speaks: (node) => (node.metadata.muon ?? "").split(",").some((name) => name.trim() === NAME),
     async dial(node, { signal } = {}) {
       const scheme = node.metadata.secure === "true" ? "https" : "http";
-      return await HttpConnection.dial({ fetch, clock, limits, resends }, {
-        peer: { address: node.address },
-        base: `${scheme}://${authorityOf(node)}`,
-        signal,
-      });
+      const context = { fetch, clock, limits, resends };
+      const server = { peer: { address: node.address }, base: `${scheme}://${authorityOf(node)}` };
+      return node.metadata.protocol === "grpc-web"
+        ? new HttpConnection(context, { ...server, protocol: GRPC_WEB })
+        : await HttpConnection.dial(context, { ...server, signal });
     },
     protocol: (accept) =>
       new HttpServer({

@@ -6,40 +6,26 @@
 
 import { concat, utf8 } from "../../util/bytes.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
-import { exposeHeaders } from "../../system/cors.ts";
+import { gzip } from "../../util/compression.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import { rejected } from "../../util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
-import { END, envelope, EnvelopeReader, EnvelopeWriter } from "./envelope.ts";
-import { errorBody, httpStatus, httpStatusOf } from "./errors.ts";
-import { envelopedType, trailerRecord, writeTrailer } from "./headers.ts";
-import type { TextStream } from "./text_stream.ts";
+import { decodeBase64, EnvelopeReader, EnvelopeWriter } from "./envelope.ts";
+import { errorJson, httpStatus } from "./errors.ts";
+import { envelopedType, type MediaType } from "./media_type.ts";
+import type { AnswerForm } from "./response_form.ts";
+import { errorResponse, type HeaderRecord, responseHeaders } from "./responses.ts";
+import { CONNECT_STREAM } from "./stream_protocol.ts";
 
 const JSON_TYPE = "application/json";
 const NO_VALUE = utf8("{}");
 /** Interval of heartbeats on a silent text stream, in ms. Proxies close silent connections after 30 to 100 s. */
 const HEARTBEAT = 15_000;
-
-/** Which responses the caller can read. */
-export interface AnswerForm {
-  /** Content type of a response with one value; `undefined` if the caller does not accept one. */
-  readonly plain: string | undefined;
-  /** Content type of a stream in Connect's envelopes; `undefined` if the caller does not accept one. */
-  readonly enveloped: string | undefined;
-  /** Text format for streams, if the caller does not read envelopes. */
-  readonly text?: TextStream | undefined;
-  /** Headers of a response with one value, if nothing adds others. */
-  readonly headers: Readonly<Record<string, string>>;
-  /** Whether the caller reads an empty body as no value. Otherwise it gets `{}` if the content type is JSON. */
-  readonly empty: boolean;
-  /** Whether a response without a value has status 204. @default {false} */
-  readonly noContent?: boolean;
-  /** Writes an error as JSON. @default {in Connect's format} */
-  readonly errorText?: (error: MuonError) => string;
-}
+/** Smallest output that is compressed, in bytes. */
+const MIN_COMPRESSED = 1_024;
 
 /** Options of {@link HttpCall}. */
 export interface HttpCallOptions {
@@ -55,8 +41,10 @@ export interface HttpCallOptions {
   readonly timeout: number | undefined;
   /** When the request arrived, in ms on the steady clock. */
   readonly arrived: number;
-  /** Whether the input is in Connect's envelopes. */
-  readonly enveloped: boolean;
+  /** Content type of the request. */
+  readonly type: MediaType;
+  /** Whether the request uses gzip. Only then does the response. @default {false} */
+  readonly gzip?: boolean;
   /** Which responses the caller can read. */
   readonly form: AnswerForm;
   /** Largest message that is accepted, in bytes. */
@@ -66,7 +54,7 @@ export interface HttpCallOptions {
   /** How many bytes may wait to be sent before the handler has to wait. */
   readonly window: number;
   /** Headers that every response gets. */
-  readonly headers: Readonly<Record<string, string>> | undefined;
+  readonly headers: HeaderRecord | undefined;
   /** Called when the call is over. */
   readonly finished: () => void;
   /** Called when the call ends before the handler got it. */
@@ -93,6 +81,8 @@ export class HttpCall implements IncomingCall {
   #watched = false;
   readonly #timer: Timer | undefined;
   #over = false;
+  /** Headers that the handler set. */
+  #header = Metadata.EMPTY;
   #writer: EnvelopeWriter | undefined;
   #heartbeat: Timer | undefined;
   /** Whether anything was sent since the last heartbeat. */
@@ -127,12 +117,12 @@ export class HttpCall implements IncomingCall {
   }
 
   /**
-   * Connect's clients put every input of a streaming endpoint into an envelope. muon's clients do so only if the input
-   * is a stream.
+   * Clients of Connect and gRPC-Web also put a single input into an envelope. muon's clients use envelopes only if the
+   * input is a stream.
    */
   get alwaysStream(): boolean {
-    const { enveloped, form } = this.#options;
-    return enveloped && form.plain === undefined;
+    const { type, form } = this.#options;
+    return type.protocol !== undefined && form.plain === undefined;
   }
 
   get over(): boolean {
@@ -161,6 +151,12 @@ export class HttpCall implements IncomingCall {
     return this.#messages();
   }
 
+  header(metadata: Metadata): void {
+    if (this.#over) return;
+    const isLate = this.#writer !== undefined && metadata !== this.#header;
+    if (!this.#refuses(isLate ? lateHeaders(this.head) : this.#sizeError(metadata))) this.#header = metadata;
+  }
+
   reply(body: Uint8Array, trailer: Metadata = Metadata.EMPTY): void {
     const { empty, noContent = false } = this.#options.form;
     const none = body.length === 0 && !empty && !noContent && this.head.contentType === JSON_TYPE;
@@ -176,217 +172,183 @@ export class HttpCall implements IncomingCall {
     if (this.#writer !== undefined) {
       throw new TypeError("A call that was answered with send() is ended with end() or fail()");
     }
-    const refusal = this.#refusal(trailer);
-    if (refusal !== undefined) {
-      this.watcher?.ended(refusal.status, refusal.detail);
-      return this.fail(refusal);
-    }
-    const { plain, enveloped, text, noContent } = this.#options.form;
-    if (noContent === true && body.length === 0 && plain !== undefined) {
-      return this.#finish(null, { status: 204, trailer });
-    }
-    if (plain === undefined && text !== undefined) {
-      void this.send(typeof body === "string" ? utf8(body) : body);
+    if (this.#refuses(this.#trailerError(trailer))) return;
+    const { form: { plain, stream }, gzip: compresses } = this.#options;
+    if (plain === undefined && stream!.protocol === undefined) {
+      void this.send(bytesOf(body));
       return this.end(trailer);
     }
-    if (plain === undefined) {
-      const one = envelope(typeof body === "string" ? utf8(body) : body);
-      const whole = concat([one, this.#ending(undefined, trailer)]);
-      return this.#finish(whole, { status: 200, type: enveloped! });
-    }
-    this.#finish(body, { status: 200, type: plain, trailer });
+    this.#leave();
+    if (!compresses || body.length < MIN_COMPRESSED) return this.#respond(this.#single(body, trailer, false));
+    gzip(bytesOf(body)).then(
+      (compressed) => this.#respond(this.#single(compressed, trailer, true)),
+      () => this.#respond(this.#single(body, trailer, false)),
+    );
   }
 
-  begin(): void {
-    const text = this.#text;
-    if (text === undefined || this.#over) return;
-    if (text.eager) this.#open();
-    else this.#beat(text);
+  /** Returns the response with a single value. */
+  #single(body: Uint8Array | string, trailer: Metadata, compressed: boolean): BareAnswer {
+    const { form: { plain, stream, noContent }, headers } = this.#options;
+    if (plain === undefined) {
+      const parts = [
+        stream!.item(bytesOf(body), compressed),
+        stream!.end({ error: undefined, trailer }, errorJson),
+      ];
+      return { status: 200, headers: this.#streamHeaders(), body: concat(parts) };
+    }
+    const parts = { headers, header: this.#header, trailer };
+    if (noContent && body.length === 0) {
+      return { status: 204, headers: responseHeaders({}, parts), body: null };
+    }
+    const format = compressed ? { ...plain, "content-encoding": "gzip" } : plain;
+    return { status: 200, headers: responseHeaders(format, parts), body };
+  }
+
+  begin(header: Metadata = Metadata.EMPTY): void {
+    const { eager, heartbeat } = this.#options.form.stream ?? {};
+    if (heartbeat === undefined) return;
+    this.header(header);
+    if (this.#over) return;
+    if (eager) this.#open();
+    else this.#beat(heartbeat);
   }
 
   send(body: Uint8Array): Promise<void> | undefined {
     if (this.#over) return rejected(this.#aborted ?? overAlready());
     if (!this.#begin()) return rejected(this.#aborted!);
-    const text = this.#text;
-    if (text === undefined) return this.#writer!.write(body);
+    const stream = this.#options.form.stream!;
+    const writer = this.#writer!;
     this.#sent = true;
-    return this.#writer!.writeBare(text.item(body));
+    return this.#options.gzip && body.length >= MIN_COMPRESSED && stream.protocol !== undefined
+      ? gzip(body).then((compressed) => writer.writeBare(stream.item(compressed, true)))
+      : writer.writeBare(stream.item(body, false));
   }
 
   end(trailer: Metadata = Metadata.EMPTY): void {
-    if (this.#over || !this.#begin()) return;
-    const refusal = this.#refusal(trailer);
-    if (refusal !== undefined) {
-      this.watcher?.ended(refusal.status, refusal.detail);
-      return this.#close(refusal, Metadata.EMPTY);
-    }
+    if (this.#over || !this.#begin() || this.#refuses(this.#trailerError(trailer))) return;
     this.#close(undefined, trailer);
   }
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over) return;
     // A trailer that cannot be sent must not hide the error.
-    if (this.#refusal(trailer) !== undefined) trailer = Metadata.EMPTY;
+    if (this.#trailerError(trailer) !== undefined) trailer = Metadata.EMPTY;
     if (this.#writer !== undefined) return this.#close(error, trailer);
-    const { plain, enveloped } = this.#options.form;
-    if (plain === undefined && enveloped !== undefined) {
-      return this.#finish(this.#ending(error, trailer), { status: 200, type: enveloped });
-    }
-    this.refuse(error, httpStatusOf(error), trailer);
+    // An endpoint that does not allow GET refuses the call with `unimplemented`. HTTP's status for this is 405.
+    const wrongMethod = this.head.idempotentOnly === true && error.notProcessed && error.code === 501;
+    this.refuse(error, wrongMethod ? 405 : undefined, trailer);
   }
 
-  /**
-   * Returns an error if the trailer is too large to send. Callers do not tell their limit, so the one of this process
-   * applies.
-   */
-  #refusal(trailer: Metadata): MuonError | undefined {
-    if (trailer.size === 0) return undefined;
-    return headersRefusal(trailer, { limit: this.#options.maxMetadata, id: "muon.http" });
-  }
-
-  /** Ends the call with an error and the given HTTP status. */
-  refuse(error: MuonError, status: number, trailer: Metadata = Metadata.EMPTY): void {
+  /** Ends the call with an error and an HTTP status; `undefined`: the usual status for the error. */
+  refuse(error: MuonError, status: number | undefined, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over) return;
-    this.#finish(utf8(this.#errorText(error)), { status, type: JSON_TYPE, trailer });
+    const { form, headers } = this.#options;
+    const response = errorResponse(error, { form, status, headers, header: this.#header, trailer });
+    this.#leave();
+    this.#respond(response);
   }
 
-  #errorText(error: MuonError): string {
-    const { errorText } = this.#options.form;
-    return errorText === undefined ? JSON.stringify(errorBody(error)) : errorText(error);
+  /** Callers do not tell their limit for metadata, so the one of this process applies. */
+  #sizeError(metadata: Metadata): MuonError | undefined {
+    return headersRefusal(metadata, { limit: this.#options.maxMetadata, id: "muon.http" });
+  }
+
+  /** The headers count too: a unary response has both in its HTTP headers. */
+  #trailerError(trailer: Metadata): MuonError | undefined {
+    if (trailer.size === 0) return undefined;
+    return this.#options.type.protocol?.trailerError?.(trailer) ??
+      this.#sizeError(this.#header.with(trailer));
+  }
+
+  /** Fails the call if there is an error. */
+  #refuses(error: MuonError | undefined): boolean {
+    if (error === undefined) return false;
+    this.watcher?.ended(error.status, error.detail);
+    this.fail(error);
+    return true;
   }
 
   /** Yields the messages of the input; a single value is a stream of one. */
   async *#messages(): AsyncGenerator<Uint8Array, void> {
-    const { request, enveloped, maxMessage } = this.#options;
-    if (!enveloped) {
+    const { request, type: { protocol, base64 }, maxMessage, gzip = false } = this.#options;
+    if (protocol === undefined) {
       if (this.body !== undefined) yield this.body;
       return;
     }
-    if (request.body === null || this.#over) return;
-    const reader = this.#reader = new EnvelopeReader(request.body, maxMessage);
-    for (;;) {
-      const item = await this.#next(reader);
-      if (item === undefined || item.end) return;
-      yield item.body;
+    if (request.body !== null && !this.#over) {
+      const options = { maxMessage, what: "input", endFlag: protocol.endFlag, gzip } as const;
+      const reader = this.#reader = new EnvelopeReader(
+        base64 ? decodeBase64(request.body) : request.body,
+        options,
+      );
+      try {
+        for (let item = await reader.next(); item?.end === false; item = await reader.next()) yield item.body;
+      } catch (error) {
+        if (!(error instanceof MuonError)) this.#gone();
+        throw this.#aborted ?? error;
+      }
     }
-  }
-
-  async #next(reader: EnvelopeReader) {
-    try {
-      return await reader.next();
-    } catch (error) {
-      if (this.#aborted !== undefined) throw this.#aborted;
-      if (error instanceof MuonError) throw error;
-      this.#gone();
-      throw this.#aborted ?? error;
-    }
-  }
-
-  /** Text format of the response, if it is a stream without envelopes. */
-  get #text(): TextStream | undefined {
-    const { form } = this.#options;
-    return form.enveloped === undefined ? form.text : undefined;
+    // The handler must not take an input that was cut off for a complete one.
+    if (this.#aborted !== undefined) throw this.#aborted;
   }
 
   /** Begins to respond with a stream. Returns false if the caller does not accept one, or has disconnected. */
   #begin(): boolean {
-    // The timeout ends with the first message, also for the calls that the handler makes.
-    if (this.deadline !== undefined) {
+    // muon's timeout ends with the first message. That of Connect's streams and gRPC-Web is for the whole call.
+    if (this.deadline !== undefined && !this.alwaysStream) {
       this.deadline = undefined;
       this.#timer?.cancel();
     }
     if (this.#writer !== undefined) return true;
-    const { form } = this.#options;
-    if (form.enveloped === undefined && form.text === undefined) {
-      const error = new MuonError(
-        "invalid_argument",
-        `${this.head.endpoint} answers with a stream, for which content type "${form.plain}" has no place: name ` +
-          `${
-            envelopedType(form.plain!) ?? "a stream"
-          } in "accept", or send a stream of one message as that, as Connect's clients do`,
-        { id: "muon.http" },
-      );
-      this.refuse(error, 415);
-      this.#abort(error);
-      return false;
-    }
-    return this.#open();
+    if (this.#options.form.stream !== undefined) return this.#open();
+    const error = needsEnvelopes(this.head);
+    this.refuse(error, 415);
+    this.#abort(error);
+    return false;
   }
 
   /** Sends the headers of a stream. Returns false if the caller has disconnected. */
   #open(): boolean {
-    const { form, window, headers: own } = this.#options;
-    const text = this.#text;
+    const { form, window, streams } = this.#options;
+    const { eager, heartbeat } = form.stream!;
     this.#writer = new EnvelopeWriter({ window, gone: this.#gone });
-    this.#options.streams.add(this);
+    streams.add(this);
     // A response body that waits for its next message does not notice a disconnect.
     this.#watch();
     if (this.#over) return false;
-    if (text !== undefined) {
-      if (text.eager) this.#writer.writeBare(text.heartbeat);
-      this.#beat(text);
+    if (heartbeat !== undefined) {
+      if (eager) this.#writer.writeBare(heartbeat);
+      this.#beat(heartbeat);
     }
-    const headers = text?.headers ?? { "content-type": form.enveloped! };
-    this.#respond({ status: 200, headers: { ...own, ...headers }, body: this.#writer.readable });
+    this.#respond({ status: 200, headers: this.#streamHeaders(), body: this.#writer.readable });
     return true;
   }
 
+  #streamHeaders(): HeaderRecord {
+    const { form, headers, gzip } = this.#options;
+    const { protocol, headers: format } = form.stream!;
+    const encoding = gzip && protocol !== undefined ? { [protocol.encodingHeader]: "gzip" } : {};
+    return responseHeaders({ ...format, ...encoding }, { headers, header: this.#header });
+  }
+
   /** Sends heartbeats while the stream is silent. The first one also sends the headers, if they were not sent yet. */
-  #beat(text: TextStream): void {
+  #beat(heartbeat: Uint8Array): void {
     this.#heartbeat?.cancel();
     this.#heartbeat = this.#options.clock.after(HEARTBEAT, () => {
       if (this.#over) return;
       if (this.#writer === undefined && !this.#open()) return;
-      if (!this.#sent) this.#writer!.writeBare(text.heartbeat);
+      if (!this.#sent) this.#writer!.writeBare(heartbeat);
       this.#sent = false;
-      this.#beat(text);
+      this.#beat(heartbeat);
     });
   }
 
   /** Ends a response that is a stream. */
   #close(error: MuonError | undefined, trailer: Metadata): void {
-    const text = this.#text;
-    if (text === undefined) this.#writer!.write(this.#last(error, trailer), END);
-    else {
-      this.#writer!.writeBare(text.end({
-        ...(error === undefined ? {} : { error: this.#errorText(error) }),
-        ...(trailer.size === 0 ? {} : { metadata: JSON.stringify(trailerRecord(trailer)) }),
-      }));
-    }
+    const { stream, errorText = errorJson } = this.#options.form;
+    this.#writer!.writeBare(stream!.end({ error, trailer }, errorText));
     this.#writer!.close();
     this.#leave();
-  }
-
-  #ending(error: MuonError | undefined, trailer: Metadata): Uint8Array {
-    return envelope(this.#last(error, trailer), END);
-  }
-
-  /** Returns the last message of a stream. It is JSON, whatever the content type of the others. */
-  #last(error: MuonError | undefined, trailer: Metadata): Uint8Array {
-    return utf8(JSON.stringify({
-      ...(error === undefined ? {} : { error: errorBody(error) }),
-      ...(trailer.size === 0 ? {} : { metadata: trailerRecord(trailer) }),
-    }));
-  }
-
-  #finish(
-    body: Uint8Array | string | null,
-    { status, type, trailer }: {
-      readonly status: number;
-      readonly type?: string;
-      readonly trailer?: Metadata;
-    },
-  ): void {
-    const { form, headers: own } = this.#options;
-    let headers = form.headers;
-    if (type !== form.plain || own !== undefined || (trailer !== undefined && trailer.size > 0)) {
-      const all: Record<string, string> = { ...own, ...(type === undefined ? {} : { "content-type": type }) };
-      if (trailer !== undefined) writeTrailer(trailer, all);
-      exposeHeaders(all);
-      headers = all;
-    }
-    this.#leave();
-    this.#respond({ status, headers, body });
   }
 
   #late(timeout: number): void {
@@ -430,16 +392,35 @@ export class HttpCall implements IncomingCall {
     this.#over = true;
     this.#timer?.cancel();
     this.#heartbeat?.cancel();
-    const { request, enveloped, finished, streams } = this.#options;
+    const { request, type, finished, streams } = this.#options;
     if (this.#writer !== undefined) streams.delete(this);
     if (this.#watched) request.signal.removeEventListener("abort", this.#gone);
     // Cancel the rest of the body: unread data would block the connection's next request.
-    if (enveloped) {
+    if (type.protocol !== undefined) {
       if (this.#reader !== undefined) this.#reader.cancel();
       else request.body?.cancel().catch(() => {});
     }
     finished();
   }
+}
+
+function bytesOf(body: Uint8Array | string): Uint8Array {
+  return typeof body === "string" ? utf8(body) : body;
+}
+
+function needsEnvelopes({ endpoint, contentType }: RequestHeader): MuonError {
+  const streamed = envelopedType(contentType, CONNECT_STREAM) ?? "the content type of a stream";
+  return new MuonError(
+    "invalid_argument",
+    `${endpoint} returns a stream, which "${contentType}" cannot carry: name ${streamed} in "accept", or send the input in an envelope`,
+    { id: "muon.http" },
+  );
+}
+
+function lateHeaders({ endpoint }: RequestHeader): MuonError {
+  const detail =
+    `${endpoint} set headers after its text stream had begun: call setHeader before the first await`;
+  return new MuonError("internal", detail, { id: "muon.http" });
 }
 
 function overAlready(): MuonError {

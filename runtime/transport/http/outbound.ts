@@ -6,34 +6,26 @@
 
 import { readBody } from "../../util/body.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
-import { MuonError, type Where } from "../../model/errors.ts";
+import { MuonError, type Where, withMetadata } from "../../model/errors.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { RequestHeader } from "../transport.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
-import { mediaType } from "./headers.ts";
+import { headTooLong } from "../metadata_limit.ts";
+import { answerMetadata, isGzip } from "./headers.ts";
+import { mediaType } from "./media_type.ts";
+import type { HttpRequest, KnownServer } from "./request.ts";
+import { GRPC_WEB } from "./stream_protocol.ts";
 
 const LONGEST = 2 ** 31 - 1;
 
-/** The body of a request. */
-export interface HttpPost {
-  /** One input, or a stream of envelopes. */
-  readonly body: Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array<ArrayBuffer>>;
-  /** Whether each message is in an envelope, as in Connect's streams. */
-  readonly enveloped: boolean;
-  /** Aborts the request. */
-  readonly signal: AbortSignal;
-}
-
 /** What a call needs from its connection. */
-export interface OutboundHost {
+export interface OutboundHost extends KnownServer {
   /** Clock for timeouts. */
   readonly clock: Clock;
   /** Limits of this process. */
   readonly limits: Limits;
-  /** Whether the server is muon, which accepts more than the Connect protocol defines. */
-  readonly isMuon: boolean;
-  /** Sends a call as a POST request. Throws only what `fetch` throws. */
-  post(head: RequestHeader, request: HttpPost): Promise<Response>;
+  /** Sends the request of a call. Throws only what `fetch` throws. */
+  send(head: RequestHeader, request: HttpRequest, signal: AbortSignal): Promise<Response>;
   /** Returns service, endpoint and address of a call, for its errors. */
   where(head: RequestHeader): Where;
   /** Returns an error if a message is larger than the server accepts. */
@@ -84,19 +76,30 @@ export abstract class Outbound {
   /** Returns whether the response is one value or a stream. Throws if it is an error, or has another content type. */
   protected async formOf(response: Response): Promise<"plain" | "enveloped"> {
     const { status, headers } = response;
+    const { protocol, isMuon } = this.connection;
     const given = headers.get("content-type") ?? "";
     const where = this.connection.where(this.head);
     if (status !== 200) {
       const body = await readBody(response, ERROR_BODY);
-      const error = errorOfBody(body, status, where);
+      if (status === 431 && isMuon) throw headTooLong({ id: "muon.http" });
+      const error = errorOfBody(body, response, where);
       this.connection.failed(error);
-      throw error;
+      throw withMetadata(error, answerMetadata(headers));
     }
+    // A response of gRPC-Web that has only trailers may leave out the codec.
+    if (protocol === GRPC_WEB && headers.has("grpc-status")) return "enveloped";
     const type = mediaType(given);
-    if (type?.contentType === this.head.contentType) return type.enveloped ? "enveloped" : "plain";
+    const isProtocol = type?.protocol === protocol ||
+      (protocol !== GRPC_WEB && type?.protocol === undefined &&
+        (given.startsWith("application/") || given === this.head.contentType));
+    if (isProtocol && type?.contentType === this.head.contentType) {
+      // This throws for other compressions. `fetch` decompresses gzip.
+      isGzip(headers.get("content-encoding"), "output");
+      return type.protocol === undefined ? "plain" : "enveloped";
+    }
     await response.body?.cancel();
     throw new MuonError(
-      "internal",
+      isProtocol ? "internal" : "unknown",
       `the response has content type ${
         JSON.stringify(given.slice(0, 200))
       } in place of "${this.head.contentType}"`,

@@ -5,16 +5,17 @@
  */
 
 import { readBody } from "../../util/body.ts";
-import { EMPTY, text } from "../../util/bytes.ts";
-import { MuonError } from "../../model/errors.ts";
-import { readJson } from "../../util/json.ts";
+import { EMPTY } from "../../util/bytes.ts";
+import { MuonError, withMetadata } from "../../model/errors.ts";
+import { gzip } from "../../util/compression.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { Later, rejected } from "../../util/lazy_promise.ts";
 import type { ClientStream } from "../transport.ts";
-import { END, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";
-import { errorOf } from "./errors.ts";
-import { answerMetadata, envelopedType, trailerOf } from "./headers.ts";
+import { COMPRESSED, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";
+import { answerMetadata, isGzip } from "./headers.ts";
 import { Outbound } from "./outbound.ts";
+import { envelopeHeaders, hasOneOutput } from "./request.ts";
+import { endOfTrailers, GRPC_WEB, type StreamEnd } from "./stream_protocol.ts";
 
 /** A call with a stream of inputs, of outputs, or both. */
 export class HttpStream extends Outbound implements ClientStream {
@@ -24,6 +25,12 @@ export class HttpStream extends Outbound implements ClientStream {
   readonly #answer = new Later<Answers>();
   #writer: EnvelopeWriter | undefined;
   #ended = false;
+  /** Headers of the response, once they have arrived. */
+  #received: Metadata | undefined;
+  /** How the call ends if the body has no last envelope; `undefined`: it must have one. */
+  #endInHeaders: StreamEnd | undefined;
+  /** How many messages have arrived. */
+  #count = 0;
   #error: MuonError | undefined;
   #signal: AbortSignal | undefined;
   readonly #abandoned = () =>
@@ -48,15 +55,6 @@ export class HttpStream extends Outbound implements ClientStream {
   /** Sends the request. The signal cancels the call. */
   start(signal: AbortSignal | undefined): void {
     const { head, connection } = this;
-    if (envelopedType(head.contentType) === undefined) {
-      return this.stop(
-        new MuonError("invalid_argument", `there are no streams of "${head.contentType}" over HTTP`, {
-          id: "muon.http",
-          where: connection.where(head),
-          notProcessed: true,
-        }),
-      );
-    }
     if (signal?.aborted) return this.stop(abortError(signal.reason).at(connection.where(head)));
     this.#signal = signal;
     signal?.addEventListener("abort", this.#abandoned, { once: true });
@@ -80,7 +78,11 @@ export class HttpStream extends Outbound implements ClientStream {
       throw new TypeError("A call's input has ended: nothing more can be sent");
     }
     const refusal = this.connection.refusedSize(body.length);
-    if (refusal === undefined) return this.#writer.write(body);
+    if (refusal === undefined) {
+      const writer = this.#writer;
+      if (this.head.compression === undefined) return writer.write(body);
+      return gzip(body).then((compressed) => writer.write(compressed, COMPRESSED));
+    }
     this.stop(refusal.at(this.connection.where(this.head)));
     return rejected(this.#error);
   }
@@ -91,7 +93,7 @@ export class HttpStream extends Outbound implements ClientStream {
     this.#ended = true;
     // Deno's server does not notice the end of a request body after it has begun to respond. So muon's servers also get
     // a last message.
-    if (this.connection.isMuon) this.#writer?.write(EMPTY, END);
+    if (this.connection.isMuon) this.#writer?.write(EMPTY, this.connection.protocol.endFlag);
     this.#writer?.close();
   }
 
@@ -111,12 +113,8 @@ export class HttpStream extends Outbound implements ClientStream {
 
   async #run(writer: EnvelopeWriter): Promise<void> {
     try {
-      const { signal } = this.abort;
-      const response = await this.connection.post(this.head, {
-        body: writer.readable,
-        enveloped: true,
-        signal,
-      });
+      const request = { headers: envelopeHeaders(this.head, this.connection), body: writer.readable };
+      const response = await this.connection.send(this.head, request, this.abort.signal);
       const form = await this.formOf(response);
       if (this.over) return;
       this.timer?.cancel();
@@ -126,19 +124,26 @@ export class HttpStream extends Outbound implements ClientStream {
     }
   }
 
-  #begin(response: Response, streaming: boolean): void {
-    // Connect servers respond to every streaming call with a stream. The endpoint's kind says whether it holds a single
-    // value.
-    const { kind } = this.head;
-    const value = !streaming || (!this.connection.isMuon && (kind === "client" || kind === "unary"));
-    const { header, trailer } = answerMetadata(response.headers);
-    this.#header.resolve(header);
-    this.#answer.resolve(
-      streaming
-        ? new EnvelopeReader(response.body!, this.connection.limits.maxMessage)
-        : new WholeBody(response, { limit: this.connection.limits.maxMessage, trailer }),
-    );
-    this.#streaming.resolve(!value);
+  #begin(response: Response, enveloped: boolean): void {
+    const { connection, head } = this;
+    const { protocol, limits: { maxMessage } } = connection;
+    const { headers } = response;
+    const { header, trailer } = answerMetadata(headers);
+    this.#header.resolve(this.#received = header);
+    if (enveloped) {
+      const gzip = isGzip(headers.get(protocol.encodingHeader), "output");
+      const body = response.body ?? new Blob().stream();
+      this.#answer.resolve(
+        new EnvelopeReader(body, { maxMessage, what: "output", endFlag: protocol.endFlag, gzip }),
+      );
+      if (protocol === GRPC_WEB) {
+        this.#endInHeaders = endOfTrailers([...headers].flat(), connection.where(head));
+      }
+    } else {
+      this.#answer.resolve(new WholeBody(response, maxMessage));
+      this.#endInHeaders = { error: undefined, trailer };
+    }
+    this.#streaming.resolve(enveloped && !hasOneOutput(head, connection));
   }
 
   async *#messages(): AsyncGenerator<Uint8Array, void> {
@@ -168,16 +173,14 @@ export class HttpStream extends Outbound implements ClientStream {
     try {
       const item = await answers.next();
       if (this.#error !== undefined) throw this.#error;
-      if (item !== undefined && !item.end) return item.body;
-      if (item === undefined) {
-        if (answers.trailer === undefined) throw new TypeError("the stream was cut off");
-        this.#finish(answers.trailer);
-      } else {
-        // Read to the end of the body: only then can the connection serve the next request.
-        answers.next().catch(() => {});
-        this.#ending(item.body);
-        if (this.#error !== undefined) throw this.#error;
+      if (item?.end === false) {
+        if (++this.#count > 1 && hasOneOutput(this.head, this.connection)) throw notOne("several");
+        return item.body;
       }
+      // Read to the end of the body: only then can the connection serve the next request.
+      if (item !== undefined) answers.next().catch(() => {});
+      this.#ending(item?.body);
+      if (this.#error !== undefined) throw this.#error;
       return undefined;
     } catch (thrown) {
       if (this.#error === undefined) this.stop(this.errorOf(thrown));
@@ -185,24 +188,21 @@ export class HttpStream extends Outbound implements ClientStream {
     }
   }
 
-  /** Reads the message that says how the stream ended. */
-  #ending(body: Uint8Array): void {
-    const where = this.connection.where(this.head);
-    let end: { readonly error?: unknown; readonly metadata?: unknown } | null;
-    try {
-      end = readJson(text(body)) as typeof end;
-    } catch (cause) {
-      throw new MuonError("internal", "cannot read how the stream ended", { id: "muon.http", where, cause });
+  /** Ends the call. `last` is the content of the last envelope, if the body has one. */
+  #ending(last: Uint8Array | undefined): void {
+    const { connection, head } = this;
+    const { protocol } = connection;
+    // gRPC-Web has the status in its headers only if the body is empty.
+    const inHeaders = protocol === GRPC_WEB && this.#count > 0 ? undefined : this.#endInHeaders;
+    const end = last === undefined ? inHeaders : protocol.readEnd(last, connection.where(head));
+    if (end === undefined) throw new TypeError("the stream was cut off");
+    const { error, trailer } = end;
+    if (error !== undefined) {
+      connection.failed(error);
+      return this.#fail(withMetadata(error, { trailer }));
     }
-    const error = end?.error ?? undefined;
-    if (error === undefined) return this.#finish(trailerOf(end?.metadata));
-    const failure = errorOf(error, where) ??
-      new MuonError("unknown", "the stream ended with an error without a text", {
-        id: "muon.http",
-        where,
-      });
-    this.connection.failed(failure);
-    this.#fail(failure);
+    if (this.#count === 0 && hasOneOutput(head, connection)) throw notOne("none");
+    this.#finish(trailer);
   }
 
   #finish(trailer: Metadata): void {
@@ -212,9 +212,9 @@ export class HttpStream extends Outbound implements ClientStream {
     this.#writer?.close();
   }
 
-  #fail(error: MuonError): void {
+  #fail(failure: MuonError): void {
     if (this.over) return;
-    this.#error = error;
+    const error = this.#error = withMetadata(failure, { header: this.#received });
     this.#header.reject(error);
     this.#streaming.reject(error);
     this.#trailer.reject(error);
@@ -233,23 +233,16 @@ export class HttpStream extends Outbound implements ClientStream {
 interface Answers {
   /** Returns the next message, or `undefined` if there is none. */
   next(): Promise<{ readonly body: Uint8Array; readonly end: boolean } | undefined>;
-  /** Trailing metadata, if the response's headers already had it. */
-  readonly trailer?: Metadata;
 }
 
 /** A response with a single value. */
 class WholeBody implements Answers {
-  readonly trailer: Metadata;
   readonly #limit: number;
   #response: Response | undefined;
 
-  constructor(
-    response: Response,
-    { limit, trailer }: { readonly limit: number; readonly trailer: Metadata },
-  ) {
+  constructor(response: Response, limit: number) {
     this.#response = response;
     this.#limit = limit;
-    this.trailer = trailer;
   }
 
   async next() {
@@ -261,6 +254,15 @@ class WholeBody implements Answers {
       end: false,
     };
   }
+}
+
+/** gRPC and Connect specify `unimplemented` for the wrong number of outputs. */
+function notOne(sent: "none" | "several"): MuonError {
+  return new MuonError(
+    "unimplemented",
+    `expected one output, and the server sent ${sent}: to read a stream, call with a definition that declares the endpoint's kind`,
+    { id: "muon.http" },
+  );
 }
 
 function overAlready(call: HttpStream): MuonError {

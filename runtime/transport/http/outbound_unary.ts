@@ -5,14 +5,16 @@
  */
 
 import { readBody } from "../../util/body.ts";
-import { MuonError } from "../../model/errors.ts";
+import type { MuonError, ResponseMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { CallHandle, ReplySink, RequestHeader } from "../transport.ts";
-import { envelope } from "./envelope.ts";
 import { ERROR_BODY } from "./errors.ts";
-import { accepts, answerMetadata, envelopedType } from "./headers.ts";
+import { accepts, answerMetadata } from "./headers.ts";
+import { envelopedType } from "./media_type.ts";
 import { Outbound, type OutboundHost } from "./outbound.ts";
 import { HttpStream } from "./outbound_stream.ts";
+import { hasOneOutput, singleRequest } from "./request.ts";
+import { GRPC_WEB } from "./stream_protocol.ts";
 
 /** A call with one input. */
 export class UnaryCall extends Outbound implements CallHandle {
@@ -26,7 +28,7 @@ export class UnaryCall extends Outbound implements CallHandle {
     this.#sink = sink;
   }
 
-  start(body: Uint8Array<ArrayBuffer>): void {
+  start(body: Uint8Array): void {
     this.setTimer();
     void this.#run(body);
   }
@@ -38,19 +40,18 @@ export class UnaryCall extends Outbound implements CallHandle {
     this.#sink.fail(error);
   }
 
-  async #run(body: Uint8Array<ArrayBuffer>): Promise<void> {
+  async #run(body: Uint8Array): Promise<void> {
     try {
       const response = await this.#post(body);
       if (await this.formOf(response) === "enveloped") {
-        if (!this.over) this.#upgrade(response);
-        return;
+        if (this.over) return;
+        return hasOneOutput(this.head, this.connection)
+          ? await this.#readOne(response)
+          : this.#upgrade(response);
       }
       const { limits } = this.connection;
       const answer = await readBody(response, { limit: limits.maxMessage, what: "output", id: "muon.http" });
-      if (this.over) return;
-      const { header, trailer } = answerMetadata(response.headers);
-      this.leave();
-      this.#sink.reply(answer, header.with(trailer), undefined);
+      this.#reply(answer, answerMetadata(response.headers));
     } catch (thrown) {
       if (!this.over) this.stop(this.errorOf(thrown));
     }
@@ -61,30 +62,47 @@ export class UnaryCall extends Outbound implements CallHandle {
    * other inputs with HTTP 415, without reading them. The request is then sent again with an envelope, so that callers
    * need not know which endpoints stream.
    */
-  async #post(body: Uint8Array<ArrayBuffer>): Promise<Response> {
+  async #post(body: Uint8Array): Promise<Response> {
     const { connection, head } = this;
-    const { signal } = this.abort;
-    const enveloped = !connection.isMuon && head.kind !== undefined && head.kind !== "unary";
-    const response = await connection.post(head, {
-      body: enveloped ? envelope(body) : body,
-      enveloped,
-      signal,
-    });
-    if (response.status !== 415 || connection.isMuon || enveloped) return response;
-    const streamed = envelopedType(head.contentType);
+    const streamed = envelopedType(head.contentType, connection.protocol);
+    const isStream = streamed !== undefined && head.kind !== undefined && head.kind !== "unary";
+    const enveloped = connection.protocol === GRPC_WEB || (isStream && !connection.isMuon);
+    const response = await this.#send(body, enveloped);
+    if (response.status !== 415 || connection.isMuon || enveloped || head.kind !== undefined) return response;
     const wanted = response.headers.get("accept-post") ?? streamed ?? null;
     if (!accepts(wanted, streamed) || this.over) return response;
     await readBody(response, ERROR_BODY);
-    return await connection.post(head, { body: envelope(body), enveloped: true, signal });
+    return await this.#send(body, true);
+  }
+
+  async #send(input: Uint8Array, enveloped: boolean): Promise<Response> {
+    const { connection, head } = this;
+    const request = await singleRequest(head, { input, enveloped, server: connection });
+    return await connection.send(head, request, this.abort.signal);
+  }
+
+  /** Reads a single value that comes in an envelope. */
+  async #readOne(response: Response): Promise<void> {
+    const stream = new HttpStream(this.connection, this.head, this.abort);
+    stream.answered(response);
+    const [output] = await Array.fromAsync(stream.messages);
+    this.#reply(output!, { header: await stream.header, trailer: await stream.trailer });
+  }
+
+  #reply(output: Uint8Array, { header, trailer }: ResponseMetadata): void {
+    if (this.over) return;
+    this.leave();
+    this.#sink.header = header;
+    this.#sink.reply(output, trailer, undefined);
   }
 
   /** Continues the call as a stream, because the response is one. */
   #upgrade(response: Response): void {
     const call = new HttpStream(this.connection, this.head, this.abort);
+    call.answered(response);
     this.over = true;
     this.timer?.cancel();
     this.connection.replace(this, call);
-    call.answered(response);
     this.#sink.reply(undefined, Metadata.EMPTY, call);
   }
 }

@@ -1,12 +1,24 @@
 /**
- * Reads the input of a GET request from its query.
+ * The input of a GET request, which is in its query.
  * Source: {@link https://connectrpc.com/docs/protocol#unary-get-request | Connect, unary GET requests}.
  *
  * @module
  */
 
-import { fromBase64, utf8 } from "../../util/bytes.ts";
+import { fromBase64, toUnpaddedBase64, utf8 } from "../../util/bytes.ts";
 import { MuonError } from "../../model/errors.ts";
+import { codecName, contentTypeOfCodec } from "../header_values.ts";
+import { isGzip } from "./headers.ts";
+
+/** The input of a GET request. */
+export interface QueryInput {
+  /** Its content type. */
+  readonly contentType: string;
+  /** Its bytes. */
+  readonly body: Uint8Array;
+  /** Whether the bytes are compressed with gzip. */
+  readonly compressed: boolean;
+}
 
 const KNOWN: ReadonlySet<string> = new Set(["connect", "encoding", "message", "base64", "compression"]);
 
@@ -21,18 +33,18 @@ const KNOWN: ReadonlySet<string> = new Set(["connect", "encoding", "message", "b
 export function inputOfQuery(
   path: string,
   maxMessage: number,
-): { readonly contentType: string; readonly body: Uint8Array } {
+): QueryInput {
   const start = path.indexOf("?");
   const query = new URLSearchParams(start < 0 ? "" : path.slice(start + 1));
   for (const name of query.keys()) {
-    if (KNOWN.has(name)) continue;
+    // Connect's clients always send `encoding`, and may add parameters. Without it, `?name=John` is likely a mistake.
+    if (KNOWN.has(name) || query.has("encoding")) continue;
     throw wrong(
       `unknown query parameter ${JSON.stringify(name.slice(0, 100))}: the input goes into "message", as ` +
         `?message=${encodeURIComponent('{"name":"John"}')}`,
     );
   }
-  const compression = query.get("compression") ?? "identity";
-  if (compression !== "identity" && compression !== "") throw wrong("a compressed input is not read here");
+  const compressed = isGzip(query.get("compression"), "input");
   const version = query.get("connect") ?? "v1";
   if (version !== "v1") throw wrong(`connect must be v1: current value is ${JSON.stringify(version)}`);
   const message = query.get("message") ?? "";
@@ -51,7 +63,16 @@ export function inputOfQuery(
       { id: "muon.http", notProcessed: true },
     );
   }
-  return { contentType: `application/${query.get("encoding") ?? "json"}`, body };
+  return { contentType: contentTypeOfCodec(query.get("encoding") ?? "json"), body, compressed };
+}
+
+/** Returns the query for an input, with `?`; `undefined` if Connect has no name for its codec. */
+export function queryOfInput({ contentType, body, compressed }: QueryInput): string | undefined {
+  const codec = codecName(contentType);
+  if (codec === undefined) return undefined;
+  const message = toUnpaddedBase64(body).replaceAll("+", "-").replaceAll("/", "_");
+  const compression = compressed ? "&compression=gzip" : "";
+  return `?connect=v1&base64=1${compression}&encoding=${encodeURIComponent(codec)}&message=${message}`;
 }
 
 function wrong(why: string): MuonError {

@@ -1,14 +1,14 @@
 /**
- * Serves calls over HTTP on the shared port, with the Connect protocol.
+ * Serves calls over HTTP on the shared port, with Connect and gRPC-Web.
  *
  * @module
  */
 
-import { lengthOf, readSized } from "../../util/body.ts";
-import { utf8 } from "../../util/bytes.ts";
+import { type Reading, readSized } from "../../util/body.ts";
+import { gunzip } from "../../util/compression.ts";
 import { type Clock, sleep } from "../../system/clock.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../../system/cors.ts";
-import { MuonError } from "../../model/errors.ts";
+import { MuonError, type Status } from "../../model/errors.ts";
 import { isPromise } from "../../util/async.ts";
 import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
@@ -16,12 +16,21 @@ import { TRACEPARENT } from "../../model/trace.ts";
 import { pathOfUrl } from "../../system/request_path.ts";
 import { STOPPED } from "../muon_v1/errors.ts";
 import type { CallHandler, RequestHeader, ServedProtocol } from "../transport.ts";
-import { errorBody, httpStatus } from "./errors.ts";
-import { CallHeaders, envelopedType, timeoutOf } from "./headers.ts";
+import { parseTimeout } from "../grpc/wire.ts";
+import { CallHeaders, isGzip, timeoutOf } from "./headers.ts";
+import { envelopedType, plainType } from "./media_type.ts";
 import { HttpCall } from "./inbound.ts";
 import { type Route, routeOf } from "./paths.ts";
 import { inputOfQuery } from "./query.ts";
 import { formOf, type KnownType, knownType } from "./response_form.ts";
+import {
+  ALLOW,
+  errorResponse,
+  type ErrorResponseOptions,
+  type HeaderRecord,
+  webResponse,
+} from "./responses.ts";
+import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
 import { LAST_EVENT } from "./text_stream.ts";
 
 /** Options of {@link HttpServer}. */
@@ -43,31 +52,29 @@ export const MAX_METADATA = "muon-max-metadata";
 
 /** A drain ends after this time without a request, in ms. */
 const QUIET = 100;
-const ALLOW = "POST, GET, OPTIONS";
 const PASCAL_CASE = /^\p{Lu}.*\.\p{Lu}/u;
 
-/** The caller, the endpoint and the headers of a request. */
+/** A request, and what the server has read from its head. */
 interface Asked {
+  readonly request: BareRequest;
   readonly peer: Peer;
   readonly route: Route;
   readonly given: CallHeaders;
+  /** When it arrived, in ms on the steady clock. */
+  readonly arrived: number;
+  /** Headers of CORS for its response. */
+  readonly headers: HeaderRecord | undefined;
 }
 
-/** How to respond to a refused request. The default HTTP status is the one of the error. */
-interface Refusal {
-  readonly asked: Asked;
-  readonly status?: number;
-  readonly headers?: Readonly<Record<string, string>> | undefined;
-}
-
-/** Server of the protocol `connect`. */
+/** Server of the protocol `connect`, which also serves gRPC-Web. */
 export class HttpServer implements ServedProtocol {
   readonly name = "connect";
   readonly #options: HttpServerOptions;
   readonly #cors: Cors;
   readonly #acceptPost: string;
-  /** Accepted content types by the usual text of their `Content-Type` header, which then need not be parsed. */
-  readonly #known: ReadonlyMap<string, KnownType>;
+  readonly #reading: Reading;
+  /** Accepted content types that requests have used, by their name. */
+  readonly #known = new Map<string, KnownType>();
   #calls = 0;
   readonly #streams = new Set<HttpCall>();
   #draining = false;
@@ -92,9 +99,12 @@ export class HttpServer implements ServedProtocol {
     const { contentTypes } = options;
     this.#options = options;
     this.#cors = new Cors(options);
-    const types = [...contentTypes, ...contentTypes.map(envelopedType)].filter((type) => type !== undefined);
-    this.#acceptPost = types.join(", ");
-    this.#known = new Map(types.map((type) => [type, knownType(type)!]));
+    this.#reading = { limit: options.limits.maxMessage, what: "input", id: "muon.http" };
+    const enveloped = [CONNECT_STREAM, GRPC_WEB].flatMap((protocol) =>
+      contentTypes.map((type) => envelopedType(type, protocol))
+    );
+    this.#acceptPost = [...contentTypes.map(plainType), ...enveloped].filter((type) => type !== undefined)
+      .join(", ");
   }
 
   /**
@@ -111,55 +121,36 @@ export class HttpServer implements ServedProtocol {
 
   fetch(request: Request, peer: Peer): Promise<Response> | Response {
     const answer = this.answer(request, peer);
-    return isPromise(answer) ? answer.then(responseOf) : responseOf(answer);
+    return isPromise(answer) ? answer.then(webResponse) : webResponse(answer);
   }
 
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer {
-    const now = this.#last = this.#options.clock.now();
+    const arrived = this.#last = this.#options.clock.now();
     const path = request.path ?? pathOfUrl(request.url);
     const route = routeOf(path)!;
     const given = new CallHeaders(request.headers);
-    const asked = { peer, route, given };
     const { origin } = given;
     const page = origin === null ? request.headers : pageHeaders(request);
-    if (!this.#cors.allows(origin, page)) {
-      return this.#refuse(request, this.#cors.refusal(origin!, "muon.http"), {
-        asked,
-        headers: { vary: "origin" },
-      });
-    }
-    const headers = this.#cors.headers(origin, page);
+    const allowed = this.#cors.allows(origin, page);
+    const headers = allowed ? this.#cors.headers(origin, page) : { vary: "origin" };
+    const asked = { request, peer, route, given, arrived, headers };
+    if (!allowed) return this.#refuse(asked, this.#cors.refusal(origin!, "muon.http"));
     if (this.#draining) {
-      const error = new MuonError("unavailable", "this node stops and takes no further calls", {
-        id: "muon.http",
-        notProcessed: true,
-      });
-      return this.#refuse(request, error, { asked, headers });
+      return this.#refuse(asked, refusal("unavailable", "this node stops and takes no further calls"));
     }
+    if (request.method === "POST") return this.#post(asked);
+    if (request.method === "GET") return this.#get(asked, path);
     if (request.method === "OPTIONS") {
       return this.#describe({
         ...headers,
         ...(origin === null ? {} : this.#cors.preflight(request.headers)),
       });
     }
-    try {
-      if (request.method === "GET") return this.#get(request, { asked, path, headers, now });
-    } catch (error) {
-      return this.#refuse(request, MuonError.from(error), { asked, headers });
-    }
-    if (request.method !== "POST") {
-      const error = new MuonError(
-        "unimplemented",
-        `${route.endpoint} is called with POST: the method is ${request.method}`,
-        { id: "muon.http", notProcessed: true },
-      );
-      return this.#refuse(request, error, { asked, status: 405, headers: { ...headers, allow: ALLOW } });
-    }
-    try {
-      return this.#call(request, { asked, headers, now });
-    } catch (error) {
-      return this.#refuse(request, MuonError.from(error), { asked, headers });
-    }
+    const error = refusal(
+      "unimplemented",
+      `${route.endpoint} is called with POST: the method is ${request.method}`,
+    );
+    return this.#refuse(asked, error, { status: 405 });
   }
 
   /**
@@ -193,111 +184,78 @@ export class HttpServer implements ServedProtocol {
     this.#idle = undefined;
   }
 
-  /** Handles a call with its input in the query, as a browser's `EventSource` makes it. */
-  #get(
-    request: BareRequest,
-    { asked, path, headers: own, now }: {
-      readonly asked: Asked;
-      readonly path: string;
-      readonly headers: Readonly<Record<string, string>> | undefined;
-      readonly now: number;
-    },
-  ): Promise<BareAnswer> | BareAnswer {
-    const { accept, limits, contentTypes } = this.#options;
-    const { given } = asked;
+  /** Handles a call with its input in the query, as Connect's clients and a browser's `EventSource` make it. */
+  #get(asked: Asked, path: string): Promise<BareAnswer> | BareAnswer {
+    const { request, given } = asked;
     const page = this.#cors.pageOfGet(given.origin, pageHeaders(request));
-    if (page !== undefined) return this.#refuse(request, this.#cors.refusal(page, "muon.http"), { asked });
+    if (page !== undefined) return this.#refuse(asked, this.#cors.refusal(page, "muon.http"));
     if (request.headers.get("last-event-id") === LAST_EVENT) {
       // The stream has ended. Status 204 keeps EventSource from connecting again.
-      return { status: 204, headers: { ...own }, body: null };
+      return { status: 204, headers: { ...asked.headers }, body: null };
     }
-    const { contentType, body } = inputOfQuery(path, limits.maxMessage);
-    const type = this.#known.get(contentType);
-    if (type === undefined || !contentTypes.includes(contentType)) {
-      return this.#refuse(request, this.#unknownType(contentType), { asked, status: 415, headers: own });
+    try {
+      const { contentType, body, compressed } = inputOfQuery(path, this.#reading.limit);
+      const type = this.#typeOf(plainType(contentType));
+      if (type === undefined || type.protocol !== undefined) return this.#refuseType(asked, contentType);
+      const call = this.#newCall(
+        { ...asked, headers: { vary: "origin", ...asked.headers } },
+        type,
+        compressed,
+      );
+      return compressed ? this.#handOverLater(call, gunzip(body, this.#reading)) : this.#handOver(call, body);
+    } catch (error) {
+      return this.#refuse(asked, MuonError.from(error));
     }
-    const call = this.#newCall(request, {
-      asked,
-      type,
-      now,
-      headers: { vary: "origin", ...own },
-      idempotentOnly: true,
-    });
-    call.body = body;
-    const answer = handOver(accept, call);
-    // An endpoint that does not allow GET refuses the call immediately, with 501. HTTP's status for this is 405.
-    return "status" in answer && answer.status === 501
-      ? { ...answer, status: 405, headers: { ...answer.headers, allow: ALLOW } }
-      : answer;
   }
 
-  #call(
-    request: BareRequest,
-    { asked, headers: own, now }: {
-      readonly asked: Asked;
-      readonly headers: Readonly<Record<string, string>> | undefined;
-      readonly now: number;
-    },
-  ): Promise<BareAnswer> | BareAnswer {
-    const { accept, limits } = this.#options;
-    const { given } = asked;
+  #post(asked: Asked): Promise<BareAnswer> | BareAnswer {
+    const { request, given } = asked;
     // `curl -X POST` without a body sends no content type.
-    const named = given.contentType ?? (hasBody(given) ? "" : "application/json");
-    const type = this.#known.get(named) ?? knownType(named);
-    if (type === undefined || !this.#options.contentTypes.includes(type.contentType)) {
-      return this.#refuse(request, this.#unknownType(given.contentType), {
-        asked,
-        status: 415,
-        headers: { ...own, "accept-post": this.#acceptPost },
-      });
+    const type = this.#typeOf(given.contentType ?? (hasBody(given) ? "" : "application/json"));
+    if (type === undefined) return this.#refuseType(asked, given.contentType);
+    const { protocol } = type;
+    let gzip: boolean;
+    let call: HttpCall;
+    try {
+      gzip = isGzip(protocol === undefined ? given.contentEncoding : given.messageEncoding, "input");
+      call = this.#newCall(asked, type, gzip);
+    } catch (error) {
+      const headers = { [protocol?.acceptEncodingHeader ?? "accept-encoding"]: "gzip" };
+      return this.#refuse(asked, MuonError.from(error), { form: formOf(type, given.accept), headers });
     }
-    const { enveloped } = type;
-    const { version } = given;
-    if (version !== null && version !== "1") {
-      throw new MuonError(
-        "invalid_argument",
-        `Connect-Protocol-Version must be 1: current value is ${JSON.stringify(version.slice(0, 40))}`,
-        { id: "muon.http", notProcessed: true },
-      );
-    }
-    const compression = enveloped ? given.connectContentEncoding : given.contentEncoding;
-    if (compression !== null && compression !== "identity") {
-      const error = new MuonError(
-        "unimplemented",
-        `the input is compressed with ${JSON.stringify(compression.slice(0, 40))}, which is not read here`,
-        { id: "muon.http", notProcessed: true },
-      );
-      return this.#refuse(request, error, {
-        asked,
-        headers: { ...own, "accept-encoding": "identity" },
-      });
-    }
-    const call = this.#newCall(request, { asked, type, now, headers: own });
-    if (enveloped) return handOver(accept, call);
+    if (protocol !== undefined) return this.#handOver(call, undefined);
     const { whole } = request;
-    if (whole !== undefined && whole.length <= limits.maxMessage) {
-      call.body = whole;
-      return handOver(accept, call);
+    if (whole !== undefined && whole.length <= this.#reading.limit && !gzip) {
+      return this.#handOver(call, whole);
     }
-    const gathered = this.#gather(request, { call, given });
-    // The deadline may pass before the input has arrived.
-    return call.deadline === undefined ? gathered : call.answer;
+    const body = readSized(request, given.contentLength, this.#reading);
+    return this.#handOverLater(call, gzip ? body.then((bytes) => gunzip(bytes, this.#reading)) : body);
   }
 
-  /** @throws {MuonError} If the timeout or the metadata in its headers cannot be accepted. */
+  /** Returns `undefined` if the content type is not accepted. */
+  #typeOf(header: string): KnownType | undefined {
+    const known = this.#known.get(header);
+    if (known !== undefined) return known;
+    const type = knownType(header);
+    if (type === undefined || !this.#options.contentTypes.includes(type.contentType)) return undefined;
+    this.#known.set(type.name, type);
+    return type;
+  }
+
+  /** @throws {MuonError} If the version, the timeout or the metadata in its headers cannot be accepted. */
   #newCall(
-    request: BareRequest,
-    { asked: { peer, route, given }, type, now, headers, idempotentOnly = false }: {
-      readonly asked: Asked;
-      readonly type: KnownType;
-      readonly now: number;
-      readonly headers: Readonly<Record<string, string>> | undefined;
-      readonly idempotentOnly?: boolean;
-    },
+    { request, peer, route, given, arrived, headers }: Asked,
+    type: KnownType,
+    gzip: boolean,
   ): HttpCall {
     const { clock, limits: { maxMessage, maxMetadata, window } } = this.#options;
-    const { contentType, enveloped } = type;
-    const timeout = timeoutOf(given.timeout);
+    const { contentType } = type;
+    const { version, grpcTimeout } = given;
+    if (version !== null && version !== "1") {
+      const shown = JSON.stringify(version.slice(0, 40));
+      throw refusal("invalid_argument", `Connect-Protocol-Version must be 1: current value is ${shown}`);
+    }
+    const timeout = grpcTimeout === null ? timeoutOf(given.timeout) : parseTimeout(grpcTimeout);
     const head: RequestHeader = {
       service: route.service,
       endpoint: route.endpoint,
@@ -305,7 +263,7 @@ export class HttpServer implements ServedProtocol {
       contentType,
       timeout: timeout ?? 0,
       idempotent: false,
-      idempotentOnly,
+      idempotentOnly: request.method === "GET",
     };
     this.#calls++;
     return new HttpCall({
@@ -314,8 +272,9 @@ export class HttpServer implements ServedProtocol {
       peer,
       head,
       timeout,
-      arrived: now,
-      enveloped,
+      arrived,
+      type,
+      gzip,
       form: formOf(type, given.accept),
       maxMessage,
       maxMetadata,
@@ -327,18 +286,22 @@ export class HttpServer implements ServedProtocol {
     });
   }
 
-  /** Reads the input, then passes the call to the handler. */
-  #gather(
-    request: BareRequest,
-    { call, given }: { readonly call: HttpCall; readonly given: CallHeaders },
-  ): Promise<BareAnswer> {
-    const { accept, limits } = this.#options;
-    const length = lengthOf(given.contentLength, given.contentEncoding);
-    return readSized(request, length, { limit: limits.maxMessage, what: "input", id: "muon.http" }).then(
-      (body) => {
-        call.body = body;
-        return call.over ? call.answer : handOver(accept, call);
-      },
+  /** Passes a call to the handler. `body` is `undefined` if the input is in envelopes. */
+  #handOver(call: HttpCall, body: Uint8Array | undefined): Promise<BareAnswer> | BareAnswer {
+    call.body = body;
+    call.handed = true;
+    try {
+      this.#options.accept(call);
+    } catch (thrown) {
+      call.fail(MuonError.from(thrown));
+    }
+    return call.answer;
+  }
+
+  /** Passes a call to the handler when its input is read. */
+  #handOverLater(call: HttpCall, input: Promise<Uint8Array>): Promise<BareAnswer> | BareAnswer {
+    const answer = input.then(
+      (body) => call.over ? call.answer : this.#handOver(call, body),
       (error) => {
         const known = error instanceof MuonError
           ? error
@@ -347,10 +310,12 @@ export class HttpServer implements ServedProtocol {
             cause: error,
           });
         if (!call.over) this.#refused(call, known);
-        call.refuse(known, known.status === "resource_exhausted" ? 413 : httpStatus(known.status));
+        call.refuse(known, known.status === "resource_exhausted" ? 413 : undefined);
         return call.answer;
       },
     );
+    // The deadline may pass before the input has arrived.
+    return call.deadline === undefined ? answer : call.answer;
   }
 
   /**
@@ -371,16 +336,12 @@ export class HttpServer implements ServedProtocol {
     };
   }
 
-  #unknownType(given: string | null): MuonError {
-    return new MuonError(
-      "invalid_argument",
-      given === null
-        ? `the content type is missing: this node accepts ${this.#acceptPost}`
-        : `unsupported content type ${
-          JSON.stringify(given.slice(0, 200))
-        }: this node accepts ${this.#acceptPost}`,
-      { id: "muon.http", notProcessed: true },
-    );
+  #refuseType(asked: Asked, given: string | null): BareAnswer {
+    const problem = given === null
+      ? "the content type is missing"
+      : `unsupported content type ${JSON.stringify(given.slice(0, 200))}`;
+    const error = refusal("invalid_argument", `${problem}: this node accepts ${this.#acceptPost}`);
+    return this.#refuse(asked, error, { status: 415, headers: { "accept-post": this.#acceptPost } });
   }
 
   /**
@@ -388,9 +349,9 @@ export class HttpServer implements ServedProtocol {
    * next request.
    */
   #refuse(
-    request: BareRequest,
+    { request, peer, route, given, headers }: Asked,
     error: MuonError,
-    { asked: { peer, route, given }, status, headers }: Refusal,
+    options: ErrorResponseOptions = {},
   ): BareAnswer {
     request.body?.cancel().catch(() => {});
     // muon's clients send OPTIONS to ask whether a node accepts calls. A refusal during a drain is normal and not
@@ -404,29 +365,15 @@ export class HttpServer implements ServedProtocol {
         traceparent: given.traceparent,
       });
     }
-    return {
-      status: status ?? httpStatus(error.status),
-      headers: { ...headers, "content-type": "application/json" },
-      body: utf8(JSON.stringify(errorBody(error))),
-    };
+    return errorResponse(error, { ...options, headers: { ...headers, ...options.headers } });
   }
 }
 
-function responseOf({ status, headers, body }: BareAnswer): Response {
-  return new Response(body as BodyInit | null, { status, headers });
+function refusal(status: Status, detail: string): MuonError {
+  return new MuonError(status, detail, { id: "muon.http", notProcessed: true });
 }
 
 /** Whether the headers announce a body. Servers create an empty body if there is none. */
 function hasBody({ contentLength, transferEncoding }: CallHeaders): boolean {
   return transferEncoding !== null || Number(contentLength ?? 0) > 0;
-}
-
-function handOver(accept: CallHandler, call: HttpCall): Promise<BareAnswer> | BareAnswer {
-  call.handed = true;
-  try {
-    accept(call);
-  } catch (thrown) {
-    call.fail(MuonError.from(thrown));
-  }
-  return call.answer;
 }

@@ -8,20 +8,8 @@
 
 import { concat, utf8 } from "../../util/bytes.ts";
 import { accepts } from "./headers.ts";
-
-/** Text format of a stream of JSON values. */
-export interface TextStream {
-  /** Headers of the response. */
-  readonly headers: Readonly<Record<string, string>>;
-  /** Whether to send the headers before the first message, so that the client knows that it is connected. */
-  readonly eager: boolean;
-  /** Bytes that clients ignore. They keep proxies from closing a silent connection. */
-  readonly heartbeat: Uint8Array;
-  /** Formats a message. */
-  item(json: Uint8Array): Uint8Array;
-  /** Formats the end of the stream. `error` and `metadata` are JSON. */
-  end(last: { readonly error?: string; readonly metadata?: string }): Uint8Array;
-}
+import type { StreamFormat } from "./stream_format.ts";
+import { trailerRecord } from "./stream_protocol.ts";
 
 const EVENTS = "text/event-stream";
 /** Id of the last event. A browser sends it when it reconnects, and the server then tells it to stop. */
@@ -33,31 +21,30 @@ const DATA = utf8("data: ");
 const EVENT_END = utf8("\n\n");
 const NEW_LINE = utf8("\n");
 
-const SERVER_SENT_EVENTS: TextStream = {
+const SERVER_SENT_EVENTS: StreamFormat = {
   headers: { ...AT_ONCE, "content-type": EVENTS },
   eager: true,
   heartbeat: utf8(":\n\n"),
   item: (json) => concat([DATA, json, EVENT_END]),
-  end: ({ error, metadata = "{}" }) =>
-    utf8(
-      `event: ${error === undefined ? "end" : "error"}\nid: ${LAST_EVENT}\ndata: ${error ?? metadata}\n\n`,
-    ),
+  end({ error, trailer }, errorText) {
+    const data = error === undefined ? JSON.stringify(trailerRecord(trailer)) : errorText(error);
+    return utf8(`event: ${error === undefined ? "end" : "error"}\nid: ${LAST_EVENT}\ndata: ${data}\n\n`);
+  },
 };
 
-function lines(contentType: string): TextStream {
+function lines(contentType: string): StreamFormat {
   return {
     headers: { ...AT_ONCE, "content-type": contentType },
-    eager: false,
     heartbeat: NEW_LINE,
     item: (json) => concat([json, NEW_LINE]),
-    end: ({ error }) => utf8(error === undefined ? "" : `{"error":${error}}\n`),
+    end: ({ error }, errorText) => utf8(error === undefined ? "" : `{"error":${errorText(error)}}\n`),
   };
 }
 
 const LINES = ["application/x-ndjson", "application/jsonl"].map(lines);
 
 /** Returns the text format that an `Accept` header asks for; newline-delimited JSON by default. */
-export function textStreamOf(accept: string | null): TextStream {
+export function textStreamOf(accept: string | null): StreamFormat {
   if (accepts(accept, EVENTS)) return SERVER_SENT_EVENTS;
   return LINES.find(({ headers }) => accepts(accept, headers["content-type"])) ?? LINES[0]!;
 }

@@ -3,20 +3,13 @@ import { describe, test } from "node:test";
 import { concat, text, utf8 } from "../../util/bytes.ts";
 import { MuonError, STATUSES } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
-import { END, envelope, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";
-import { ERROR_BODY, errorBody, errorOf, errorOfBody, httpStatus, httpStatusOf } from "./errors.ts";
-import {
-  accepts,
-  answerMetadata,
-  CallHeaders,
-  mediaType,
-  timeoutOf,
-  trailerOf,
-  trailerRecord,
-  writeMetadata,
-  writeTrailer,
-} from "./headers.ts";
+import { CONNECT_STREAM, GRPC_WEB, trailerRecord } from "./stream_protocol.ts";
+import { envelope, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";
+import { ERROR_BODY, errorBody, errorOfBody, httpStatus, httpStatusOf } from "./errors.ts";
+import { accepts, answerMetadata, CallHeaders, timeoutOf, writeMetadata, writeTrailer } from "./headers.ts";
 import { decodeValue, encodeValue } from "../header_values.ts";
+import { mediaType } from "./media_type.ts";
+import { errorResponse, webResponse } from "./responses.ts";
 import { pathOf, routeOf } from "./paths.ts";
 
 function streamOf(...chunks: Uint8Array[]): ReadableStream<Uint8Array> {
@@ -131,20 +124,26 @@ describe("headers", () => {
     const read = answerMetadata(new Headers(headers));
     assert.deepEqual(read.trailer.toJSON(), trailer.toJSON());
     assert.deepEqual(read.header.toJSON(), { "x-b": "1" });
+    const trailerOf = (metadata: unknown) =>
+      CONNECT_STREAM.readEnd(utf8(JSON.stringify({ metadata })), {}).trailer;
     assert.deepEqual(trailerOf(trailerRecord(trailer)).toJSON(), trailer.toJSON());
     assert.deepEqual(trailerOf({ "X-A": ["1", "2"], "no key": ["3"], b: 4 }).toJSON(), { "x-a": "1, 2" });
     assert.equal(trailerOf(null).size, 0);
   });
 
   test("headers contain the content type, the accepted types and the timeout", () => {
-    assert.deepEqual(mediaType("Application/JSON; charset=UTF-8"), {
-      contentType: "application/json",
-      enveloped: false,
-    });
-    assert.deepEqual(mediaType("application/connect+cbor"), {
-      contentType: "application/cbor",
-      enveloped: true,
-    });
+    for (
+      const [header, ...expected] of [
+        ["Application/JSON; charset=UTF-8", "application/json", undefined, false],
+        ["application/proto", "application/protobuf", undefined, false],
+        ["application/connect+cbor", "application/cbor", CONNECT_STREAM, false],
+        ["application/grpc-web+json", "application/json", GRPC_WEB, false],
+        ["application/grpc-web-text", "application/protobuf", GRPC_WEB, true],
+      ] as const
+    ) {
+      const { contentType, protocol, base64 } = mediaType(header)!;
+      assert.deepEqual([contentType, protocol, base64], expected);
+    }
     assert.equal(mediaType("application/json; charset=latin1"), undefined);
     assert.equal(
       accepts("application/json, application/connect+json;q=0.5", "application/connect+json"),
@@ -180,11 +179,10 @@ describe("errors", () => {
       code: "failed_precondition",
       message: "ünder",
       details: [{ type: "a.Why", value: "eyJkYXkiOlsxLG51bGxdfQ", debug: { day: [1, null] } }],
-      id: "echo",
-      number: 4001,
-      notProcessed: true,
     });
-    const read = errorOf(JSON.parse(JSON.stringify(body)), { service: "s" })!;
+    const read = errorOfBody(utf8(JSON.stringify(body)), webResponse(errorResponse(error, {})), {
+      service: "s",
+    });
     assert.deepEqual(read.toJSON(), error.toJSON());
     assert.equal(read.notProcessed, true);
     assert.equal(read.where.service, "s");
@@ -192,7 +190,7 @@ describe("errors", () => {
     const exact = utf8(
       JSON.stringify(errorBody(new MuonError("internal", "x", { details: [{ type: "a", value }] }))),
     );
-    assert.deepEqual(errorOfBody(exact, 500, {}).details, [
+    assert.deepEqual(errorOfBody(exact, new Response(null, { status: 500 }), {}).details, [
       { type: "a", value: { id: 2n ** 63n - 1n, at: "1970-01-01T00:00:00.000Z" } },
     ]);
     const message = { type: "a.B", value: new Uint8Array([10, 1, 120]) };
@@ -204,7 +202,7 @@ describe("errors", () => {
     const sent = (error: MuonError) => {
       const body = utf8(JSON.stringify(errorBody(error)));
       assert.ok(body.length <= ERROR_BODY.limit, `${body.length} bytes`);
-      return errorOfBody(body, 400, {});
+      return errorOfBody(body, webResponse(errorResponse(error, {})), {});
     };
     const details = (size: number) => [{ type: "a.Why", value: "ü".repeat(size / 2) }];
     const fits = sent(new MuonError("aborted", "no", { details: details(65_500) }));
@@ -221,10 +219,11 @@ describe("errors", () => {
   });
 
   test("errors of other Connect implementations are understood", () => {
-    const of = (body: string, http: number) => errorOfBody(utf8(body), http, {});
+    const of = (body: string, http: number) =>
+      errorOfBody(utf8(body), new Response(null, { status: http }), {});
     const foreign = of('{"code":"not_found","details":[{"type":"a.B","value":"CgF4"},7]}', 404);
     assert.deepEqual([foreign.status, foreign.detail, foreign.code], ["not_found", "", 404]);
-    assert.deepEqual(foreign.details, [{ type: "a.B", value: "CgF4" }]);
+    assert.deepEqual(foreign.details, [{ type: "a.B", value: Uint8Array.of(10, 1, 120) }]);
     const host = of('{"id":"muon.host","code":503,"detail":"stops","status":"unavailable"}', 503);
     assert.deepEqual([host.status, host.notProcessed], ["unavailable", true]);
     const failed = of('{"id":"muon.host","code":500,"detail":"failed","status":"internal"}', 500);
@@ -235,9 +234,6 @@ describe("errors", () => {
       assert.match(error.detail, new RegExp(`HTTP ${http}: <html>Bad gateway`));
       assert.equal(error.notProcessed, http === 404, "there is nothing at the endpoint's path");
     }
-    const long = of("", 431);
-    assert.deepEqual([long.status, long.notProcessed], ["resource_exhausted", true]);
-    assert.match(long.detail, /HTTP 431: the request's headers.*call with less metadata/);
     assert.equal(of('{"code":"made_up"}', 500).status, "unknown");
   });
 });
@@ -256,17 +252,26 @@ describe("envelopes", () => {
       envelope(new Uint8Array(0), NOTHING),
       envelope(utf8("one")),
       envelope(new Uint8Array(0)),
-      envelope(utf8("{}"), END),
+      envelope(utf8("{}"), CONNECT_STREAM.endFlag),
     ]);
     assert.deepEqual([...whole.subarray(5, 13)], [0, 0, 0, 0, 3, 0x6f, 0x6e, 0x65]);
     for (let size = 1; size <= whole.length; size++) {
       const chunks: Uint8Array[] = [];
       for (let at = 0; at < whole.length; at += size) chunks.push(whole.subarray(at, at + size));
-      assert.deepEqual(await read(new EnvelopeReader(streamOf(...chunks), 10)), [
-        ["one", false],
-        ["", false],
-        ["{}", true],
-      ]);
+      assert.deepEqual(
+        await read(
+          new EnvelopeReader(streamOf(...chunks), {
+            maxMessage: 10,
+            what: "input",
+            endFlag: CONNECT_STREAM.endFlag,
+          }),
+        ),
+        [
+          ["one", false],
+          ["", false],
+          ["{}", true],
+        ],
+      );
     }
   });
 
@@ -274,14 +279,20 @@ describe("envelopes", () => {
     for (
       const [bytes, status, detail] of [
         [[0, 0xff, 0xff, 0xff, 0xff], "resource_exhausted", /4294967295 bytes: at most 10/],
-        [[1, 0, 0, 0, 1, 0], "invalid_argument", /compressed/],
+        [[1, 0, 0, 0, 1, 0], "internal", /compressed/],
         [[4, 0, 0, 0, 0], "invalid_argument", /flags 4/],
         [[0, 0, 0], "invalid_argument", /ends amid/],
         [[0, 0, 0, 0, 2, 1], "invalid_argument", /ends amid/],
       ] as const
     ) {
       await assert.rejects(
-        read(new EnvelopeReader(streamOf(new Uint8Array(bytes)), 10)),
+        read(
+          new EnvelopeReader(streamOf(new Uint8Array(bytes)), {
+            maxMessage: 10,
+            what: "input",
+            endFlag: CONNECT_STREAM.endFlag,
+          }),
+        ),
         (error: unknown) => {
           assert.ok(error instanceof MuonError);
           assert.equal(error.status, status);

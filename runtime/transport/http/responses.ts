@@ -1,0 +1,87 @@
+/**
+ * Builds the HTTP responses of calls.
+ *
+ * @module
+ */
+
+import type { MuonError, ResponseMetadata } from "../../model/errors.ts";
+import { Metadata } from "../../model/metadata.ts";
+import { exposeHeaders } from "../../system/cors.ts";
+import type { BareAnswer } from "../../system/host.ts";
+import { MUON_ERROR, writeErrorFields } from "../error_fields.ts";
+import { encodeValue } from "../header_values.ts";
+import { errorJson, httpStatusOf, PLAIN_TEXT_ERRORS } from "./errors.ts";
+import { writeTrailer } from "./headers.ts";
+import type { AnswerForm } from "./response_form.ts";
+
+/** The HTTP methods of endpoints. */
+export const ALLOW = "POST, GET, OPTIONS";
+
+/** HTTP headers by their names in lower case. */
+export type HeaderRecord = Readonly<Record<string, string>>;
+
+/** The sources of a response's headers, besides its format. */
+export interface ResponseParts extends Partial<ResponseMetadata> {
+  /** Headers that the server adds, such as those of CORS. */
+  readonly headers?: HeaderRecord | undefined;
+}
+
+/** Returns all headers of a response. `format` has those that describe its body. */
+export function responseHeaders(
+  format: HeaderRecord,
+  { headers, header = Metadata.EMPTY, trailer = Metadata.EMPTY }: ResponseParts,
+): HeaderRecord {
+  if (headers === undefined && header.size + trailer.size === 0) return format;
+  const all: Record<string, string> = { ...headers, ...format };
+  for (const [key, value] of header) {
+    // Caches must still keep the responses for different origins apart.
+    all[key] = key === "vary" && all.vary !== undefined
+      ? `${all.vary}, ${encodeValue(value)}`
+      : encodeValue(value);
+  }
+  writeTrailer(trailer, all);
+  exposeHeaders(all);
+  return all;
+}
+
+/** How to respond with an error. */
+export interface ErrorResponseOptions extends ResponseParts {
+  /** What the caller can read. @default {Connect's unary responses} */
+  readonly form?: AnswerForm | undefined;
+  /** HTTP status. @default {that of the error; 200 for a caller that reads only envelopes} */
+  readonly status?: number | undefined;
+}
+
+/** Returns the response for a call that fails before its response has begun. */
+export function errorResponse(error: MuonError, options: ErrorResponseOptions): BareAnswer {
+  const { form, trailer = Metadata.EMPTY } = options;
+  if (options.status === undefined && form?.stream?.protocol !== undefined && form.plain === undefined) {
+    const headers = responseHeaders(form.stream.headers, { ...options, trailer: Metadata.EMPTY });
+    return { status: 200, headers, body: form.stream.end({ error, trailer }, errorJson) };
+  }
+  const status = options.status ?? httpStatusOf(error);
+  if (form?.errorText !== undefined) {
+    const headers = responseHeaders({ "content-type": "application/json" }, options);
+    return { status, headers, body: form.errorText(error) };
+  }
+  const isText = PLAIN_TEXT_ERRORS.has(status);
+  const format = {
+    "content-type": isText ? "text/plain; charset=utf-8" : "application/json",
+    [MUON_ERROR]: writeErrorFields(error),
+    ...(status === 405 ? { allow: ALLOW } : {}),
+  };
+  return {
+    status,
+    headers: responseHeaders(format, options),
+    body: isText ? `${error.detail}\n` : errorJson(error),
+  };
+}
+
+/** Converts a response to the web's `Response`. */
+export function webResponse({ status, headers, body }: BareAnswer): Response {
+  // Without `encodeBody`, workerd would compress a compressed body again.
+  const init = "content-encoding" in headers
+    ? { status, headers, encodeBody: "manual" }
+    : { status, headers };
+  return new Response(body as BodyInit | null, init);
+}

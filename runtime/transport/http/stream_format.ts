@@ -1,0 +1,46 @@
+/**
+ * How a server writes a response that is a stream.
+ *
+ * @module
+ */
+
+import type { MuonError } from "../../model/errors.ts";
+import { toBase64, utf8 } from "../../util/bytes.ts";
+import { COMPRESSED, envelope } from "./envelope.ts";
+import type { StreamEnd, StreamProtocol } from "./stream_protocol.ts";
+
+/** Format of a response that is a stream: envelopes, or text. */
+export interface StreamFormat {
+  /** Headers of the response. */
+  readonly headers: Readonly<Record<string, string>>;
+  /** The protocol of the envelopes. @default {the format is text, and messages are never compressed} */
+  readonly protocol?: StreamProtocol;
+  /** Whether to send the headers before the first message, so that the client knows that it is connected. @default {false} */
+  readonly eager?: boolean;
+  /** Bytes that clients ignore. They keep proxies from closing a silent connection. @default {none} */
+  readonly heartbeat?: Uint8Array;
+  /** Formats a message. */
+  item(message: Uint8Array, compressed: boolean): Uint8Array;
+  /** Formats the end of the stream. Text formats write the error with `errorText`. */
+  end(end: StreamEnd, errorText: (error: MuonError) => string): Uint8Array;
+}
+
+/**
+ * Returns the format for messages in envelopes.
+ *
+ * @param type `name`: content type of the response. `base64`: whether each envelope is sent as base64.
+ */
+export function envelopeFormat(
+  protocol: StreamProtocol,
+  { name, base64 }: { readonly name: string; readonly base64: boolean },
+): StreamFormat {
+  const write = base64
+    ? (body: Uint8Array, flags: number) => utf8(toBase64(envelope(body, flags)))
+    : envelope;
+  return {
+    headers: { "content-type": name },
+    protocol,
+    item: (message, compressed) => write(message, compressed ? COMPRESSED : 0),
+    end: (end) => write(protocol.writeEnd(end), protocol.endFlag),
+  };
+}
