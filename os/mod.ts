@@ -33,3 +33,14 @@ export type {
 export { type Auth, auth } from "./auth/authenticator.ts";
 export { osCredentials, serviceToken, type ServiceTokenOptions } from "./auth/credentials.ts";
 export type { Rule } from "./auth/rules.ts";
+export { type Config, config, type ConfigOptions } from "./config/config.ts";
+export { livePolicy } from "./config/policy.ts";
+export {
+  type AuditEntry,
+  type ChangeOptions,
+  type ConfigChange,
+  configChanged,
+  type ConfigStore,
+  configStore,
+  type StoredConfig,
+} from "./config/store.ts";

@@ -5,11 +5,16 @@
  */
 
 import type { Service } from "../runtime/service/service.ts";
+import { oauthRoutes } from "./auth/oauth_routes.ts";
+import { authDefinition, authService } from "./auth/service.ts";
+import { configDefinition, configService } from "./config/service.ts";
 import { kvDefinition, kvService } from "./kv/service.ts";
 import { syncDefinition, syncService } from "./sync/service.ts";
 
 /** For each part, what adds its service `muon.<part>` to a process. */
 const SERVICES = {
+  auth: (service) => service.handle(authDefinition, authService).app(oauthRoutes(service)),
+  config: (service) => service.handle(configDefinition, configService),
   kv: (service) => service.handle(kvDefinition, kvService),
   sync: (service) => service.handle(syncDefinition, syncService),
 } satisfies Record<string, (service: Service) => unknown>;
@@ -40,3 +45,7 @@ export function serveOs(service: Service, parts: readonly OsPart[] = OS_PARTS): 
   }
   return service;
 }
+
+export type { Introspection, ServiceAccount, TokenRequest, TokenResponse } from "./auth/accounts.ts";
+export { authDefinition, type AuthMethods } from "./auth/service.ts";
+export { configDefinition, type ConfigMethods, remoteConfigStore } from "./config/service.ts";

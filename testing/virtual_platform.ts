@@ -150,6 +150,11 @@ export class VirtualPlatform implements Platform {
     return Object.hasOwn(this.#env, name) ? this.#env[name] : undefined;
   }
 
+  /** Returns the names of the variables. */
+  envNames(): readonly string[] {
+    return Object.keys(this.#env);
+  }
+
   /** Parses a command line, as strictly as the runtimes do. */
   parseArgs(args: readonly string[], flags: Readonly<Record<string, FlagSpec>>): ParsedArgs {
     return parseVirtualArgs(args, flags);

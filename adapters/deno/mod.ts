@@ -38,6 +38,8 @@ export function createSystem(options: SystemOptions = {}): System {
       Deno.permissions.querySync({ name: "env", variable }).state === "granted"
         ? Deno.env.get(variable)
         : undefined,
+    envNames: () =>
+      Deno.permissions.querySync({ name: "env" }).state === "granted" ? Object.keys(Deno.env.toObject()) : [],
     writeError: outputWriter(2, { write: (bytes) => Deno.stderr.writeSync(bytes) }),
     hangupIgnored: () => ignoresHangup(() => Deno.readTextFileSync(OWN_STATUS)),
     procFiles: {

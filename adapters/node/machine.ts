@@ -41,6 +41,8 @@ export type Own =
   & {
     /** Returns an environment variable. @default {that of `process.env`} */
     readonly env?: (name: string) => string | undefined;
+    /** Returns the names of all variables. @default {those of `process.env`} */
+    readonly envNames?: () => readonly string[];
     /** Writes to stderr. @default {as `outputWriter` does} */
     readonly writeError?: (text: string) => void;
     /** Imports a package that is not in `node_modules`. Returns `undefined` if there is none. @default {finds none} */
@@ -115,6 +117,7 @@ function machinePlatform(
     processes: machineProcesses(procFiles),
     datagrams,
     env,
+    envNames: own.envNames ?? (() => Object.keys(process.env)),
     parseArgs,
     tlsFaults,
     ownAddress,

@@ -30,7 +30,7 @@ export function accountOf(context: Pick<Context, "values">): Account | undefined
  * @example
  * ```ts
  * class Orders {
- *   @Method({ interceptors: [allow("orders:write")] })
+ *   @Method({ output: z.string(), interceptors: [allow("orders:write")] })
  *   place(_: void, ctx: Context) {
  *     return accountOf(ctx)!.id;
  *   }

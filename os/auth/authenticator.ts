@@ -124,7 +124,7 @@ export class Authenticator implements Auth, Disposable {
     } catch (error) {
       throw error instanceof MuonError && error.status === "unauthenticated"
         ? error
-        : this.#unavailable(error);
+        : this.unavailable(error);
     }
   }
 
@@ -137,7 +137,7 @@ export class Authenticator implements Auth, Disposable {
     if (system.clock.now() < (this.#proofs.get(key) ?? -Infinity)) return undefined;
     const { UserKey } = await import("../../runtime/system/user_key.ts");
     const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, here))
-      .catch((error) => this.#unavailable(error).detail);
+      .catch((error) => this.unavailable(error).detail);
     if (problem === undefined) remember(this.#proofs, key, system.clock.now() + PROOF_CACHE);
     return problem;
   }
@@ -157,7 +157,7 @@ export class Authenticator implements Auth, Disposable {
   decide(account: Account | undefined, called: Called): Rule | undefined | Promise<Rule | undefined> {
     if (this.#mirror.loaded) return decide(this.#sorted, account, called);
     return this.#mirror.load().then(() => decide(this.#sorted, account, called), (error) => {
-      throw this.#unavailable(error);
+      throw this.unavailable(error);
     });
   }
 
@@ -171,7 +171,7 @@ export class Authenticator implements Auth, Disposable {
   }
 
   /** Logs an error, and returns one without its addresses and paths: the caller is not known yet. */
-  #unavailable(error: unknown): MuonError {
+  unavailable(error: unknown): MuonError {
     const { log, system: { clock } } = this.#context;
     if (clock.now() - this.#logged >= LOG_PAUSE) {
       this.#logged = clock.now();

@@ -22,7 +22,7 @@ export class Documents<T> {
 
   /** Returns a value with its revision, or `undefined` if there is none. */
   async get(key: string): Promise<{ readonly value: T; readonly revision: number } | undefined> {
-    const entry = await this.#store.use((kv) => kv.get(this.#prefix + key));
+    const entry = await this.#store.use((kv, options) => kv.get(this.#prefix + key, options));
     return entry && { value: JSON.parse(text(entry.value)), revision: entry.revision };
   }
 
@@ -37,20 +37,23 @@ export class Documents<T> {
 
   /** Writes a value; `null` deletes it. Returns `false` if the entry has another revision than `revision`. */
   async write(key: string, value: T | null, conditions?: Conditions): Promise<boolean> {
-    return await this.#store.use((kv) => kv.commit([this.step(key, value, conditions)])) !== undefined;
+    return await this.#store.use((kv, options) => kv.commit([this.step(key, value, conditions)], options)) !==
+      undefined;
   }
 
   /** Returns the values in the order of their keys. */
-  list({ prefix = "", after, limit = Infinity }: {
+  list({ prefix = "", after, limit = Infinity, keep = () => true }: {
+    readonly keep?: (value: T) => boolean;
     readonly prefix?: string | undefined;
     readonly after?: string | undefined;
     readonly limit?: number | undefined;
   } = {}): Promise<T[]> {
-    return this.#store.use(async (kv) => {
+    return this.#store.use(async (kv, { signal }) => {
       const values: T[] = [];
       const from = after === undefined ? {} : { after: this.#prefix + after };
-      for await (const { value } of kv.list(this.#prefix + prefix, from)) {
-        if (values.push(JSON.parse(text(value))) >= limit) break;
+      for await (const { value } of kv.list(this.#prefix + prefix, { ...from, signal })) {
+        const parsed: T = JSON.parse(text(value));
+        if (keep(parsed) && values.push(parsed) >= limit) break;
       }
       return values;
     });

@@ -21,7 +21,7 @@ export function isKey(key: unknown): key is string {
 }
 
 /** @throws {TypeError} If the name is invalid. */
-export function checkName(kind: "bucket" | "table" | "lock", name: string): void {
+export function checkName(kind: "bucket" | "table" | "lock" | "config", name: string): void {
   if (isName(name)) return;
   throw new TypeError(
     `The name of a ${kind} must be 1 to 128 letters, digits, ".", "-" or "_": current value is ${

@@ -60,16 +60,22 @@ export function takesValue(flag: string): boolean | undefined {
 
 /** Finds the first value of a flag on a command line that is not checked yet. */
 export function findFlag(args: readonly string[], name: string): Written | undefined {
-  const end = args.indexOf("--");
-  const words = end < 0 ? args : args.slice(0, end);
+  const found = findFlags(args, name);
+  return found && { value: found.values[0]!, from: found.from };
+}
+
+/** Like {@link findFlag}, for a flag that may be repeated. */
+export function findFlags(args: readonly string[], name: string): Given | undefined {
+  const words = beforeDashes(args);
+  const values: string[] = [];
   for (const [at, word] of words.entries()) {
     const [flag, ...rest] = word.split("=");
     if (flag!.slice(0, 2) !== "--" || flag!.slice(2).replaceAll("-", "_") !== name) continue;
     const value = rest.length > 0 ? rest.join("=") : words[at + 1];
-    if (value === undefined || (rest.length === 0 && value.startsWith("-"))) return undefined;
-    return { value, from: `--${name}` };
+    if (value === undefined || (rest.length === 0 && value.startsWith("-"))) break;
+    values.push(value);
   }
-  return undefined;
+  return values.length === 0 ? undefined : { values, from: `--${name}` };
 }
 
 /** Converts muon's flags on a checked command line into the equivalent variables. */

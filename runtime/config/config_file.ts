@@ -6,7 +6,7 @@
 
 import type { Platform } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
-import { text, withoutBom } from "../util/bytes.ts";
+import { text } from "../util/bytes.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { kindOf } from "./check_flags.ts";
 import type { Written } from "./choices.ts";
@@ -18,22 +18,22 @@ import { UsageError } from "./usage_error.ts";
 /** The entries of a config file by flag, not checked yet. */
 export type Config = ReadonlyMap<string, { readonly value: unknown; readonly from: string }>;
 
-/** Reads the config file: JSON, an object of flags. */
-export async function readConfig(config: Given | Written, platform: Platform): Promise<Config> {
-  const path = "value" in config ? config.value : config.values[0]!;
-  const what = `the file ${path} (${config.from})`;
-  const bytes = await readFile(path, { platform, what });
-  let content: unknown;
-  try {
-    content = JSON.parse(text(withoutBom(bytes)));
-  } catch (cause) {
-    const utf16 = bytes[0] === 0xff && bytes[1] === 0xfe || bytes[0] === 0xfe && bytes[1] === 0xff;
-    const why = utf16 ? "it is UTF-16. Save it as UTF-8" : `it is not JSON: ${(cause as Error).message}`;
-    throw new UsageError(`Cannot read ${what}: ${why}`, { cause });
+/** Reads the local files that `--config_file` names. A later one overrides an earlier one, flag by flag. */
+export async function readConfig(
+  config: Given,
+  { platform, environment }: { readonly platform: Platform; readonly environment: string | undefined },
+): Promise<Config> {
+  const { configFiles, parseConfig } = await import("./config_formats.ts");
+  const all: Config[] = [];
+  for (const { path, kind } of configFiles(config.values.join(","), environment)) {
+    if (kind === "url" || kind === "overlay" && await platform.files?.stat(path) === undefined) continue;
+    const what = `the file ${path} (${config.from})`;
+    all.push(entriesOf(await parseConfig(await readFile(path, { platform, what }), { path, what }), path));
   }
-  if (typeof content !== "object" || content === null || Array.isArray(content)) {
-    throw new UsageError(`Cannot read ${what}: it must be an object of flags, as { "registry": "memory" }`);
-  }
+  return new Map(all.flatMap((entries) => [...entries]));
+}
+
+function entriesOf(content: object, path: string): Config {
   const found = new Map<string, { readonly value: unknown; readonly from: string }>();
   for (const [key, value] of Object.entries(content)) {
     const name = key.replaceAll("-", "_");
@@ -53,7 +53,7 @@ export function textIn(content: Config | undefined, name: string): Written | und
   return typeof found?.value === "string" ? { value: found.value, from: found.from } : undefined;
 }
 
-/** Checks that each entry is a flag, and its value has the right type. */
+/** Checks that each entry is a flag or a section, and that its value has the right type. */
 export function checkConfig(content: Config, { flags }: PluginCatalog): Map<string, Given> {
   const found = new Map<string, Given>();
   for (const [name, { value, from }] of content) {
@@ -64,11 +64,18 @@ export function checkConfig(content: Config, { flags }: PluginCatalog): Map<stri
       ? FLAGS[name]
       : undefined;
     if (flag === undefined) {
+      if (isSection(name, value)) continue;
       throw new UsageError(unknown(from, name, [...Object.keys(FLAGS), ...flags.keys()]));
     }
     found.set(name, { values: configValues(flag, value, from), from });
   }
   return found;
+}
+
+/** Whether an entry holds the settings of a `config(name, schema)`: an object, and not a misspelled flag that takes one. */
+function isSection(name: string, value: unknown): boolean {
+  const isTypo = name === "settings" || didYouMean(name, ["server_metadata"]) !== "";
+  return typeof value === "object" && !Array.isArray(value) && !isTypo;
 }
 
 function configValues(flag: { readonly kind: FlagKind }, value: unknown, from: string): readonly string[] {

@@ -284,5 +284,10 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     mesh: true,
     help: "key=value for a resource; may be repeated",
   },
-  config_file: { sets: "configFile", kind: "text", mesh: true, help: "JSON file of flags" },
+  config_file: {
+    sets: "configFile",
+    kind: "texts",
+    mesh: true,
+    help: "JSON, YAML or TOML file of flags and settings; may be repeated",
+  },
 };

@@ -16,6 +16,7 @@ import { parseFilters, parseWeights } from "./selector_flags.ts";
 /** Type of a flag's value; an array lists the allowed words. */
 export type FlagKind =
   | "text"
+  | "texts"
   | "name"
   | "names"
   | "address"
@@ -36,7 +37,8 @@ export type FlagKind =
 
 /** Whether a flag can be repeated. In a variable, commas separate the values. */
 export function isList(kind: FlagKind): boolean {
-  return kind === "names" || kind === "pairs" || kind === "origins" || kind === "filters" ||
+  return kind === "texts" || kind === "names" || kind === "pairs" || kind === "origins" ||
+    kind === "filters" ||
     kind === "weights";
 }
 
@@ -61,6 +63,8 @@ export function parseValue(kind: FlagKind, values: readonly string[], from: stri
   switch (kind) {
     case "text":
       return value;
+    case "texts":
+      return values;
     case "name":
       return checked(() => checkServiceName(value), { value, from });
     case "names":

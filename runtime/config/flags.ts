@@ -11,7 +11,7 @@
 import type { Platform } from "../system/platform.ts";
 import { type CallPolicy, fixedPolicy, type PolicyProvider } from "../model/policy.ts";
 import { chooseParts, type Written } from "./choices.ts";
-import { EMPTY_LINE, findFlag, type Line, parseLine } from "./command_line.ts";
+import { EMPTY_LINE, findFlag, findFlags, type Line, parseLine } from "./command_line.ts";
 import { checkConfig, readConfig, readPem, textIn } from "./config_file.ts";
 import { FLAGS } from "./flag_table.ts";
 import { type Given, given, parseValue } from "./flag_values.ts";
@@ -80,8 +80,9 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const early = (name: string) => args === undefined ? undefined : findFlag(args, name);
   const isRead = (name: string) =>
     options.scope === "service" || FLAGS[name]!.mesh === true || serviceFlags.includes(name);
-  const config = early("config_file") ?? fromEnvironment(variables, "config_file");
-  const content = config === undefined ? undefined : await readConfig(config, platform);
+  const config = findFlags(args ?? [], "config_file") ?? fromEnvironment(variables, "config_file");
+  const environment = variables.env("MUON_ENVIRONMENT") || variables.env("MICRO_ENVIRONMENT");
+  const content = config === undefined ? undefined : await readConfig(config, { platform, environment });
   // The chosen plugins may add flags, which must be known before the command line is checked.
   const choices = await chooseParts({
     line: early,
@@ -157,6 +158,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
       lookups: settingLookups({ own, line, file, variables, code: code.settings ?? {} }),
       catalog,
       configure,
+      variables,
     }),
     words: line.words,
     notes,
@@ -192,8 +194,8 @@ function policyOver(policy: ServiceOptions["policy"], over: Settings["policy"]):
   // The provider is called for every call and mostly returns the same object, so merged policies are cached.
   const merged = new WeakMap<CallPolicy, CallPolicy>();
   return {
-    call(service, endpoint) {
-      const inner: CallPolicy | null | undefined = provider.call(service, endpoint);
+    call(service, endpoint, mesh) {
+      const inner: CallPolicy | null | undefined = provider.call(service, endpoint, mesh);
       if (inner === undefined || inner === null) return over as CallPolicy;
       let all = merged.get(inner);
       if (all === undefined) merged.set(inner, all = { ...inner, ...over });
@@ -203,7 +205,7 @@ function policyOver(policy: ServiceOptions["policy"], over: Settings["policy"]):
 }
 
 /** The variables of the environment. */
-type Variables = Pick<Platform, "env">;
+type Variables = Pick<Platform, "env" | "envNames">;
 
 /**
  * The sources of a resource's setting, in order of precedence. A setting may have a flag of its own, one of muon's or of
@@ -218,7 +220,7 @@ function settingLookups({ own, line, file, variables, code }: {
 }): readonly ((name: string) => Written | undefined)[] {
   const flagOf = (name: string) => name.replaceAll("-", "_");
   const single = (found: Given | undefined): Written | undefined =>
-    found === undefined ? undefined : { value: found.values[0]!, from: found.from };
+    found === undefined ? undefined : { value: found.values.join(","), from: found.from };
   const pairIn = (found: Given | undefined) => (name: string): Written | undefined => {
     if (found === undefined) return undefined;
     const pairs = parseValue("pairs", found.values, found.from) as Readonly<Record<string, string>>;

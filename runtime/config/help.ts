@@ -89,6 +89,7 @@ function line(name: string, value: string, help: string): string {
 
 const PLACEHOLDERS: Readonly<Record<Exclude<FlagKind, readonly string[]> | "string", string>> = {
   text: "TEXT",
+  texts: "TEXT",
   string: "TEXT",
   name: "TEXT",
   names: "NAME",

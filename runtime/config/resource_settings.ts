@@ -6,6 +6,7 @@
 
 import type { ResourcePluginKind } from "../model/resource.ts";
 import type { ConfiguredPlugin } from "../plugin/plugin.ts";
+import type { Platform } from "../system/platform.ts";
 import type { PluginCatalog, PluginLoader } from "./plugin_catalog.ts";
 import type { MeshOptions } from "./options.ts";
 import type { Written } from "./choices.ts";
@@ -25,6 +26,8 @@ export interface PluginByUrl {
 export interface ResourceSettings {
   /** Returns a setting, and where it was set; `undefined`: it is not set. */
   setting(name: string): Written | undefined;
+  /** Returns the environment variables with a prefix. @default {there are none} */
+  variables?(prefix: string): Readonly<Record<string, string>>;
   /**
    * Finds and loads a plugin, with the values of its flags.
    *
@@ -66,6 +69,7 @@ export function settingInCode(
  */
 export function resourceSettings(from: {
   readonly lookups: readonly ((name: string) => Written | undefined)[];
+  readonly variables: Pick<Platform, "env" | "envNames">;
   readonly catalog: PluginCatalog;
   readonly configure: (plugin: ConfiguredPlugin) => ConfiguredPlugin;
 }): ResourceSettings {
@@ -78,6 +82,12 @@ export function resourceSettings(from: {
   };
   return {
     setting,
+    variables(prefix) {
+      const names = from.variables.envNames?.().filter((name) => name.startsWith(prefix)) ?? [];
+      return Object.fromEntries(
+        names.map((name) => [name, from.variables.env(name)]).filter(([, value]) => value),
+      );
+    },
     async plugin({ kind, url, builtIn }) {
       const { name, address } = splitUrl(url);
       const written = setting(kind);

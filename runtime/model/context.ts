@@ -193,6 +193,8 @@ export interface ResourceContext {
   setting(name: string): string;
   /** Returns a setting, or `fallback` if it is not set. */
   setting<T>(name: string, fallback: T): string | T;
+  /** Returns the environment variables with a prefix that are not empty; none if the option `environment` is `false`. */
+  variables(prefix: string): Readonly<Record<string, string>>;
   /** Opens another resource that this one needs. It is closed after this one. */
   use<T>(resource: Resource<T>): T;
   /**

@@ -5,6 +5,7 @@
  */
 
 import { unknownName } from "../util/suggest.ts";
+import type { Caller } from "./context.ts";
 import { MuonError, valueText } from "./errors.ts";
 
 /** Timeout and retries of a call. */
@@ -73,8 +74,12 @@ export const LIMITS: Limits = {
 
 /** Provides the policy of each call. It is asked at every call, so that the policy can change at runtime. */
 export interface PolicyProvider {
-  /** Returns the policy of an endpoint. Fields that are `undefined` have the default of {@link CALL_POLICY}. */
-  call(service: string, endpoint: string): CallPolicy;
+  /**
+   * Returns the policy of an endpoint. Fields that are `undefined` have the default of {@link CALL_POLICY}.
+   *
+   * @param mesh The resources of the mesh or service that makes the call.
+   */
+  call(service: string, endpoint: string, mesh?: Pick<Caller, "use">): CallPolicy;
 }
 
 /** Whether the option `policy` is a provider rather than a policy. */
@@ -237,10 +242,10 @@ export function fixedPolicy(overrides: Partial<CallPolicy> = {}): PolicyProvider
  * @param provider A custom provider.
  * @returns A provider whose `call` throws `failed_precondition` if a value is out of range.
  */
-export function checkedPolicy(provider: PolicyProvider): PolicyProvider {
+export function checkedPolicy(provider: PolicyProvider, mesh?: Pick<Caller, "use">): PolicyProvider {
   return {
     call(service, endpoint) {
-      const given = provider.call(service, endpoint);
+      const given = provider.call(service, endpoint, mesh);
       if (isWhole(given)) return given;
       try {
         return callPolicyOf(given);

@@ -38,7 +38,5 @@ export function checkGuards(
 function resourcesOf({ interceptors }: Intercepted): readonly AnyResource[] {
   // The server reports an invalid list later.
   if (!Array.isArray(interceptors)) return [];
-  return interceptors.flatMap((one?: Partial<Guard>): Resource<unknown> | Resource<unknown>[] =>
-    one?.checksWith ?? []
-  );
+  return interceptors.flatMap((one?: Partial<Guard>): AnyResource | AnyResource[] => one?.checksWith ?? []);
 }

@@ -86,7 +86,7 @@ export class MeshCore implements Mesh, Outgoing {
       codecs,
       selector: components.selector,
       transports: components.transports,
-      policy: policyOf(options.policy),
+      policy: policyOf(options.policy, { use }),
       choosers: choosesItself(options),
       interceptors: options.callInterceptors ?? [],
       attemptInterceptors: options.attemptInterceptors ?? [],
@@ -327,6 +327,6 @@ export function unobservedErrors(
   };
 }
 
-function policyOf(policy: MeshOptions["policy"]): PolicyProvider {
-  return isProvider(policy) ? checkedPolicy(policy) : fixedPolicy(policy);
+function policyOf(policy: MeshOptions["policy"], mesh: Pick<Caller, "use">): PolicyProvider {
+  return isProvider(policy) ? checkedPolicy(policy, mesh) : fixedPolicy(policy);
 }

@@ -56,6 +56,7 @@ export class Resources implements AsyncDisposable {
     this.#context = {
       setting: (name: string, ...[fallback]: readonly unknown[]) =>
         settings.setting(name)?.value ?? (fallback === undefined ? missing(name) : fallback) as never,
+      variables: (prefix) => settings.variables?.(prefix) ?? {},
       use: (resource) => this.use(resource),
       caller,
       log,

@@ -229,6 +229,8 @@ export interface Platform {
   readonly datagrams?: Datagrams | undefined;
   /** Returns an environment variable. */
   env(name: string): string | undefined;
+  /** Returns the names of all environment variables; none without the permission to read them all. @default {none} */
+  envNames?(): readonly string[];
   /** Parses a command line. If a flag is unknown or its value is missing, throws a TypeError that names the flag. */
   parseArgs(args: readonly string[], flags: Readonly<Record<string, FlagSpec>>): ParsedArgs;
   /**

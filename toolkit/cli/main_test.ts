@@ -215,6 +215,28 @@ describe("the output of", () => {
       "publish nobody.listens '{}' --required",
     ]));
 
+  test("muon config and token", () =>
+    golden(
+      "config",
+      [
+        "config",
+        "config set shop discount=0.2 mail.password=hunter2 --author ada --comment sale",
+        `config set shop '{"zones":{"eu.west":true}}' --author bob`,
+        "config unset shop zones.eu.west mail --author bob",
+        "config unset shop discont",
+        "config get shop --json",
+        "config rollback shop 1 --author ada",
+        "config rollback shop 9",
+        "config log shop",
+        "config",
+        "config set shop 5",
+        "config set a/b c=1",
+        "config sett shop",
+        "token",
+        "token ada --ttl 1ms",
+      ].map((line) => `${line} --kv memory:`),
+    ));
+
   test("muon events", () => golden("events", ["events", "events --json", ["events", nothing]]));
 
   test("muon types, openapi and check", () =>
@@ -377,6 +399,7 @@ test("golden/ has nothing that no test makes", () => {
   const names = [
     "api",
     "call",
+    "config",
     "errors",
     "events",
     "get",

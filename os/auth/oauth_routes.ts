@@ -1,0 +1,132 @@
+/**
+ * `muon.auth` as an OAuth 2.0 server, for programs that do not use muon.
+ * Source of the metadata: {@link https://www.rfc-editor.org/rfc/rfc8414 | RFC 8414}.
+ *
+ * @module
+ */
+
+import type { Caller } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Routes } from "../../runtime/service/routes.ts";
+import { readBody } from "../../runtime/util/body.ts";
+import { looseText } from "../../runtime/util/bytes.ts";
+import {
+  type Accounts,
+  accounts,
+  type ClientRequest,
+  OAUTH_ERROR,
+  oauthError,
+  type TokenRequest,
+} from "./accounts.ts";
+import { authenticator } from "./authenticator.ts";
+
+/** Maximum size of a request, in bytes. */
+const MAX_FORM = 32_768;
+const CLIENT_METHODS = ["client_secret_basic", "client_secret_post"];
+
+/** Returns the routes `/oauth2/*` and `/.well-known/*` for a service. With another provider than `store:`, they respond with 404. */
+export function oauthRoutes(service: Pick<Caller, "use">): Routes {
+  const route =
+    (work: (all: Accounts, request: Request) => unknown) =>
+    ({ req }: { readonly req: { readonly raw: Request } }) =>
+      forStrangers(service, async (all) => await work(all, req.raw)).then(
+        (body) => json(200, body ?? {}),
+        errorResponse,
+      );
+  const metadata = route((all, request) => {
+    const issuer = issuerOf(all, request);
+    return {
+      issuer,
+      jwks_uri: `${issuer}/.well-known/jwks.json`,
+      token_endpoint: `${issuer}/oauth2/token`,
+      introspection_endpoint: `${issuer}/oauth2/introspect`,
+      revocation_endpoint: `${issuer}/oauth2/revoke`,
+      grant_types_supported: ["client_credentials", "refresh_token"],
+      response_types_supported: [],
+      token_endpoint_auth_methods_supported: CLIENT_METHODS,
+      introspection_endpoint_auth_methods_supported: CLIENT_METHODS,
+      revocation_endpoint_auth_methods_supported: CLIENT_METHODS,
+    };
+  });
+  const aboutToken = (work: (all: Accounts, token: string, client: string) => unknown) =>
+    route(async (all, request) => {
+      const form = await readForm(request);
+      const { id } = await all.authenticate(form);
+      if (form.token === undefined) throw oauthError("invalid_request", "The parameter token is missing");
+      return await work(all, form.token, id);
+    });
+  return (app) => {
+    app.get("/.well-known/openid-configuration", metadata);
+    app.get("/.well-known/oauth-authorization-server", metadata);
+    app.get("/.well-known/jwks.json", route(async ({ signer }) => ({ keys: await signer.publicKeys() })));
+    app.post(
+      "/oauth2/token",
+      route(async (all, request) => await all.token(await readForm(request), issuerOf(all, request))),
+    );
+    app.post("/oauth2/introspect", aboutToken((all, token) => all.introspect(token)));
+    app.post("/oauth2/revoke", aboutToken((all, token, client) => all.revoke(token, client)));
+  };
+}
+
+/** Uses the accounts for a caller who is not known yet. Errors of the store are logged, and not passed on. */
+export async function forStrangers<T>(
+  caller: Pick<Caller, "use">,
+  work: (all: Accounts) => Promise<T>,
+): Promise<T> {
+  try {
+    return await work(await caller.use(accounts));
+  } catch (error) {
+    const isPublic = error instanceof MuonError &&
+      (codeOf(error) !== undefined || error.status === "unimplemented");
+    throw isPublic ? error : caller.use(authenticator).unavailable(error);
+  }
+}
+
+function issuerOf({ signer }: Accounts, request: Request): string {
+  return signer.issuer ?? new URL(request.url).origin;
+}
+
+/** Returns the parameters of a request, with the client's credentials from the body or from `authorization`. */
+async function readForm(request: Request): Promise<TokenRequest & { readonly token?: string }> {
+  if (!/^application\/x-www-form-urlencoded\b/i.test(request.headers.get("content-type") ?? "")) {
+    throw oauthError("invalid_request", "The content type must be application/x-www-form-urlencoded");
+  }
+  const body = await readBody(request, { limit: MAX_FORM, what: "input", id: "muon.auth" }).catch(() => {
+    throw oauthError("invalid_request", `The body is incomplete, or has more than ${MAX_FORM} bytes`);
+  });
+  const parameters = new URLSearchParams(looseText(body));
+  const form = Object.fromEntries(parameters);
+  const authorization = request.headers.get("authorization");
+  if (parameters.size !== Object.keys(form).length || authorization !== null && "client_secret" in form) {
+    throw oauthError("invalid_request", "A parameter or the secret is given twice");
+  }
+  return authorization === null ? form : { ...form, ...basicCredentials(authorization) };
+}
+
+function basicCredentials(authorization: string): ClientRequest {
+  try {
+    const [id = "", secret = ""] = atob(/^Basic (\S+)$/i.exec(authorization)?.[1] ?? "").split(":");
+    return { client_id: decodeURIComponent(id), client_secret: decodeURIComponent(secret) };
+  } catch {
+    throw oauthError("invalid_client", "The header authorization is malformed");
+  }
+}
+
+function codeOf({ details }: MuonError): unknown {
+  return details?.find(({ type }) => type === OAUTH_ERROR)?.value;
+}
+
+function errorResponse(failure: MuonError): Response {
+  const error = codeOf(failure);
+  const error_description = failure.detail;
+  if (failure.status === "unimplemented") return json(404, { error: "invalid_request", error_description });
+  if (error === undefined) return json(503, { error: "temporarily_unavailable", error_description });
+  return json(error === "invalid_client" ? 401 : 400, { error, error_description });
+}
+
+function json(status: number, body: unknown): Response {
+  const challenge: Record<string, string> = status === 401
+    ? { "www-authenticate": `Basic realm="muon.auth"` }
+    : {};
+  return Response.json(body, { status, headers: { "cache-control": "no-store", ...challenge } });
+}

@@ -1,0 +1,162 @@
+/**
+ * The service `muon.auth`: tokens, accounts, rules and keys.
+ *
+ * @module
+ */
+
+import type { Context } from "../../runtime/model/context.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../../runtime/model/definition.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { BOOLEAN, endpoint, integer, listOf, matching, READS, shape, textUpTo } from "../shape.ts";
+import {
+  accounts,
+  type Introspection,
+  type ServiceAccount,
+  type TokenRequest,
+  type TokenResponse,
+} from "./accounts.ts";
+import { allow, allowAnyone } from "./allow.ts";
+import { SCOPE, TOKEN_TTL } from "./auth.ts";
+import { authenticator } from "./authenticator.ts";
+import { forStrangers } from "./oauth_routes.ts";
+import { ID, parseRule, type Rule } from "./rules.ts";
+
+type ById = { readonly id: string };
+type Scopes = { readonly scopes?: readonly string[] };
+/** The entries after an id; 100 by default. */
+type Page = { readonly after?: string; readonly limit?: number };
+
+/** The methods of the service `muon.auth`. */
+export interface AuthMethods {
+  /** Exchanges an account's secret for a token. Anyone may call it. */
+  token(input: TokenRequest, ctx: Context): Promise<TokenResponse>;
+  /** Returns whether an access token is valid, and its claims. */
+  introspect(input: { readonly token: string }, ctx: Context): Promise<Introspection>;
+  /** Revokes an access token or a refresh token. */
+  revoke(input: { readonly token: string }, ctx: Context): Promise<void>;
+  /** Creates an account, and returns its secret. */
+  createAccount(input: ById & Scopes, ctx: Context): Promise<ServiceAccount>;
+  /** Returns an account. */
+  readAccount(input: ById, ctx: Context): Promise<ServiceAccount>;
+  /** Changes an account, and revokes its tokens. */
+  updateAccount(
+    input: ById & Scopes & { readonly newSecret?: boolean },
+    ctx: Context,
+  ): Promise<ServiceAccount>;
+  /** Deletes an account, and revokes its tokens. */
+  deleteAccount(input: ById, ctx: Context): Promise<void>;
+  /** Lists the accounts. */
+  searchAccounts(input: Page, ctx: Context): Promise<{ readonly accounts: readonly ServiceAccount[] }>;
+  /** Creates a rule. By default it grants all endpoints, with priority 0. */
+  createRule(input: Pick<Rule, "id" | "scope" | "service"> & Partial<Rule>, ctx: Context): Promise<Rule>;
+  /** Returns a rule. */
+  readRule(input: ById, ctx: Context): Promise<Rule>;
+  /** Changes fields of a rule. */
+  updateRule(input: ById & Partial<Rule>, ctx: Context): Promise<Rule>;
+  /** Deletes a rule. */
+  deleteRule(input: ById, ctx: Context): Promise<void>;
+  /** Lists the rules. */
+  searchRules(input: Page, ctx: Context): Promise<{ readonly rules: readonly Rule[] }>;
+  /** Replaces the signing key. Tokens of the old one stay valid for `grace` ms, by default an hour. */
+  rotateKey(input: { readonly grace?: number }, ctx: Context): Promise<void>;
+}
+
+const id = matching(ID, "1 to 128 letters, digits or ._@-");
+const scopes = listOf(matching(SCOPE, "a scope without spaces"), 32);
+const token = textUpTo(16_384);
+const word = textUpTo(257);
+const page = shape({}, { after: id, limit: integer(1, 1_000) });
+const WHO = { scope: word, service: word };
+const HOW = { endpoint: word, access: word, priority: integer(-1e9, 1e9) };
+
+function method(
+  name: string,
+  member: keyof AuthMethods,
+  options: Partial<EndpointDefinition>,
+): EndpointDefinition {
+  return endpoint("Auth", member, { name, interceptors: [allow()], ...options });
+}
+
+/** Definition of the service `muon.auth`. */
+export const authDefinition: ServiceDefinition<AuthMethods> = {
+  name: "muon.auth",
+  version: "1.0.0",
+  handler: "Oauth2",
+  metadata: {},
+  forward: [],
+  endpoints: [
+    method("Oauth2.Token", "token", {
+      interceptors: [allowAnyone],
+      input: shape({ grant_type: word, client_id: word, client_secret: word }, {
+        scope: token,
+        refresh_token: word,
+      }),
+    }),
+    method("Oauth2.Introspect", "introspect", { ...READS, input: shape({ token }) }),
+    method("Oauth2.Revoke", "revoke", { idempotent: true, input: shape({ token }) }),
+    method("Account.Create", "createAccount", { input: shape({ id }, { scopes }) }),
+    method("Account.Read", "readAccount", { ...READS, input: shape({ id }) }),
+    method("Account.Update", "updateAccount", { input: shape({ id }, { scopes, newSecret: BOOLEAN }) }),
+    method("Account.Delete", "deleteAccount", { input: shape({ id }) }),
+    method("Account.Search", "searchAccounts", { ...READS, input: page }),
+    method("Rule.Create", "createRule", { input: shape({ id, ...WHO }, HOW) }),
+    method("Rule.Read", "readRule", { ...READS, input: shape({ id }) }),
+    method("Rule.Update", "updateRule", { input: shape({ id }, { ...WHO, ...HOW }) }),
+    method("Rule.Delete", "deleteRule", { input: shape({ id }) }),
+    method("Rule.Search", "searchRules", { ...READS, input: page }),
+    method("Key.Rotate", "rotateKey", { input: shape({}, { grace: integer(0, 2 ** 35) }) }),
+  ],
+  subscriptions: [],
+};
+
+/** Implements the service `muon.auth`. */
+export const authService: AuthMethods = {
+  token: (request, ctx) => forStrangers(ctx, (all) => all.token(request)),
+  async introspect({ token }, ctx) {
+    try {
+      return { ...(await ctx.use(authenticator).verify(token)).claims, active: true };
+    } catch (error) {
+      if (error instanceof MuonError && error.status === "unauthenticated") return { active: false };
+      throw error;
+    }
+  },
+  revoke: async ({ token }, ctx) => await (await ctx.use(accounts)).revoke(token),
+  createAccount: async ({ id, scopes = [] }, ctx) => await (await ctx.use(accounts)).create(id, scopes),
+  readAccount: async ({ id }, ctx) => await (await ctx.use(accounts)).read(id),
+  updateAccount: async ({ id, ...change }, ctx) => await (await ctx.use(accounts)).update(id, change),
+  deleteAccount: async ({ id }, ctx) => await (await ctx.use(accounts)).delete(id),
+  searchAccounts: async (page, ctx) => ({
+    accounts: await (await ctx.use(accounts)).search({ limit: 100, ...page }),
+  }),
+  async createRule(input, ctx) {
+    const rule = parseRule({ endpoint: "*", access: "granted", priority: 0, ...input });
+    if (await ctx.use(authenticator).rules.write(rule.id, rule, { revision: 0 })) return rule;
+    throw new MuonError("already_exists", `The rule "${rule.id}" exists`, { id: "muon.auth" });
+  },
+  readRule: async ({ id }, ctx) => (await existingRule(id, ctx)).value,
+  async updateRule(change, ctx) {
+    for (;;) {
+      const { value, revision } = await existingRule(change.id, ctx);
+      const rule = parseRule({ ...value, ...change });
+      if (await ctx.use(authenticator).rules.write(rule.id, rule, { revision })) return rule;
+    }
+  },
+  async deleteRule({ id }, ctx) {
+    // A misspelled id must not look as if access had been withdrawn.
+    await existingRule(id, ctx);
+    await ctx.use(authenticator).deleteRule(id);
+  },
+  searchRules: async (page, ctx) => ({
+    rules: await ctx.use(authenticator).rules.list({ limit: 100, ...page }),
+  }),
+  rotateKey: async ({ grace = TOKEN_TTL }, ctx) => await (await ctx.use(accounts)).signer.rotate(grace),
+};
+
+async function existingRule(
+  id: string,
+  ctx: Context,
+): Promise<{ readonly value: Rule; readonly revision: number }> {
+  const found = await ctx.use(authenticator).rules.get(id);
+  if (found === undefined) throw new MuonError("not_found", `There is no rule "${id}"`, { id: "muon.auth" });
+  return found;
+}

@@ -1,0 +1,111 @@
+/** Attacks on the services of `muon os`. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import { UserKey } from "../../runtime/system/user_key.ts";
+import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
+import { kvDefinition } from "../kv/service.ts";
+import { auth, osCredentials } from "../mod.ts";
+import { authDefinition, OS_PARTS, remoteConfigStore, serveOs } from "../services.ts";
+import { OWNER_PROOF } from "./owner.ts";
+
+/** Starts all services, and a process of another user, `eve`, whom rules let call some of them. */
+async function start(world: AuthWorld, granted: readonly string[] = []) {
+  const os = await world.serve((service) => serveOs(service));
+  const admin = os.client(authDefinition, { credentials: os.use(osCredentials) });
+  const { secret = "" } = await admin.createAccount({ id: "eve", scopes: ["app"] });
+  await admin.createRule({ id: "everything", scope: "", service: "*" });
+  for (const service of granted) await admin.createRule({ id: service, scope: "app", service });
+  const env = { MUON_AUTH_ID: "eve", MUON_AUTH_SECRET: secret, MUON_KV: "muon:" };
+  const eve = await world.mesh({ files: new VirtualFiles(world.clock), env });
+  return { os, eve, asEve: { credentials: eve.use(osCredentials) } };
+}
+
+test("every endpoint but Oauth2.Token refuses callers that no rule names", async () => {
+  await using world = new AuthWorld();
+  const { os, eve, asEve } = await start(world);
+  const namedLikeOwner = bearer(await os.use(auth).issue({ id: "muon:owner", scopes: ["*"] }));
+  for (const service of OS_PARTS.map((part) => `muon.${part}`)) {
+    const [record] = await eve.registry.getService(service);
+    for (const { name } of record!.endpoints.filter(({ name }) => name !== "Oauth2.Token")) {
+      const calls = [{}, asEve, namedLikeOwner].map((options) =>
+        statusOf(Array.fromAsync(eve.call(service, name, {}, options)))
+      );
+      assert.deepEqual(await Promise.all(calls), [
+        "unauthenticated",
+        "permission_denied",
+        "permission_denied",
+      ], `${service} ${name}`);
+    }
+  }
+});
+
+test("the owner's proof works for one service at one address, for a minute", async () => {
+  await using world = new AuthWorld();
+  const { os, eve } = await start(world);
+  const service = "muon.config";
+  const { address } = (await os.registry.getService(service))[0]!.nodes[0]!;
+  const prove = os.use(osCredentials);
+  const send = async (proof: ReturnType<typeof prove>) =>
+    await statusOf(eve.call(service, "Config.Search", {}, { metadata: await proof }));
+  const proof = prove({ service, address });
+  assert.equal(await send(proof), "ok");
+  assert.equal(await send(prove({ service, address: "10.6.6.6:80" })), "unauthenticated");
+  assert.equal(await send(prove({ service: "muon.kv", address })), "unauthenticated");
+  // `muon logs` sends a proof to any node, for the id that the node claims.
+  const forDebug = await new UserKey(createVirtualSystem(world)).proofFor(`${service} ${address}`);
+  assert.equal(await send({ [OWNER_PROOF]: forDebug }), "unauthenticated");
+  assert.equal(
+    await statusOf(os.call(service, "Config.Search", {})),
+    "unauthenticated",
+    "a gateway adds no proof",
+  );
+  await world.clock.advance(61_000);
+  assert.equal(await send(proof), "unauthenticated");
+});
+
+test("a rule for muon.kv is enough to verify tokens, but not to sign them or to write rules", async () => {
+  await using world = new AuthWorld();
+  const { os, eve, asEve } = await start(world, ["muon.kv"]);
+  assert.equal((await eve.use(auth).verify(await os.use(auth).issue({ id: "ada" }))).id, "ada");
+  assert.equal(await statusOf(eve.use(auth).issue({ id: "root" })), "permission_denied");
+  const kv = eve.client(kvDefinition, asEve);
+  const value = utf8("{}");
+  for (
+    const key of [
+      "muon.auth/rules/x",
+      "muon.auth/keys/x",
+      "muon.config/shop",
+      "muon.config.log/shop/1",
+      "muon.router/shop",
+    ]
+  ) {
+    for (
+      const write of [
+        () => kv.put({ key, value }),
+        () => kv.del({ key }),
+        () => kv.commit({ steps: [{ key, ttl: 1 }] }),
+      ]
+    ) {
+      assert.equal(await statusOf(write()), "permission_denied", key);
+    }
+  }
+  const seen: unknown[] = await Array.fromAsync(kv.list({ prefix: "" }));
+  for await (const change of kv.watch({ prefix: "" })) {
+    seen.push(change);
+    if (change.type === "set" && change.entry.key === "orders/1") break;
+    if (change.type !== "sync") continue;
+    await os.client(authDefinition, { credentials: os.use(osCredentials) }).rotateKey({});
+    await kv.put({ key: "orders/1", value });
+  }
+  assert.match(JSON.stringify(seen), /muon.auth\/keys/);
+  assert.doesNotMatch(JSON.stringify(seen), /secrets/);
+});
+
+test("a caller cannot put another name into the audit log", async () => {
+  await using world = new AuthWorld();
+  const { eve } = await start(world, ["muon.config"]);
+  const { authors } = await eve.use(remoteConfigStore).update("shop", { discount: 1 }, { author: "ada" });
+  assert.deepEqual(authors, { discount: "eve" });
+});

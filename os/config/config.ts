@@ -1,0 +1,73 @@
+/**
+ * Settings that change while a service runs: merged from files, the store and the environment, and checked by a schema.
+ *
+ * @module
+ */
+
+import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
+import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { checkName } from "../kv/names.ts";
+import { LiveConfig } from "./live.ts";
+
+/** The settings of a name. */
+export interface Config<T> {
+  /**
+   * Returns the current settings, frozen. It waits only until all sources have been read once.
+   *
+   * @throws {MuonError} Until then: `unavailable` if the store or a URL cannot be reached; `failed_precondition` if a file
+   * cannot be read, or the settings do not fit the schema.
+   */
+  get(): Promise<T>;
+  /** Returns the current settings, then each change. In a handler, it ends with the call. A slow reader skips to the latest. */
+  watch(options?: { readonly signal?: AbortSignal }): AsyncIterable<T>;
+  /** Returns who set each setting: `{ "discount.rate": "kv muon.config/shop, by ada" }`. */
+  sources(): Promise<Readonly<Record<string, string>>>;
+}
+
+/** Options of {@link config}. */
+export interface ConfigOptions {
+  /**
+   * Paths of settings that `muon get` and the dashboard must not show. Names such as `password`, `token` and `stripeKey`
+   * are hidden anyway.
+   *
+   * @default {[]}
+   */
+  readonly secrets?: readonly string[];
+}
+
+/**
+ * Declares settings. Each source overrides the ones before it: the schema's defaults, the section `name` of each
+ * `--config_file`, the store, and variables such as `SHOP_DISCOUNT`. A change that does not fit the schema is logged and
+ * ignored.
+ *
+ * @throws {TypeError} If the name or the schema is invalid.
+ *
+ * @example
+ * ```ts
+ * const settings = config("shop", z.object({ discount: z.number().default(0) }));
+ *
+ * const { discount } = await ctx.use(settings).get();
+ * ```
+ */
+export function config<S extends StandardSchemaV1>(
+  name: string,
+  schema: S,
+  { secrets = [] }: ConfigOptions = {},
+): Resource<Config<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
+  checkName("config", name);
+  const problem = schemaProblem({ schema }, "schema");
+  if (problem !== undefined) throw new TypeError(`config("${name}"): ${problem}`);
+  const resource: AnyResource = {
+    name: `config ${name}`,
+    open: (context) => new LiveConfig(context, { name, schema, secrets }),
+    ready: (live: LiveConfig) => live.get(),
+    report: (live: LiveConfig) => live.report(),
+    bind: (live: LiveConfig, call): Config<unknown> => ({
+      get: () => live.get(),
+      sources: () => live.sources(),
+      watch: ({ signal = call.signal } = {}) =>
+        live.watch({ signal: AbortSignal.any([signal, call.signal, call.stopping]) }),
+    }),
+  };
+  return resource;
+}

@@ -1,0 +1,253 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as v from "valibot";
+import { z } from "zod";
+import { type Context, Method, Service } from "../../mod.ts";
+import { system } from "../../preset.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import { testConfig } from "../../testing/conformance/config.ts";
+import { AuthWorld, eventually } from "../../tests/support/auth_world.ts";
+import { config, type ConfigChange, configChanged, configStore, livePolicy } from "../mod.ts";
+import { remoteConfigStore, serveOs } from "../services.ts";
+
+for (const name of ["memory", "muon.config and muon.kv"]) {
+  testConfig({
+    name,
+    async create() {
+      const world = new AuthWorld();
+      const remote = name !== "memory";
+      if (remote) await world.serve((service) => serveOs(service, ["config", "kv"]));
+      return {
+        store: (await world.mesh()).use(remote ? remoteConfigStore : configStore),
+        reader: await world.mesh(remote ? { settings: { kv: "muon:" } } : {}),
+        [Symbol.asyncDispose]: () => world[Symbol.asyncDispose](),
+      };
+    },
+  });
+}
+
+const ADA = { author: "ada" };
+const range = config(
+  "shop",
+  z.object({ low: z.number().default(0), high: z.number().default(10) }).refine(
+    ({ low, high }) => low <= high,
+    "low is above high",
+  ),
+);
+
+async function write({ files }: AuthWorld, name: string, content: unknown): Promise<void> {
+  await files.makeDirectory("/etc");
+  await files.writeAtomic(
+    `/etc/${name}`,
+    utf8(typeof content === "string" ? content : JSON.stringify(content)),
+  );
+}
+
+@Service("shop", { uses: [range] })
+class Shop {
+  @Method({ output: z.number() })
+  remaining(_: void, ctx: Context) {
+    return Math.round(ctx.remaining());
+  }
+
+  @Method({ output: z.object({ low: z.number(), high: z.number() }) })
+  async *follow(_: void, ctx: Context) {
+    yield* ctx.use(range).watch();
+  }
+}
+
+test("each source overrides the ones before it, and sources() names the winner", async () => {
+  await using world = new AuthWorld();
+  await write(world, "a.json", { auth_id: "first", routing: {}, shop: { b: 1, c: 1 } });
+  await write(world, "a.production.json", { shop: { c: 2, d: 2 } });
+  await write(world, "b.yaml", "auth_id: second\nshop:\n  d: 3\n  e: 3\n");
+  await write(world, "c.toml", "[shop]\ne = 4\nf = 4\n");
+  const env = {
+    MUON_CONFIG_FILE: "/etc/a.json,/etc/b.yaml,/etc/c.toml",
+    MICRO_ENVIRONMENT: "production",
+    SHOP_G: "6",
+  };
+  const mesh = await world.mesh({ env });
+  await mesh.use(configStore).update("shop", { f: 5, g: 5 }, ADA);
+  const settings = config(
+    "shop",
+    z.object(Object.fromEntries([..."abcdefg"].map((key) => [key, z.number().default(0)]))),
+  );
+  assert.deepEqual(Object.values(await mesh.use(settings).get()), [0, 1, 2, 3, 4, 5, 6]);
+  assert.deepEqual(Object.values(await mesh.use(settings).sources()), [
+    "default",
+    "file /etc/a.json",
+    "file /etc/a.production.json",
+    "file /etc/b.yaml",
+    "file /etc/c.toml",
+    "kv muon.config/shop, by ada",
+    "variable SHOP_G",
+  ]);
+  assert.equal(mesh.use({ name: "id", open: ({ setting }) => setting("auth_id") }), "second");
+  assert.equal((await (await world.mesh({ env, environment: false })).use(settings).get()).g, 5);
+});
+
+test("variables find their setting, as JSON or as text; those of Kubernetes are ignored", async () => {
+  await using world = new AuthWorld();
+  const env = {
+    MY_SHOP_ZIP: "10115",
+    MY_SHOP_MAX_ITEMS: "3",
+    MY_SHOP_MAIL__REPLY_TO: '["a"]',
+    MY_SHOP_ZAP: "1",
+    MY_SHOP_PORT: "tcp://10.0.0.1:80",
+    MY_SHOP_SERVICE_HOST: "10.0.0.1",
+  };
+  const mesh = await world.mesh({ env });
+  const schema = z.object({
+    zip: z.string(),
+    maxItems: z.number(),
+    port: z.number().default(1),
+    mail: z.object({ reply_to: z.array(z.string()) }),
+  });
+  const value = await mesh.use(config("my.shop", schema)).get();
+  assert.deepEqual(value, { zip: "10115", maxItems: 3, port: 1, mail: { reply_to: ["a"] } });
+  assert.throws(() => value.mail.reply_to.push("b"), TypeError);
+  assert.match(world.logged(/no such settings/).join(), /"zap \(variable MY_SHOP_ZAP\)"/);
+  assert.deepEqual(
+    await mesh.use(config("my.shop", v.object({ zip: v.string(), maxItems: v.number() }))).get(),
+    { zip: "10115", maxItems: 3 },
+  );
+});
+
+test("a wrong setting fails the start, and the error names its source", async () => {
+  await using world = new AuthWorld();
+  await assert.rejects(
+    world.serve((service) => service.handle(Shop), { env: { SHOP_LOW: "few" } }),
+    /The config shop does not fit its schema: low: .* \(variable SHOP_LOW\)$/,
+  );
+  await write(world, "a.json", { settings: { sql: "x" } });
+  await assert.rejects(world.mesh({ env: { MUON_CONFIG_FILE: "/etc/a.json" } }), /did you mean "setting"/);
+});
+
+test("a bad change is logged once, keeps the old values, and does not block other sources", async () => {
+  await using world = new AuthWorld();
+  await write(world, "a.json", { shop: { low: 1 } });
+  const mesh = await world.mesh({ env: { MUON_CONFIG_FILE: "/etc/a.json" } });
+  const after = async (change: unknown) => {
+    await change;
+    await world.clock.advance(3_000);
+    return [...Object.values(await mesh.use(range).get()), world.logged(/is ignored/).length];
+  };
+  assert.deepEqual(await after(undefined), [1, 10, 0]);
+  assert.deepEqual(await after(write(world, "a.json", { shop: { low: 2 } })), [2, 10, 0]);
+  assert.deepEqual(await after(write(world, "a.json", '{ "shop": hunter2')), [2, 10, 1]);
+  assert.deepEqual(await after(world.files.remove("/etc/a.json")), [2, 10, 2]);
+  assert.deepEqual(await after(write(world, "a.json", '{ "shop": { "__proto__": { "low": 5 } } }')), [
+    2,
+    10,
+    3,
+  ]);
+  assert.deepEqual(await after(write(world, "a.json", { shop: { low: 50 } })), [2, 10, 4]);
+  assert.match(
+    JSON.stringify((await range.report!(mesh.use(range)))[0]),
+    /ignored change.*low is above high.*a\.json/,
+  );
+  assert.deepEqual(await after(mesh.use(configStore).update("shop", { high: 20 }, ADA)), [2, 20, 4]);
+  assert.deepEqual(await after(mesh.use(configStore).update("shop", { high: 60 }, ADA)), [50, 60, 4]);
+  assert.equal((await range.report!(mesh.use(range))).length, 2);
+  assert.deepEqual(world.logged(/hunter2/), []);
+});
+
+test("a schema that throws or hangs does not block later changes", async () => {
+  await using world = new AuthWorld();
+  const mesh = await world.mesh();
+  const check = (n: number) =>
+    n === 1
+      ? Promise.reject(new Error("boom"))
+      : n === 2
+      ? new Promise<never>(() => {})
+      : Promise.resolve(true);
+  const settings = mesh.use(
+    config("shop", v.objectAsync({ n: v.pipeAsync(v.optional(v.number(), 0), v.checkAsync(check)) })),
+  );
+  for (const n of [1, 2, 3]) {
+    assert.deepEqual(await settings.get(), { n: 0 });
+    await mesh.use(configStore).update("shop", { n }, ADA);
+    await world.clock.advance(6_000);
+  }
+  assert.deepEqual([await settings.get(), world.logged(/boom|took longer/).length], [{ n: 3 }, 2]);
+});
+
+test("a URL is read every 30 seconds, and its query is never shown", async () => {
+  await using world = new AuthWorld();
+  const real = { system: { ...await system(), clock: world.clock }, environment: false };
+  let respond = () => new Response("", { status: 503 });
+  const server = await world.serve((service) => service.app({ fetch: () => respond() }), {
+    ...real,
+    name: "files",
+  });
+  const url = `http://${server.address}/app.json`;
+  const settings = (await world.mesh({ ...real, settings: { config_file: `${url}?sig=hunter2` } })).use(
+    range,
+  );
+  await assert.rejects(settings.get(), { status: "unavailable", detail: `Cannot fetch ${url}: HTTP 503` });
+  respond = () => Response.json({ kv: "memory:" });
+  await assert.rejects(settings.get(), /sets the flag "kv"/);
+  respond = () => Response.json({ shop: { low: 1 } });
+  assert.equal((await settings.sources()).low, url);
+  respond = () => Response.json({ shop: { low: 2 } });
+  await world.clock.advance(30_000);
+  await eventually(async () => (await settings.get()).low === 2);
+  const unsafe = await world.mesh({ env: { MUON_CONFIG_FILE: "http://config.example/app.json" } });
+  assert.throws(() => unsafe.use(range), /must be an https URL/);
+});
+
+test("reports, errors and events contain no secrets", async () => {
+  await using world = new AuthWorld();
+  const changed = Promise.withResolvers<ConfigChange>();
+  const mesh = await world.serve((service) => service.subscribe(configChanged, changed.resolve), {
+    name: "audit",
+  });
+  const secret = "hunter2";
+  const values = {
+    rate: 2,
+    stripeKey: secret,
+    db: { url: `postgres://u:${secret}@db` },
+    auth: { user: secret },
+    banks: [{ iban: secret, password: secret }],
+  };
+  await mesh.use(configStore).create("shop", values, ADA);
+  const settings = config("shop", z.looseObject({}), { secrets: ["banks.iban"] });
+  const facts = await settings.report!(mesh.use(settings));
+  assert.deepEqual(facts[0], { name: "rate", value: "2", note: "kv muon.config/shop, by ada" });
+  const error = await mesh.use(config("shop", v.object({ stripeKey: v.number() }))).get().catch(String);
+  const event = await changed.promise;
+  assert.deepEqual([event.author, event.paths], ["ada", facts.map(({ name }) => name)]);
+  assert.doesNotMatch(JSON.stringify([facts, error, event, world.lines]), /hunter2/);
+});
+
+test("a handler's watch ends when the service stops", async () => {
+  await using world = new AuthWorld();
+  const service = await world.serve((one) => one.handle(Shop));
+  const values = (await world.mesh()).client<Shop>("shop").follow()[Symbol.asyncIterator]();
+  await values.next();
+  await service.stop();
+  assert.equal((await values.next()).done, true);
+});
+
+test("livePolicy takes the timeouts of calls from the config muon.calls", async () => {
+  await using world = new AuthWorld();
+  const service = await world.serve((one) => one.handle(Shop));
+  const shop = (await world.mesh({ policy: livePolicy({ timeout: 900 }) })).client<Shop>("shop");
+  assert.equal(await shop.remaining(), 900);
+  for (
+    const [values, timeout] of [
+      [{ "*": { timeout: 800 }, shop: { retries: 0 } }, 800],
+      [{ shop: { timeout: 700 }, other: { timeout: 1 } }, 700],
+      [{ "shop/Shop.Remaining": { timeout: -1 } }, 700],
+      [{ "shop/Shop.Remaining": { timeout: 600 } }, 600],
+    ] as const
+  ) {
+    await service.use(configStore).update("muon.calls", values, ADA);
+    await world.clock.advance(50);
+    assert.equal(await shop.remaining(), timeout);
+  }
+  const policy = livePolicy();
+  const prepared = await world.serve((one) => one.handle(Shop), { policy, uses: [policy] });
+  assert.equal(await prepared.client<Shop>("shop").remaining(), 600);
+});

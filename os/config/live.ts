@@ -1,0 +1,207 @@
+/**
+ * Keeps the settings of one config current.
+ *
+ * @module
+ */
+
+import { messageOf, MuonError, textOf } from "../../runtime/model/errors.ts";
+import type { ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { deadlineIn } from "../../runtime/service/phases.ts";
+import { isSecret, redact, REDACTED } from "../../runtime/system/redact.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+import { isPlainObject } from "../freeze.ts";
+import { isUnavailable } from "../kv/kv.ts";
+import { resolve, type Resolved } from "./resolve.ts";
+import { type Layer, type Source, sourcesOf } from "./sources.ts";
+import { isEqual, isWithin, leaves } from "./tree.ts";
+
+interface Options {
+  readonly name: string;
+  readonly schema: StandardSchemaV1;
+  readonly secrets: readonly string[];
+}
+
+/** The state of a source. */
+interface Slot {
+  readonly source: Source;
+  /** What the current settings are made of. */
+  accepted: Layer;
+  /** What it set when it was last read. It differs from `accepted` while the schema refuses it. */
+  latest: Layer;
+  /** Why it cannot be read. */
+  unreadable?: string | undefined;
+  /** Why the schema refuses `latest`. */
+  refused?: string | undefined;
+}
+
+/** How long an asynchronous schema may take, in ms. One that hangs must not block later changes. */
+const SCHEMA_TIMEOUT = 5_000;
+
+/** Implements `Config`. */
+export class LiveConfig implements Disposable {
+  readonly #context: ResourceContext;
+  readonly #options: Options;
+  readonly #sources: readonly Source[];
+  readonly #closing = new AbortController();
+  readonly #watchers = new Set<() => void>();
+  #slots: readonly Slot[] = [];
+  #current: Resolved | undefined;
+  #value: Promise<unknown> | undefined;
+  /** Changes are applied one after the other. */
+  #applying: Promise<void> = Promise.resolve();
+
+  constructor(context: ResourceContext, options: Options) {
+    this.#context = context;
+    this.#options = options;
+    this.#sources = sourcesOf(context, { name: options.name, signal: this.#closing.signal });
+  }
+
+  get(): Promise<unknown> {
+    return this.#value ??= this.#load().catch((cause) => {
+      this.#value = undefined;
+      throw isUnavailable(cause)
+        ? cause
+        : new MuonError("failed_precondition", messageOf(cause), { id: "muon.config", cause });
+    });
+  }
+
+  async sources(): Promise<Readonly<Record<string, string>>> {
+    await this.get();
+    return this.#current!.sources;
+  }
+
+  async *watch({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<unknown, void> {
+    let changed = Promise.withResolvers<void>();
+    const wake = () => changed.resolve();
+    await this.get();
+    this.#watchers.add(wake);
+    signal?.addEventListener("abort", wake);
+    try {
+      while (!signal?.aborted && !this.#closing.signal.aborted) {
+        changed = Promise.withResolvers();
+        yield this.#current!.value;
+        await changed.promise;
+      }
+    } finally {
+      this.#watchers.delete(wake);
+      signal?.removeEventListener("abort", wake);
+    }
+  }
+
+  /** Returns the changes that were ignored, then each setting with its source. */
+  async report(): Promise<ResourceFact[]> {
+    await this.get();
+    const { value, sources } = this.#current!;
+    const ignored = this.#slots.flatMap(({ source, refused, unreadable = refused }) =>
+      unreadable === undefined ? [] : [{ name: "ignored change", value: unreadable, note: source.name }]
+    );
+    const settings = [...leaves(value)].map(([path, one]) => ({
+      name: path,
+      value: shown(path, one, this.#options.secrets),
+      note: sources[path]!,
+    }));
+    return [...ignored, ...settings];
+  }
+
+  async #load(): Promise<unknown> {
+    const layers = await Promise.all(this.#sources.map((source) => source.read()));
+    this.#use(await this.#resolve(layers));
+    this.#slots = this.#sources.map((source, at) => ({ source, accepted: layers[at]!, latest: layers[at]! }));
+    for (const slot of this.#slots) slot.source.watch(() => this.#check(slot));
+    return this.#current!.value;
+  }
+
+  async #check(slot: Slot): Promise<void> {
+    try {
+      const layer = await slot.source.read();
+      slot.unreadable = undefined;
+      await (this.#applying = this.#applying.then(() => this.#apply(slot, layer)));
+    } catch (error) {
+      if (slot.unreadable !== messageOf(error)) this.#logIgnored(slot, slot.unreadable = messageOf(error));
+    }
+  }
+
+  async #apply(slot: Slot, layer: Layer): Promise<void> {
+    try {
+      if (isEqual(layer, slot.latest)) return;
+      slot.latest = layer;
+      // A change that was refused before may fit together with this one. If not, it must not block this one.
+      await this.#accept(this.#slots).catch((error) => {
+        if (this.#slots.every((other) => other === slot || other.refused === undefined)) throw error;
+        return this.#accept([slot]);
+      });
+    } catch (error) {
+      this.#logIgnored(slot, slot.refused = messageOf(error));
+    }
+  }
+
+  /** Uses the latest layers of some sources, if they fit the schema. */
+  async #accept(slots: readonly Slot[]): Promise<void> {
+    this.#use(
+      await this.#resolve(this.#slots.map((slot) => slots.includes(slot) ? slot.latest : slot.accepted)),
+    );
+    for (const slot of slots) Object.assign(slot, { accepted: slot.latest, refused: undefined });
+  }
+
+  async #resolve(layers: readonly Layer[]): Promise<Resolved> {
+    const { system: { clock }, variables } = this.#context;
+    using deadline = deadlineIn(clock, SCHEMA_TIMEOUT);
+    return await untilAborted(resolve(layers, { ...this.#options, variables }), deadline.signal).catch(
+      (error) => {
+        throw deadline.signal.aborted
+          ? new Error(`The schema of the config ${this.#options.name} took longer than ${SCHEMA_TIMEOUT} ms`)
+          : error;
+      },
+    );
+  }
+
+  #use(next: Resolved): void {
+    const { log } = this.#context;
+    const { name: config } = this.#options;
+    const old = this.#current;
+    const unknown = next.unknown.filter((one) => !old?.unknown.includes(one));
+    if (unknown.length > 0) {
+      log.warn("the schema has no such settings", { config, settings: unknown.join(", ") });
+    }
+    const isSame = old !== undefined && (isEqual(old.input, next.input) || isEqual(old.value, next.value));
+    this.#current = isSame ? { ...next, value: old.value } : next;
+    if (isSame) return;
+    this.#value = Promise.resolve(next.value);
+    if (old !== undefined) log.info("settings changed", { config });
+    for (const wake of this.#watchers) wake();
+  }
+
+  #logIgnored({ source }: Slot, error: string): void {
+    if (this.#closing.signal.aborted) return;
+    this.#context.log.error("a change of settings is ignored; the previous values stay in use", {
+      config: this.#options.name,
+      source: source.name,
+      error,
+    });
+  }
+
+  [Symbol.dispose](): void {
+    this.#closing.abort();
+    for (const wake of this.#watchers) wake();
+  }
+}
+
+/** Names that are secrets in settings, but not in log lines, where a `key` is that of a store. */
+const SECRET_SETTING = /(?:keys?|salt|dsn)$|webhook/i;
+
+/** Returns a setting as text for people, without secrets. The items of an array have the array's path. */
+export function shown(path: string, value: unknown, secrets: readonly string[] = []): string {
+  const isHidden = secrets.some((secret) => isWithin(path, secret)) ||
+    path.split(".").some((key) => isSecret(key) || SECRET_SETTING.test(key));
+  if (isHidden) return REDACTED;
+  if (Array.isArray(value)) return `[${value.map((item) => shown(path, item, secrets)).join(", ")}]`;
+  if (!isPlainObject(value)) {
+    return typeof value === "string" ? JSON.stringify(redact(value)) : redact(textOf(value));
+  }
+  return `{ ${
+    Object.entries(value).map(([key, inner]) => `${key}: ${shown(`${path}.${key}`, inner, secrets)}`).join(
+      ", ",
+    )
+  } }`;
+}

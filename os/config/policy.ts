@@ -1,0 +1,114 @@
+/**
+ * Timeouts and retries of calls as settings, so that they can change while services run.
+ *
+ * @module
+ */
+
+import { messageOf } from "../../runtime/model/errors.ts";
+import { type CallPolicy, callPolicyOf, type PolicyProvider } from "../../runtime/model/policy.ts";
+import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { withoutNull } from "../../runtime/util/without_null.ts";
+import { isOsService } from "../auth/auth.ts";
+import { type Config, config } from "./config.ts";
+
+/** Policies by `*`, `service` or `service/Handler.Method`. */
+export type CallPolicies = Readonly<Record<string, Partial<CallPolicy>>>;
+
+/** Pause before settings that could not be loaded are read again, in ms. */
+const RETRY = 1_000;
+
+const SCHEMA: StandardSchemaV1<CallPolicies> = {
+  "~standard": {
+    version: 1,
+    vendor: "muon",
+    validate(value) {
+      for (const [key, policy] of Object.entries(value as CallPolicies)) {
+        try {
+          callPolicyOf(policy);
+        } catch (error) {
+          return { issues: [{ path: [key], message: messageOf(error) }] };
+        }
+      }
+      return { value: value as CallPolicies };
+    },
+  },
+};
+
+/** The config `muon.calls`, which {@link livePolicy} reads. */
+const settings: Resource<Config<CallPolicies>> = /* @__PURE__ */ config("muon.calls", SCHEMA);
+
+/** Holds the current policies, because a call cannot wait for them. */
+class Policies implements Disposable {
+  readonly #closing = new AbortController();
+  readonly #config: Config<CallPolicies>;
+  readonly #defaults: CallPolicy;
+  #byName: ReadonlyMap<string, CallPolicy> = new Map();
+
+  constructor(context: ResourceContext, defaults: CallPolicy) {
+    this.#config = context.use(settings);
+    this.#defaults = defaults;
+    void this.#follow(context);
+  }
+
+  of(service: string, endpoint: string): CallPolicy {
+    const byName = this.#byName;
+    return byName.get(`${service}/${endpoint}`) ?? byName.get(service) ?? byName.get("*") ?? this.#defaults;
+  }
+
+  async ready(): Promise<void> {
+    this.#set(await this.#config.get());
+  }
+
+  #set(policies: CallPolicies): void {
+    const at = (key: string) => withoutNull(policies[key] ?? {});
+    this.#byName = new Map(
+      Object.keys(policies).map((
+        key,
+      ) => [key, { ...this.#defaults, ...at("*"), ...at(key.split("/")[0]!), ...at(key) }]),
+    );
+  }
+
+  async #follow({ log, system: { clock } }: ResourceContext): Promise<void> {
+    const { signal } = this.#closing;
+    for (let first = true; !signal.aborted; first = false) {
+      try {
+        for await (const policies of this.#config.watch({ signal })) this.#set(policies);
+      } catch (error) {
+        if (first && !signal.aborted) {
+          log.warn("cannot read muon.calls; calls use the default policy meanwhile", { error });
+        }
+      }
+      await sleep(clock, RETRY, { signal, background: true }).catch(() => {});
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#closing.abort();
+  }
+}
+
+/**
+ * Takes timeouts and retries from the config `muon.calls`. Its keys are `*`, a service, or `service/Handler.Method`; the
+ * most specific one wins, field by field. List the result in `uses` to read the settings before the first call.
+ *
+ * @param defaults Apply where the settings say nothing, and until they have been read.
+ *
+ * @example
+ * ```ts
+ * createService({ policy: livePolicy({ timeout: 2_000 }) }); // muon config set muon.calls stock.timeout=500
+ * ```
+ */
+export function livePolicy(defaults: Partial<CallPolicy> = {}): PolicyProvider & Resource<unknown> {
+  const fallback = callPolicyOf(defaults);
+  const provider: PolicyProvider & Resource<Policies> = {
+    name: "call policies",
+    open: (context) => new Policies(context, fallback),
+    ready: (policies) => policies.ready(),
+    // The settings may arrive through muon.kv: a wrong timeout must not block its own correction.
+    call: (service, endpoint, mesh) =>
+      mesh === undefined || isOsService(service) ? fallback : mesh.use(provider).of(service, endpoint),
+  };
+  return provider;
+}

@@ -1,0 +1,124 @@
+/**
+ * The service `muon.config`, which reads and changes the settings in its store, and a client of it.
+ *
+ * @module
+ */
+
+import type { Context, Resource } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import { accountOf, allow } from "../auth/allow.ts";
+import { osCredentials } from "../auth/credentials.ts";
+import { OWNER } from "../auth/owner.ts";
+import { isName } from "../kv/names.ts";
+import { endpoint, type Field, integer, OBJECT, READS, shape, textUpTo } from "../shape.ts";
+import {
+  type AuditEntry,
+  type ChangeOptions,
+  type ConfigStore,
+  configStore,
+  type StoredConfig,
+} from "./store.ts";
+import type { Tree } from "./tree.ts";
+
+/** A change. Its author is the caller's account: only the user who runs the service may name another. */
+type ChangeInput = { readonly name: string } & Partial<ChangeOptions>;
+
+/** The methods of the service `muon.config`. They are those of {@link ConfigStore}. */
+export interface ConfigMethods {
+  /** Returns the stored settings. */
+  read(input: { readonly name: string }, ctx: Context): Promise<StoredConfig>;
+  /** Writes the first settings of a name. */
+  create(input: ChangeInput & { readonly values: Tree }, ctx: Context): Promise<StoredConfig>;
+  /** Merges values into the settings. */
+  update(input: ChangeInput & { readonly values: Tree }, ctx: Context): Promise<StoredConfig>;
+  /** Removes all settings of a name. */
+  delete(input: ChangeInput, ctx: Context): Promise<StoredConfig>;
+  /** Restores an earlier version. */
+  rollback(input: ChangeInput & { readonly to: number }, ctx: Context): Promise<StoredConfig>;
+  /** Lists the configs. */
+  search(
+    input: { readonly prefix?: string; readonly after?: string; readonly limit?: number },
+    ctx: Context,
+  ): Promise<{ readonly configs: StoredConfig[] }>;
+  /** Lists the changes, the newest first. */
+  auditLog(
+    input: { readonly name: string; readonly before?: number; readonly limit?: number },
+    ctx: Context,
+  ): Promise<{ readonly changes: AuditEntry[] }>;
+  /** Returns the stored settings, then each change. */
+  watch(input: { readonly name: string }, ctx: Context): AsyncIterable<StoredConfig>;
+}
+
+const name: Field = { expected: "1 to 128 letters, digits or ._-", json: { type: "string" }, fits: isName };
+const limit = integer(1, 100);
+const CHANGE = { author: textUpTo(128), comment: textUpTo(1_000), version: integer(0) };
+
+/** Definition of the service `muon.config`. */
+export const configDefinition: ServiceDefinition<ConfigMethods> = {
+  name: "muon.config",
+  version: "1.0.0",
+  handler: "Config",
+  metadata: {},
+  forward: [],
+  uses: [configStore],
+  interceptors: [allow()],
+  endpoints: [
+    endpoint("Config", "read", { ...READS, input: shape({ name }) }),
+    endpoint("Config", "create", { input: shape({ name, values: OBJECT }, CHANGE) }),
+    endpoint("Config", "update", { input: shape({ name, values: OBJECT }, CHANGE) }),
+    endpoint("Config", "delete", { input: shape({ name }, CHANGE) }),
+    endpoint("Config", "rollback", { input: shape({ name, to: integer(0) }, CHANGE) }),
+    endpoint("Config", "search", {
+      ...READS,
+      input: shape({}, { prefix: textUpTo(128), after: name, limit }),
+    }),
+    endpoint("Config", "auditLog", {
+      ...READS,
+      input: shape({ name }, { before: integer(1, 2 ** 48), limit }),
+    }),
+    endpoint("Config", "watch", { ...READS, kind: "server", input: shape({ name }) }),
+  ],
+  subscriptions: [],
+};
+
+/** Implements the service `muon.config`. */
+export const configService: ConfigMethods = {
+  read: ({ name }, ctx) => ctx.use(configStore).read(name),
+  create: (input, ctx) => ctx.use(configStore).create(input.name, input.values, optionsOf(input, ctx)),
+  update: (input, ctx) => ctx.use(configStore).update(input.name, input.values, optionsOf(input, ctx)),
+  delete: (input, ctx) => ctx.use(configStore).delete(input.name, optionsOf(input, ctx)),
+  rollback: (input, ctx) => ctx.use(configStore).rollback(input.name, input.to, optionsOf(input, ctx)),
+  search: async (input, ctx) => ({ configs: await ctx.use(configStore).search(input) }),
+  auditLog: async ({ name, ...page }, ctx) => ({ changes: await ctx.use(configStore).auditLog(name, page) }),
+  watch: ({ name }, ctx) =>
+    ctx.use(configStore).watch(name, { signal: AbortSignal.any([ctx.signal, ctx.stopping]) }),
+};
+
+function optionsOf({ author, comment, version }: ChangeInput, ctx: Context): ChangeOptions {
+  const account = accountOf(ctx);
+  return { author: account === OWNER && author ? author : account?.id ?? "muon:anonymous", comment, version };
+}
+
+/** A {@link ConfigStore} that calls the service `muon.config`, for a process that may not write to the store itself. */
+export const remoteConfigStore: Resource<ConfigStore> = {
+  name: "muon.config",
+  open({ caller, use }) {
+    const client = caller.client(configDefinition, { credentials: use(osCredentials) });
+    return {
+      read: (name) => client.read({ name }),
+      create: (name, values, options) => client.create({ name, values, ...options }),
+      update: (name, values, options) => client.update({ name, values, ...options }),
+      delete: (name, options) => client.delete({ name, ...options }),
+      rollback: (name, to, options) => client.rollback({ name, to, ...options }),
+      search: async (options = {}) => (await client.search(options)).configs,
+      auditLog: async (name, options) => (await client.auditLog({ name, ...options })).changes,
+      async *watch(name, options = {}) {
+        try {
+          yield* client.watch({ name }, options);
+        } catch (error) {
+          if (!options.signal?.aborted) throw error;
+        }
+      },
+    };
+  },
+};

@@ -1,0 +1,124 @@
+/**
+ * The sources of settings that can change: files, URLs and the store.
+ *
+ * @module
+ */
+
+import { type ConfigFile, configFiles, parseConfig } from "../../runtime/config/config_formats.ts";
+import { FLAGS } from "../../runtime/config/flag_table.ts";
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import type { System } from "../../runtime/system/platform.ts";
+import { hasAt, utf8 } from "../../runtime/util/bytes.ts";
+import { fetcher, nameOf, secureUrl } from "../fetch.ts";
+import { isPlainObject } from "../freeze.ts";
+import { Mirror } from "../kv/mirror.ts";
+import { stores } from "../kv/stores.ts";
+import { BUCKET, parseStored } from "./store.ts";
+import type { Tree } from "./tree.ts";
+
+/** What one source sets. */
+export interface Layer {
+  /** Name of the source, for people. */
+  readonly source: string;
+  /** The settings. */
+  readonly values: Tree;
+  /** Who set each path. @default {not known} */
+  readonly authors?: Readonly<Record<string, string>> | undefined;
+}
+
+/** A source of settings. */
+export interface Source {
+  /** Its name, for people. */
+  readonly name: string;
+  /** Returns what it sets now. */
+  read(): Promise<Layer>;
+  /** Calls `check` whenever the source may have changed. */
+  watch(check: () => Promise<void>): void;
+}
+
+/** How often a source is read, in ms. Files are polled: file events miss replaced links, as in Kubernetes' volumes. */
+const INTERVAL = { file: 1_000, overlay: 1_000, url: 30_000 };
+
+interface Section {
+  readonly name: string;
+  /** Ends the watches. */
+  readonly signal: AbortSignal;
+}
+
+/** Returns the sources of a config. A later one overrides an earlier one. */
+export function sourcesOf(context: ResourceContext, section: Section): readonly Source[] {
+  const files = configFiles(context.setting("config_file", ""), context.setting("environment", ""));
+  return [...files.map((file) => fileSource(file, context.system, section)), storeSource(context, section)];
+}
+
+function fileSource(file: ConfigFile, system: System, { name, signal }: Section): Source {
+  const url = file.kind === "url" ? secureUrl(file.path, "A URL in --config_file") : undefined;
+  const path = url === undefined ? file.path : nameOf(url);
+  const source = url === undefined ? `file ${path}` : path;
+  const read = url === undefined ? () => system.platform.files?.read(path) : downloader(url, system);
+  let last: { readonly bytes: Uint8Array; readonly layer: Layer } | undefined;
+  return {
+    name: source,
+    async read() {
+      const bytes = await read();
+      if (bytes === undefined && file.kind === "overlay") return { source, values: {} };
+      if (bytes === undefined) throw new Error(`Cannot read ${source}: there is none`);
+      if (last?.bytes.length === bytes.length && hasAt(bytes, 0, last.bytes, bytes.length)) return last.layer;
+      // An editor empties a file before it writes it, and an empty file is valid TOML.
+      if (last !== undefined && bytes.length === 0) throw new Error(`Cannot read ${source}: it is empty`);
+      const content = await parseConfig(bytes, { path, what: source });
+      const flag = url && Object.keys(content).find(isFlag);
+      if (flag !== undefined) {
+        throw new Error(`${source} sets the flag "${flag}", which only a local file can`);
+      }
+      const values = Object.hasOwn(content, name) && !isFlag(name) ? content[name] ?? {} : {};
+      if (!isPlainObject(values)) throw new Error(`"${name}" in ${source} must be an object of settings`);
+      return (last = { bytes, layer: { source, values } }).layer;
+    },
+    async watch(check) {
+      const pause = () =>
+        sleep(system.clock, INTERVAL[file.kind], { signal, background: true }).then(() => true, () => false);
+      while (await pause()) await check();
+    },
+  };
+}
+
+function isFlag(name: string): boolean {
+  return Object.hasOwn(FLAGS, name.replaceAll("-", "_"));
+}
+
+function downloader(url: URL, system: System): () => Promise<Uint8Array> {
+  const fetch = fetcher(system);
+  return async () => {
+    const { status, body } = await fetch(url);
+    if (status !== 200) throw new Error(`Cannot read ${nameOf(url)}: HTTP ${status}`);
+    return utf8(body);
+  };
+}
+
+function storeSource(context: ResourceContext, { name, signal }: Section): Source {
+  const key = `${BUCKET}/${name}`;
+  const source = `kv ${key}`;
+  let changed: (() => unknown) | undefined;
+  const mirror = new Mirror(context, {
+    store: context.use(stores).of(BUCKET),
+    prefix: key,
+    parse: parseStored,
+    changed: () => changed?.(),
+  });
+  signal.addEventListener("abort", () => mirror[Symbol.dispose]());
+  return {
+    name: source,
+    async read() {
+      await mirror.load();
+      const stored = mirror.entries.get("");
+      return { source, values: stored?.values ?? {}, authors: stored?.authors };
+    },
+    watch(check) {
+      changed = check;
+      // The store may have changed while the other sources were read.
+      void check();
+    },
+  };
+}

@@ -1,0 +1,302 @@
+/**
+ * Settings in the store, with the history of their changes.
+ *
+ * @module
+ */
+
+import type { Topic } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
+import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { event } from "../event/waiting_event.ts";
+import { isPlainObject } from "../freeze.ts";
+import { Documents } from "../kv/documents.ts";
+import { checkName } from "../kv/names.ts";
+import { type Store, stores } from "../kv/stores.ts";
+import { integer, listOf, matching, shape, textUpTo } from "../shape.ts";
+import { isEqual, leaves, merge, type Tree } from "./tree.ts";
+
+/** Name of the bucket, as in `--kv muon.config=URL`. */
+export const BUCKET = "muon.config";
+
+/** The settings of a name in the store. */
+export interface StoredConfig {
+  /** Name of the config. */
+  readonly name: string;
+  /** Counts its changes; 0 if it was never written. */
+  readonly version: number;
+  /** The settings; empty after a delete. */
+  readonly values: Tree;
+  /** Who set each path. */
+  readonly authors: Readonly<Record<string, string>>;
+}
+
+/** A change of settings in the store. */
+export interface ConfigChange {
+  /** Name of the config. */
+  readonly name: string;
+  /** The version that it created. */
+  readonly version: number;
+  /** When it was made, in ms since 1970. */
+  readonly time: number;
+  /** Who made it. */
+  readonly author: string;
+  /** Why; may be empty. */
+  readonly comment: string;
+  /** The settings that it set or removed. */
+  readonly paths: readonly string[];
+}
+
+/** An entry of the audit log. */
+export interface AuditEntry extends ConfigChange {
+  /** All settings after the change. */
+  readonly values: Tree;
+}
+
+/** Who changes settings, and why. */
+export interface ChangeOptions {
+  /** Who makes the change. */
+  readonly author: string;
+  /** Why. @default {""} */
+  readonly comment?: string | undefined;
+  /** Fails with `aborted` unless this is the current version. @default {any} */
+  readonly version?: number | undefined;
+}
+
+/** Reads and changes the settings in the store. A write that changes nothing creates no version and no event. */
+export interface ConfigStore {
+  /** Returns the stored settings. Files, variables and defaults are not part of them. */
+  read(name: string): Promise<StoredConfig>;
+  /** Writes the first settings of a name. Fails with `already_exists` if it has some. */
+  create(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig>;
+  /** Merges values into the settings. `null` removes a setting. */
+  update(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig>;
+  /** Removes all settings of a name. The audit log stays. */
+  delete(name: string, options: ChangeOptions): Promise<StoredConfig>;
+  /** Writes the settings of an earlier version as a new one. Fails with `not_found` if the audit log lacks it. */
+  rollback(name: string, to: number, options: ChangeOptions): Promise<StoredConfig>;
+  /** Returns the configs that have settings, by name. `limit` is 20 by default. */
+  search(
+    options?: { readonly prefix?: string; readonly after?: string; readonly limit?: number },
+  ): Promise<StoredConfig[]>;
+  /** Returns the changes before a version, the newest first. `limit` is 20 by default. */
+  auditLog(
+    name: string,
+    options?: { readonly before?: number; readonly limit?: number },
+  ): Promise<AuditEntry[]>;
+  /** Returns the stored settings, then each change, until the signal is aborted. */
+  watch(name: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<StoredConfig>;
+}
+
+/** Limits of one config: its size in bytes with the authors, its depth, and the changes that its audit log keeps. */
+const MAX = { bytes: 131_072, depth: 32, changes: 1_000 };
+const PAGE = 20;
+
+/** Published for each change of settings in the store. It has no values, because anyone may subscribe. */
+export const configChanged: Topic<StandardSchemaV1<ConfigChange>> = {
+  name: "muon.config.changed",
+  schema: shape({
+    name: textUpTo(128),
+    version: integer(1),
+    time: integer(0),
+    author: matching(/^\P{Cc}{1,512}$/u, "a name"),
+    comment: textUpTo(1_000),
+    paths: listOf(textUpTo(1_000), MAX.bytes),
+  }),
+};
+
+/** @throws {TypeError} If an entry of the store was not written by {@link ConfigStore}. */
+export function parseStored(value: unknown): StoredConfig {
+  const stored = Object(value) as StoredConfig;
+  if (Number.isSafeInteger(stored.version) && isPlainObject(stored.values) && isPlainObject(stored.authors)) {
+    return stored;
+  }
+  throw new TypeError(
+    "Stored settings must be { name, version, values, authors }: delete the key, and use muon config set",
+  );
+}
+
+class KvConfigStore implements ConfigStore {
+  readonly #context: ResourceContext;
+  readonly #store: Store;
+  readonly #configs: Documents<StoredConfig>;
+  readonly #log: Documents<AuditEntry>;
+
+  constructor(context: ResourceContext) {
+    this.#context = context;
+    this.#store = context.use(stores).of(BUCKET);
+    this.#configs = new Documents(this.#store, `${BUCKET}/`);
+    this.#log = new Documents(this.#store, `${BUCKET}.log/`);
+  }
+
+  async read(name: string): Promise<StoredConfig> {
+    checkName("config", name);
+    return parseStored((await this.#configs.get(name))?.value ?? unset(name));
+  }
+
+  async create(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig> {
+    checkValues(values);
+    return await this.#change(name, options, (old) => {
+      if (isEqual(old, {})) return values;
+      throw new MuonError("already_exists", `The config ${name} exists: update it instead`, { id: BUCKET });
+    });
+  }
+
+  async update(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig> {
+    checkValues(values);
+    return await this.#change(name, options, (old) => merge(old, values, { patch: true }));
+  }
+
+  delete(name: string, options: ChangeOptions): Promise<StoredConfig> {
+    return this.#change(name, options, () => ({}));
+  }
+
+  async rollback(name: string, to: number, options: ChangeOptions): Promise<StoredConfig> {
+    checkName("config", name);
+    const values = to === 0 ? {} : (await this.#log.get(logKey(name, to)))?.value.values;
+    if (values === undefined) {
+      throw new MuonError("not_found", `The audit log of ${name} has no version ${to}`, { id: BUCKET });
+    }
+    return await this.#change(
+      name,
+      { ...options, comment: options.comment ?? `rollback to version ${to}` },
+      () => values,
+    );
+  }
+
+  search({ limit = PAGE, ...range }: Parameters<ConfigStore["search"]>[0] = {}): Promise<StoredConfig[]> {
+    return this.#configs.list({ ...range, limit, keep: ({ values }) => !isEqual(values, {}) });
+  }
+
+  async auditLog(
+    name: string,
+    { before, limit = PAGE }: Parameters<ConfigStore["auditLog"]>[1] = {},
+  ): Promise<AuditEntry[]> {
+    checkName("config", name);
+    return await this.#log.list({
+      prefix: `${name}/`,
+      after: before === undefined ? undefined : logKey(name, before),
+      limit,
+    });
+  }
+
+  async *watch(
+    name: string,
+    { signal }: { readonly signal?: AbortSignal } = {},
+  ): AsyncGenerator<StoredConfig, void> {
+    checkName("config", name);
+    const key = `${BUCKET}/${name}`;
+    const kv = await this.#store.use((kv) => Promise.resolve(kv));
+    for await (const change of kv.watch(key, { signal })) {
+      const entries = change.type === "sync" ? change.entries : change.type === "set" ? [change.entry] : [];
+      const entry = entries.find((one) => one.key === key);
+      if (entry !== undefined) yield parseStored(JSON.parse(text(entry.value)));
+      else if (change.type === "sync" || change.type === "delete" && change.key === key) yield unset(name);
+    }
+  }
+
+  async #change(
+    name: string,
+    { author, comment = "", version: expected }: ChangeOptions,
+    edit: (old: Tree) => Tree,
+  ): Promise<StoredConfig> {
+    checkName("config", name);
+    for (;;) {
+      const found = await this.#configs.get(name);
+      const old = parseStored(found?.value ?? unset(name));
+      if (expected !== undefined && expected !== old.version) {
+        throw new MuonError("aborted", `The config ${name} has version ${old.version}, not ${expected}`, {
+          id: BUCKET,
+        });
+      }
+      const values = edit(old.values);
+      if (isEqual(values, old.values)) return old;
+      const [before, after] = [leaves(old.values), leaves(values)];
+      const paths = new Set(
+        [...after.keys(), ...before.keys()].filter((path) => !isEqual(before.get(path), after.get(path))),
+      );
+      const authors = Object.fromEntries(
+        [...after.keys()].map((path) => [path, paths.has(path) ? author : old.authors[path]!]),
+      );
+      const stored = { name, version: old.version + 1, values, authors };
+      const time = Math.round(this.#context.system.clock.wall());
+      const change = { name, version: stored.version, time, author, comment, paths: [...paths] };
+      await validate(configChanged.schema, change, `change of ${name}`);
+      checkSize(stored);
+      if (await this.#commit(stored, change, found?.revision ?? 0)) return stored;
+    }
+  }
+
+  /** Writes the settings, the audit log and the event in one commit. Returns `false` if another change was faster. */
+  async #commit(stored: StoredConfig, change: ConfigChange, revision: number): Promise<boolean> {
+    const { name, version, values } = stored;
+    const done = await this.#store.use(async (kv, options) => {
+      const steps = [
+        this.#configs.step(name, stored, { revision }),
+        this.#log.step(logKey(name, version), { ...change, values }),
+        this.#store.publication(event(configChanged, change, { key: name }), undefined),
+        ...(version > MAX.changes ? [this.#log.step(logKey(name, version - MAX.changes), null)] : []),
+      ];
+      // A store without transactions gets the steps one by one.
+      while (steps.length > 0) {
+        if (await kv.commit(steps.splice(0, kv.can.steps), options) === undefined) return false;
+      }
+      return true;
+    });
+    if (done) this.#store.committed();
+    return done;
+  }
+}
+
+function unset(name: string): StoredConfig {
+  return { name, version: 0, values: {}, authors: {} };
+}
+
+/** Counts down, so that the newest change is listed first. */
+function logKey(name: string, version: number): string {
+  return `${name}/${Number.MAX_SAFE_INTEGER - version}`;
+}
+
+function checkValues(values: unknown): void {
+  if (isPlainObject(values) && isJson(values, MAX.depth)) return checkSize(values);
+  throw new MuonError(
+    "invalid_argument",
+    `Settings must be an object of JSON values, at most ${MAX.depth} levels deep, with names of at most 256 characters other than "__proto__"`,
+    { id: BUCKET },
+  );
+}
+
+function checkSize(value: unknown): void {
+  const { length } = utf8(JSON.stringify(value));
+  if (length <= MAX.bytes) return;
+  throw new MuonError(
+    "invalid_argument",
+    `The settings take ${length} bytes, and the limit is ${MAX.bytes}: keep large data in a bucket`,
+    { id: BUCKET },
+  );
+}
+
+function isJson(value: unknown, depth: number): boolean {
+  if (Array.isArray(value) || isPlainObject(value)) {
+    return depth > 0 &&
+      Object.entries(value).every(([key, inner]) =>
+        key !== "__proto__" && key.length <= 256 && isJson(inner, depth - 1)
+      );
+  }
+  return value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
+}
+
+/**
+ * Changes settings for all processes that use the store.
+ *
+ * @example
+ * ```ts
+ * await ctx.use(configStore).update("shop", { discount: 0.2 }, { author: "ada", comment: "summer sale" });
+ * ```
+ */
+export const configStore: Resource<ConfigStore> = {
+  name: "config store",
+  open: (context) => new KvConfigStore(context),
+  ready: (store) => store.read("ready"),
+};

@@ -1,0 +1,71 @@
+/**
+ * Nested settings: how they are merged, and their paths.
+ *
+ * @module
+ */
+
+import { isPlainObject } from "../freeze.ts";
+
+/** Settings by name. A value that is a plain object holds further settings. */
+export type Tree = Readonly<Record<string, unknown>>;
+
+/**
+ * Merges objects at all levels. Any other value of `over`, also an array, replaces that of `base`.
+ *
+ * @param options With `patch`, `null` removes a setting, as in JSON Merge Patch (RFC 7396).
+ */
+export function merge(base: Tree, over: Tree, options: { readonly patch?: boolean } = {}): Tree {
+  const merged = new Map(Object.entries(base));
+  for (const [key, value] of Object.entries(over)) {
+    if (key === "__proto__") throw new TypeError(`A setting cannot have the name "__proto__"`);
+    const old = merged.get(key);
+    if (value === null && options.patch) merged.delete(key);
+    else if (isPlainObject(value)) {
+      const inner = merge(isPlainObject(old) ? old : {}, value, options);
+      // An object whose last setting was removed must not stay: its schema may require that setting.
+      if (options.patch && isEqual(inner, {}) && !isEqual(value, {})) merged.delete(key);
+      else merged.set(key, inner);
+    } else if (value !== undefined) merged.set(key, value);
+  }
+  return Object.fromEntries(merged);
+}
+
+/** Returns a tree with one setting. */
+export function treeOf(keys: readonly string[], value: unknown): Tree {
+  return keys.reduceRight((inner, key) => ({ [key]: inner }), value) as Tree;
+}
+
+/** Returns all settings by path, such as `discount.rate`. */
+export function leaves(tree: unknown, prefix = ""): Map<string, unknown> {
+  return new Map(
+    Object.entries(Object(tree)).flatMap(([key, value]) =>
+      isPlainObject(value) ? [...leaves(value, `${prefix}${key}.`)] : [[prefix + key, value] as const]
+    ),
+  );
+}
+
+/** Whether two values have the same content. The order of keys does not matter. Instances of other classes than `Date` differ. */
+export function isEqual(a: unknown, b: unknown): boolean {
+  if (Array.isArray(a) && Array.isArray(b)) {
+    return a.length === b.length && a.every((one, at) => isEqual(one, b[at]));
+  }
+  if (a instanceof Date && b instanceof Date) return Number(a) === Number(b);
+  if (!isPlainObject(a) || !isPlainObject(b)) return Object.is(a, b);
+  const keys = Object.keys(a);
+  return keys.length === Object.keys(b).length &&
+    keys.every((key) => Object.hasOwn(b, key) && isEqual(a[key], b[key]));
+}
+
+/** Whether a path is another one, or lies below it. */
+export function isWithin(path: string, outer: string): boolean {
+  return path === outer || path.startsWith(`${outer}.`);
+}
+
+/** Returns the JSON value that a text stands for, or else the text. */
+export function jsonOrText(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}

@@ -1,0 +1,171 @@
+/** `muon config` */
+import { shown } from "../../../os/config/live.ts";
+import { remoteConfigStore } from "../../../os/config/service.ts";
+import {
+  type AuditEntry,
+  BUCKET,
+  type ChangeOptions,
+  type ConfigStore,
+  configStore,
+  type StoredConfig,
+} from "../../../os/config/store.ts";
+import { jsonOrText, leaves, merge, type Tree, treeOf } from "../../../os/config/tree.ts";
+import { stores } from "../../../os/kv/stores.ts";
+import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
+import { readInput } from "../input.ts";
+import { jsonLine } from "../view/json.ts";
+import { table } from "../view/table.ts";
+
+const HELP = "muon help config";
+/** Most configs or changes that are asked for at once. */
+const PAGE = 20;
+
+export default defineCommand({
+  summary: "Shows and changes the settings in the store; running services follow at once",
+  usage: "[ACTION NAME ...]",
+  words: ["any"],
+  examples: [
+    "config",
+    "config set shop discount=0.2 --comment sale",
+    "config unset shop discount",
+    "config log shop",
+    "config rollback shop 1",
+  ],
+  details: "ACTION is get, set, unset, log or rollback.\n" +
+    "set takes PATH=VALUE, with VALUE as JSON or else as text; or one JSON object, @FILE, or - for stdin.\n" +
+    "A service ignores a change that does not fit its schema: muon get SERVICE shows what it uses.\n" +
+    "Values with names like password are hidden, except with --json.",
+  flags: {
+    comment: { type: "string", help: "Why, for the audit log" },
+    author: { type: "string", help: "Who, for the audit log; your user name by default" },
+  },
+  needs: "mesh",
+  changes: true,
+  async run(io, line) {
+    const [action, name, ...words] = line.words;
+    const { platform } = line.system;
+    const { comment, author = platform.env("USER") || platform.env("USERNAME") || platform.hostname } =
+      line.flags;
+    const mesh = await line.mesh();
+    const store = mesh.use(
+      /^muon:?$/.test(mesh.use(stores).of(BUCKET).url) ? remoteConfigStore : configStore,
+    );
+    await checked(async () => {
+      if (action === undefined) {
+        return printConfigs(
+          io,
+          await allPages<StoredConfig>((last) =>
+            store.search({ limit: PAGE, ...last && { after: last.name } })
+          ),
+        );
+      }
+      if (name === undefined) {
+        throw wrongUse("Write an action and the name of a config", "muon config get shop");
+      }
+      if (action === "log" && words.length === 0) return await printLog(io, store, name);
+      printConfigs(io, [await perform(store, { action, name, words, io, options: { author, comment } })]);
+    }, HELP);
+    return 0;
+  },
+});
+
+async function perform(store: ConfigStore, { action, name, words, io, options }: {
+  readonly action: string;
+  readonly name: string;
+  readonly words: readonly string[];
+  readonly io: Io;
+  readonly options: ChangeOptions;
+}): Promise<StoredConfig> {
+  if (action === "get" && words.length === 0) return await store.read(name);
+  if (action === "set" && words.length > 0) {
+    return await store.update(name, await valuesOf(words, io), options);
+  }
+  if (action === "unset" && words.length > 0) {
+    const { values } = await store.read(name);
+    const patch = words.reduce<Tree>((all, path) => {
+      const keys = keysOf(values, path);
+      if (keys === undefined) {
+        throw wrongUse(`The store has no setting ${path} for ${name}`, `muon config get ${name}`);
+      }
+      return merge(all, treeOf(keys, null));
+    }, {});
+    return await store.update(name, patch, options);
+  }
+  if (action === "rollback" && /^\d{1,9}$/.test(words.join(" "))) {
+    return await store.rollback(name, Number(words[0]), options);
+  }
+  throw wrongUse(
+    "Write get NAME, set NAME PATH=VALUE, unset NAME PATH, log NAME, or rollback NAME VERSION",
+    HELP,
+  );
+}
+
+async function valuesOf(words: readonly string[], io: Io): Promise<Tree> {
+  const pairs = words.map((word) => /^([^\s{@:=]+):?=(.*)$/s.exec(word));
+  if (!pairs.every((pair) => pair !== null)) return await readInput(words, { io }) as Tree;
+  return pairs.reduce<Tree>(
+    (all, [, path, value]) => merge(all, treeOf(path!.split("."), jsonOrText(value!))),
+    {},
+  );
+}
+
+/** Finds the keys of a path. A key may contain dots itself, as the name of a service does. */
+function keysOf(tree: unknown, path: string): string[] | undefined {
+  if (typeof tree !== "object" || tree === null || Array.isArray(tree)) return undefined;
+  for (const [key, inner] of Object.entries(tree)) {
+    const rest = path === key
+      ? []
+      : path.startsWith(`${key}.`)
+      ? keysOf(inner, path.slice(key.length + 1))
+      : undefined;
+    if (rest !== undefined) return [key, ...rest];
+  }
+  return undefined;
+}
+
+async function allPages<T>(next: (last: T | undefined) => Promise<T[]>): Promise<T[]> {
+  for (const all: T[] = [];;) {
+    const page = await next(all.at(-1));
+    all.push(...page);
+    if (page.length < PAGE) return all;
+  }
+}
+
+function printConfigs(io: Io, configs: readonly StoredConfig[]): void {
+  if (io.json) return configs.forEach((one) => io.out(`${jsonLine(one)}\n`));
+  const rows = configs.flatMap(({ name, version, values, authors }) =>
+    [...leaves(values)].map((
+      [path, value],
+    ) => [name, String(version), path, shown(path, value), authors[path] ?? ""])
+  );
+  const columns = ["CONFIG", "VERSION", "SETTING", "VALUE", "SET BY"].map((title) => ({
+    title,
+    flexible: title === "VALUE",
+  }));
+  io.out(rows.length === 0 ? "No settings in the store\n" : table(columns, rows, { io }));
+}
+
+async function printLog(io: Io, store: ConfigStore, name: string): Promise<void> {
+  const changes = await allPages<AuditEntry>((last) =>
+    store.auditLog(name, { limit: PAGE, ...last && { before: last.version } })
+  );
+  if (io.json) return changes.forEach((one) => io.out(`${jsonLine(one)}\n`));
+  const rows = changes.map(({ version, time, author, comment, paths, values }) => {
+    const now = leaves(values);
+    const changed = paths.map((path) =>
+      now.has(path) ? `${path}=${shown(path, now.get(path))}` : `${path} removed`
+    );
+    return [
+      String(version),
+      new Date(time).toISOString().replace(/\.\d+/, ""),
+      author,
+      changed.join(", "),
+      comment,
+    ];
+  });
+  const columns = ["VERSION", "TIME", "AUTHOR", "CHANGE", "COMMENT"].map((title) => ({
+    title,
+    flexible: title === "CHANGE",
+  }));
+  io.out(rows.length === 0 ? `No changes of ${name}\n` : table(columns, rows, { io }));
+}

@@ -1,0 +1,29 @@
+/** `muon token` */
+import { auth } from "../../../os/auth/authenticator.ts";
+import { checked, defineCommand, wrongUse } from "../command.ts";
+import { jsonLine } from "../view/json.ts";
+
+export default defineCommand({
+  summary: "Prints a token for an account, signed with the key in the store",
+  usage: "ACCOUNT [SCOPE...]",
+  words: ["any"],
+  examples: ["token ada orders:write", "token ada orders:write reports:write --ttl 10m"],
+  details:
+    "muon call sends the token in the variable MUON_AUTH_TOKEN. Other clients send authorization: Bearer TOKEN.",
+  flags: { ttl: { type: "period", help: "Time until it expires; 1h by default" } },
+  needs: "mesh",
+  changes: true,
+  async run(io, line) {
+    const [id, ...scopes] = line.words;
+    if (id === undefined) {
+      throw wrongUse("For which account? Write it after token", "muon token ada orders:write");
+    }
+    const mesh = await line.mesh();
+    const token = await checked(
+      () => mesh.use(auth).issue({ id, scopes }, { ttl: line.flags.ttl }),
+      "muon help token",
+    );
+    io.out(`${io.json ? jsonLine({ token }) : token}\n`);
+    return 0;
+  },
+});
