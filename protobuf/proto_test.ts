@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { anyPack, timestampFromMs } from "@bufbuild/protobuf/wkt";
+import { z } from "zod";
 import {
   createService,
   definitionOf,
@@ -13,6 +14,8 @@ import {
   Subscribe,
   topic,
 } from "../mod.ts";
+import { event, kv } from "../os/mod.ts";
+import { MirrorService } from "../tests/fixtures/proto/fields_muon.ts";
 import type { Description } from "../runtime/server/debug.ts";
 import {
   CartService,
@@ -40,7 +43,7 @@ test("a .proto service serves all four kinds of calls in protobuf, JSON and CBOR
   await using service = newService().handle(ProtoShop);
   await service.start();
   for (const contentType of [undefined, "application/json", "application/cbor"]) {
-    for (const transport of ["ws"]) {
+    for (const transport of ["ws", "http", "grpc"]) {
       const shop = service.client(ShopService, { contentType, transport });
       assert.deepEqual(await shop.getItem({ id: THING.id }), THING);
       assert.deepEqual(await Array.fromAsync(shop.watch({}), ({ id }) => id), [0n, 1n]);
@@ -138,7 +141,7 @@ test("the option name changes the registry, and the path stays that of the packa
   await assert.rejects(Array.fromAsync(service.client(named).watch({})), { status: "permission_denied" });
   const address = `http://${service.address}`;
   assert.equal(
-    (await service.client(proto(Shop, { name: "any" }), { address, contentType: "application/json" }).getItem(
+    (await service.client(proto(Shop, { name: "any" }), { address }).getItem(
       { id: 2n },
     )).id,
     2n,
@@ -184,6 +187,24 @@ test("a topic with a message sends protobuf, and accepts the JSON form, too", as
   typed = Promise.withResolvers();
   await service.publish("item.added", { id: String(THING.id), name: "thing", euros: 1.5 });
   assert.deepEqual(await typed.promise, THING);
+});
+
+test("a message keeps its type on the way through an outbox", async () => {
+  const added = topic("item.added", message(ItemSchema));
+  const names = kv("names", z.string());
+  const received = Promise.withResolvers<Item>();
+  await using service = newService().handle(ProtoShop).subscribe(added, received.resolve);
+  await service.start();
+  await service.use(names).set("1", "thing", { publish: event(added, THING) });
+  assert.deepEqual(await received.promise, THING);
+});
+
+test("a service without a package can be called over every transport", async () => {
+  await using service = newService().handle(ProtoShop).handle(MirrorService, { reflect: (one) => one });
+  await service.start();
+  for (const transport of ["ws", "http", "grpc", "mucp"]) {
+    assert.equal((await service.client(MirrorService, { transport }).reflect({ oneInt32: 5 })).oneInt32, 5);
+  }
 });
 
 test("misuse of proto and @Service(definition) is reported with what to do", async () => {

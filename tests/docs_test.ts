@@ -15,13 +15,16 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import type { Logger } from "../mod.ts";
 import { binaryOf, currentRuntime, ROOT } from "../tools/runtimes.ts";
-import { type Snippet, snippetsOf } from "./support/snippets.ts";
+import { runMuon } from "./support/run_muon.ts";
+import { blocksOf, type Snippet, snippetsOf } from "./support/snippets.ts";
 
 // Inside the tree, so that the snippets find the package as their readers' files do.
 const scratch = join(ROOT, "tests", `.scratch-docs-${process.pid}`);
 
 interface Page {
   readonly name: string;
+  readonly folder: string;
+  readonly text: string;
   readonly snippets: readonly { readonly snippet: Snippet; readonly path: string }[];
 }
 
@@ -39,8 +42,20 @@ const pages: readonly Page[] = await Promise.all(names.map(async (name) => {
     snippet,
     path: join(folder, snippet.file ?? `line_${snippet.line}.ts`),
   }));
-  return { name, snippets };
+  return { name, folder, text, snippets };
 }));
+
+/** Generates the code of a page's `.proto` files, which its snippets import. */
+async function generate({ folder, text }: Page): Promise<void> {
+  for (const { path, code } of blocksOf(text)) {
+    if (!path?.endsWith(".proto")) continue;
+    const file = join(folder, path);
+    await mkdir(dirname(file), { recursive: true });
+    await writeFile(file, code);
+    const generated = await runMuon(["gen", dirname(file)]);
+    assert.equal(generated.code, 0, generated.text);
+  }
+}
 
 /** Runs a module and gives what it printed. */
 async function run(path: string): Promise<string> {
@@ -75,6 +90,7 @@ describe("the pages", () => {
       await mkdir(dirname(path), { recursive: true });
       await writeFile(path, snippet.code);
     }
+    for (const page of pages) await generate(page);
   });
   after(async () => {
     if (TMPDIR === undefined) delete process.env.TMPDIR;

@@ -42,7 +42,8 @@ export async function load(echo: (data: Uint8Array) => Promise<Uint8Array>): Pro
   });
 }
 
-function check(answer: Uint8Array, data: Uint8Array): void {
+/** Throws if a response differs from the data that was sent. */
+export function check(answer: Uint8Array, data: Uint8Array): void {
   if (answer.length !== data.length) throw new Error(`${answer.length} bytes came of ${data.length}`);
   const last = data.length - 1;
   for (let at = 0; at < last; at += STEP) {

@@ -9,7 +9,10 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { packageOf } from "../model/proto_file.ts";
 import { type FileDeclaration, type MethodDeclaration, shortName } from "./descriptor.ts";
-import { SchemaTypes, takesBytes } from "./schema_types.ts";
+import { unreadable } from "./errors.ts";
+import type { MessageType } from "./message_type.ts";
+import { isSmallNumber, SchemaTypes, takesBytes } from "./schema_types.ts";
+import { Reader } from "./wire.ts";
 
 /** Protobuf codecs of an endpoint. A side has none if its values are bytes or generated messages. */
 export interface EndpointMarshals {
@@ -66,6 +69,15 @@ export function derive(name: string, definitions: readonly ServiceDefinition[]):
   };
 }
 
+/**
+ * Checks that files can be derived for some services.
+ *
+ * @throws {TypeError} As {@link derive}.
+ */
+export function checkFieldNumbers(definitions: readonly ServiceDefinition[]): void {
+  for (const [name, parts] of derivablePackages(definitions)) derive(name, parts);
+}
+
 /** Returns the first part of an endpoint's name, which is its service in protobuf. */
 export function protoServiceOf({ name }: Endpoint): string {
   return name.slice(0, name.lastIndexOf("."));
@@ -86,5 +98,30 @@ function sideOf(
   const isRaw = [endpoint.input, endpoint.output].every((one) => one === undefined || takesBytes(one));
   const name = shortName(endpoint.name) + (side === "input" ? "Request" : "Response");
   const type = types.derive(isRaw ? undefined : schema, { name, side });
-  return { name: type.name, marshal: isRaw ? undefined : type };
+  return { name: type.name, marshal: isRaw ? undefined : refusingOtherNumbers(type) };
+}
+
+/**
+ * A caller with a `.proto` of its own numbers the fields from 1. Protobuf would ignore all of them, and the handler would
+ * run with an empty input. So if a type has only derived numbers, a message with only small ones is an error.
+ */
+function refusingOtherNumbers(type: MessageType): Marshal {
+  if (type.fields.length === 0 || type.fields.some(({ number }) => isSmallNumber(number))) return type;
+  return {
+    encode: (value) => type.encode(value),
+    decode(bytes) {
+      const value = type.decode(bytes);
+      if (bytes.length === 0) return value;
+      for (const reader = new Reader(bytes); reader.more;) {
+        const tag = reader.tag();
+        if (!isSmallNumber(tag >>> 3)) return value;
+        reader.skip(tag);
+      }
+      throw unreadable(
+        type.name,
+        "the caller uses other field numbers. Generate it from the output of muon proto, set the numbers with " +
+          ".meta({ proto: 1 }), or call it with application/json",
+      );
+    },
+  };
 }

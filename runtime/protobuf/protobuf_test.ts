@@ -14,9 +14,20 @@ import {
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import * as v from "valibot";
 import { z } from "zod";
-import { createService, definitionOf, type Interceptor, type Mesh, MuonError, SILENT } from "../../mod.ts";
+import {
+  createService,
+  definitionOf,
+  type Interceptor,
+  type Mesh,
+  Method,
+  MuonError,
+  Service,
+  SILENT,
+} from "../../mod.ts";
+import { message } from "../../protobuf/mod.ts";
 import { Ledger } from "../../tests/fixtures/ledger.ts";
 import { MirrorService } from "../../tests/fixtures/proto/fields_muon.ts";
+import { type Offer, OfferSchema } from "../../tests/fixtures/proto/shop_pb.ts";
 import { ProtoShop } from "../../tests/fixtures/proto_shop.ts";
 import { buf } from "../../toolkit/codegen/buf.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -120,11 +131,35 @@ test("field numbers come from names, so fields can be added, removed and moved",
   assert.deepEqual(before.decode(after.encode({ a: "x", b: -1 })), { a: "x", b: -1, gone: "" });
 });
 
-test("equal or invalid field numbers are an error that names the fields", () => {
-  assert.throws(
-    () => typeOf(z.object({ costarring: z.string(), liquid: z.string() })),
-    /"costarring" and "liquid" of test\.Request both have/,
+test("a caller that numbers the fields from 1 gets an error, not a call with an empty input", async () => {
+  await using service = newService().handle(Ledger);
+  await service.start();
+  const call = service.call("acme.user-ledger", "UserLedger.Count", Uint8Array.of(8, 2), {
+    contentType: PROTOBUF,
+  });
+  await assert.rejects(Array.fromAsync(call), { status: "invalid_argument", detail: /other field numbers/ });
+});
+
+test("two names with one number fail protobuf calls, and the start if gRPC was asked for", async () => {
+  @Service("words")
+  class Words {
+    @Method({ output: z.object({ costarring: z.int(), liquid: z.int() }) })
+    count() {
+      return { costarring: 1, liquid: 2 };
+    }
+  }
+  const both = /"costarring" and "liquid" of words\.CountResponse both have/;
+  await assert.rejects(
+    createService({ registry: "memory", log: SILENT, grpc: true }).handle(Words).start(),
+    both,
   );
+  await using service = newService().handle(Words);
+  await service.start();
+  await assert.rejects(service.client<Words>("words", { contentType: PROTOBUF }).count(), both);
+  assert.equal((await service.client<Words>("words").count()).liquid, 2);
+});
+
+test("a field number that protobuf does not allow is an error", () => {
   for (const proto of [0, 1.5, 19_000, 2 ** 29, "1"]) {
     assert.throws(() => typeOf(z.object({ a: z.string().meta({ proto }) })), /number of the field "a"/);
   }
@@ -226,4 +261,23 @@ test("a stop reports NOT_SERVING, and ends the streams of health and reflection"
   assert.equal((await health.next()).done, true);
   await assert.rejects(reflection.next(), { status: "unavailable" });
   await stopped;
+});
+
+test("buf curl calls over gRPC, with both versions of reflection", async () => {
+  @Service("prices")
+  class Prices {
+    @Method({ input: message(OfferSchema), output: z.object({ cents: z.int32() }) })
+    convert({ euros }: Offer) {
+      return { cents: euros * 100 };
+    }
+  }
+  await using service = newService().handle(Prices).handle(MirrorService, { reflect: (one) => one });
+  await service.start();
+  const curl = async (version: string, path: string, input: object) => {
+    const flags = ["--protocol", "grpc", "--http2-prior-knowledge", "--reflect-protocol", `grpc-${version}`];
+    const args = ["curl", ...flags, "--data", JSON.stringify(input), `http://${service.address}/${path}`];
+    return JSON.parse(await buf(args, { signal: new AbortController().signal, next: "" }));
+  };
+  assert.deepEqual(await curl("v1", "prices.Prices/Convert", { euros: 2 }), { cents: 200 });
+  assert.deepEqual(await curl("v1alpha", "Mirror/Reflect", { oneSint64: "-5" }), { oneSint64: "-5" });
 });

@@ -34,6 +34,11 @@ export function fieldNumber(name: string): number {
   return RESERVED.below + hash % (FOUR_BYTES - RESERVED.below);
 }
 
+/** Whether a field number is in the range that `.proto` files usually use. {@link fieldNumber} never returns such a number. */
+export function isSmallNumber(number: number): boolean {
+  return number < RESERVED.from;
+}
+
 /** An `int64` as a `number`. */
 const SAFE_INTEGER: FieldType = {
   ...SCALARS.int64,

@@ -167,6 +167,11 @@ export class Parts {
    */
   async start(signal: AbortSignal): Promise<void> {
     const phases = new Phases({ clock: this.#how.system.clock, log: this.components.log });
+    if (this.#how.options.grpc === true) {
+      (await import("../protobuf/derive.ts")).checkFieldNumbers(
+        this.#how.handled.map(({ definition }) => definition),
+      );
+    }
     await phases.do("listening", () => this.#ports.listen(signal));
     const { broker, registry } = this.components;
     const subscribe = () => this.#subscriptions.subscribe(signal);

@@ -36,15 +36,16 @@ export const withoutGo: string | false = version === undefined && !REQUIRED
  * The first time, its modules are downloaded, and it takes a minute.
  *
  * @param folder Its folder, from the project's root.
+ * @param main The package to build, if it is a dependency of the folder's module.
  * @returns The path of the binary.
  * @throws {Error} With what Go said, if it cannot be built.
  */
-export function buildGo(folder: string): string {
+export function buildGo(folder: string, main = "."): string {
   if (version === undefined) {
     throw new Error("There is no Go here, and CI needs it: install it from go.dev/dl");
   }
   const source = join(ROOT, folder);
-  const hash = createHash("sha256").update(version);
+  const hash = createHash("sha256").update(main === "." ? version : version + main);
   for (const name of readdirSync(source).sort()) hash.update(name).update(readFileSync(join(source, name)));
   const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "muon");
   const binary = join(cache, `go-${hash.digest("hex").slice(0, 16)}`);
@@ -54,7 +55,7 @@ export function buildGo(folder: string): string {
   const work = mkdtempSync(join(cache, "build-"));
   try {
     cpSync(source, work, { recursive: true });
-    execFileSync("go", ["build", "-trimpath", "-o", "program", "."], {
+    execFileSync("go", ["build", "-trimpath", "-o", "program", main], {
       cwd: work,
       env: { ...process.env, GOFLAGS: "-mod=mod -buildvcs=false" },
       encoding: "utf8",

@@ -239,7 +239,7 @@ describe("Go Micro v5.12.0", { skip: withoutGo }, () => {
       assert.equal(unary.code, 501);
     });
 
-    test("calls with protobuf, which is bytes to muon", async () => {
+    test("calls with protobuf", async () => {
       const call = (method: string, contentType: string) =>
         go.do<Answer>({
           do: "callProto",
@@ -256,8 +256,7 @@ describe("Go Micro v5.12.0", { skip: withoutGo }, () => {
         // It takes an object.
         const misfit = (await call("Hello", contentType)).error!;
         assert.equal(misfit.code, 400);
-        assert.ok(misfit.detail.includes(`Called with ${contentType}, Greeter.Hello`), misfit.detail);
-        assert.match(misfit.detail, /client\.ContentType\("application\/json"\)/);
+        assert.match(misfit.detail, /other field numbers.*application\/json/);
         const unknown = (await call("Nope", contentType)).error!;
         assert.deepEqual([unknown.code, /Greeter\.Nope/.test(unknown.detail)], [404, true]);
       }

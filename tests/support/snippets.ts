@@ -37,3 +37,12 @@ export function snippetsOf(markdown: string): Snippet[] {
   }
   return found;
 }
+
+/** Returns all code blocks of a page. A block whose first line is a comment with a path is that file. */
+export function blocksOf(markdown: string): { language: string; code: string; path: string | undefined }[] {
+  return [...markdown.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)].map(([, language = "", code = ""]) => ({
+    language,
+    code,
+    path: /^(?:\/\/|#) ([\w/.]+\.\w+)\n/.exec(code)?.[1],
+  }));
+}

@@ -16,7 +16,7 @@ import type { TimerWheel } from "../../util/timer_wheel.ts";
 import { TRACEPARENT } from "../../model/trace.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import type { CallHandler, ServedProtocol } from "../transport.ts";
-import { BYTES_TYPE, essence, JSON_TYPE, PROTOBUF_TYPE } from "./content_types.ts";
+import { BYTES_TYPE, essence, JSON_TYPE } from "./content_types.ts";
 import type { Envelope, EnvelopedCall } from "./envelope.ts";
 import { envelopeOf } from "./envelopes.ts";
 import { writeError } from "./errors.ts";
@@ -290,14 +290,10 @@ function explained(
   },
 ): MuonError {
   const { id, code, detail, details } = error;
-  const bytes = contentType === PROTOBUF_TYPE || contentType === BYTES_TYPE;
-  if (!bytes || !details?.some((one) => one.type === "muon.Issues")) return error;
+  if (contentType !== BYTES_TYPE || !details?.some((one) => one.type === "muon.Issues")) return error;
   return new MuonError(
     error.status,
-    `${detail}. Called with ${type}, ${endpoint} was given its input as bytes` +
-      `${
-        contentType === PROTOBUF_TYPE ? ", since muon knows no protobuf schemas" : ""
-      }: if it takes none, call it ` +
+    `${detail}. Called with ${type}, ${endpoint} was given its input as bytes: if it takes none, call it ` +
       `with ${JSON_TYPE}, in Go client.NewClient(client.ContentType("${JSON_TYPE}"))`,
     { id, code, details },
   );

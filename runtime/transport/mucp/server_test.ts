@@ -242,14 +242,14 @@ describe("the mucp server", () => {
         ),
       );
     const issues = [{ type: "muon.Issues", value: [] }];
-    const { id, code, detail } = await ask("application/protobuf", issues);
+    const { id, code, detail } = await ask("application/octet-stream", issues);
     assert.deepEqual([id, code], ["greeter", 400]);
     assert.match(
       detail,
-      /^The input does not fit\. Called with application\/protobuf, Greeter\.Hello .*bytes.*ContentType\("application\/json"\)/,
+      /^The input does not fit\. Called with application\/octet-stream, Greeter\.Hello .*bytes.*ContentType\("application\/json"\)/,
     );
     assert.equal((await ask("application/json", issues)).detail, "The input does not fit");
-    assert.equal((await ask("application/protobuf", [])).detail, "The input does not fit");
+    assert.equal((await ask("application/octet-stream", [])).detail, "The input does not fit");
   });
 
   test("the mucp server rejects streams, events and requests that are too large", async () => {

@@ -1,0 +1,147 @@
+/** The real grpcurl against muon, and the guide docs/guides/protobuf.md from an empty folder. Building grpcurl takes minutes. */
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { copyFile, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { delimiter, dirname, join } from "node:path";
+import process from "node:process";
+import { after, before, describe, test } from "node:test";
+import { promisify } from "node:util";
+import { freePort } from "../../bench/peers/peer.ts";
+import { createService, SILENT } from "../../mod.ts";
+import { binaryOf, currentRuntime, ROOT } from "../../tools/runtimes.ts";
+import { Ledger } from "../fixtures/ledger.ts";
+import { MirrorService } from "../fixtures/proto/fields_muon.ts";
+import { ProtoShop } from "../fixtures/proto_shop.ts";
+import { spawnOn } from "../processes.ts";
+import { blocksOf } from "../support/snippets.ts";
+import { buildGo, withoutGo } from "./go.ts";
+
+const exec = promisify(execFile);
+
+describe("grpcurl", { skip: withoutGo }, () => {
+  const service = createService({ registry: "memory", log: SILENT })
+    .handle(ProtoShop).handle(Ledger).handle(MirrorService, { reflect: (fields) => fields });
+  let binary: string;
+  let folder: string;
+
+  before(async () => {
+    binary = buildGo("tests/interop/grpcurl", "github.com/fullstorydev/grpcurl/cmd/grpcurl");
+    folder = await mkdtemp(join(tmpdir(), "muon-grpcurl-"));
+    await service.start();
+  });
+  after(async () => {
+    await service.stop();
+    await rm(folder, { recursive: true, force: true });
+  });
+
+  const grpcurl = async (flags: readonly string[], ...words: string[]) =>
+    (await exec(binary, ["-plaintext", ...flags, service.address!, ...words])).stdout;
+
+  async function call(
+    method: string,
+    inputs: readonly unknown[],
+    flags: readonly string[] = [],
+  ): Promise<unknown> {
+    const printed = await grpcurl(
+      [...flags, "-d", inputs.map((one) => JSON.stringify(one)).join(" ")],
+      method,
+    );
+    return JSON.parse(`[${printed.replaceAll("\n{", ",{")}]`);
+  }
+
+  test("grpcurl describes every service", async () => {
+    const described = await grpcurl([], "describe");
+    assert.equal(described.match(/ is a service:/g)?.length, 6);
+    assert.match(described, /rpc Haggle \( stream \.acme\.shop\.v1\.Offer \)/);
+    assert.match(
+      await grpcurl([], "describe", "acme.user_ledger.BookRequest"),
+      /map<string, double> tax_rates/,
+    );
+    await assert.rejects(grpcurl([], "describe", "acme.Missing"), /Symbol not found/);
+  });
+
+  test("grpcurl makes all four kinds of calls, and shows errors", async () => {
+    const shop = (method: string, ...inputs: unknown[]) => call(`acme.shop.v1.Shop/${method}`, inputs);
+    assert.deepEqual(await shop("GetItem", { id: 5 }), [{ id: "5", name: "thing", euros: 1.5 }]);
+    assert.deepEqual(await shop("Watch", { id: 5 }), [{ id: "5" }, { id: "6" }]);
+    assert.deepEqual(await shop("Upload", {}, {}), [{ count: 2 }]);
+    assert.deepEqual(await shop("Haggle", { euros: 4 }, { euros: 2 }), [{ euros: 2 }, { euros: 1 }]);
+    await assert.rejects(shop("GetItem", { id: 404 }), /Code: NotFound\s+Message: no such item/);
+  });
+
+  test("grpcurl calls a service whose file has no package", async () => {
+    const fields = { oneSint64: "-5", manyLevel: ["LEVEL_LOW"], byBool: { true: "1" }, chosenString: "" };
+    assert.deepEqual(await call("Mirror/Reflect", [fields]), [fields]);
+  });
+
+  test("grpcurl calls a zod service by reflection, with the file of muon proto, and with its own export", async () => {
+    await grpcurl(["-proto-out-dir", folder], "describe", "acme.user_ledger.UserLedger");
+    const entry = { id: "7", count: 2, "2nd-note": "a", taxRates: { de: 0.19 }, account: { name: "a" } };
+    const printed = ["-import-path", join(ROOT, "tests", "fixtures"), "-proto", "ledger.proto"];
+    for (const flags of [[], printed, ["-import-path", folder, "-proto", "muon/acme.user_ledger.proto"]]) {
+      const ledger = (method: string, input: unknown) =>
+        call(`acme.user_ledger.UserLedger/${method}`, [input], flags);
+      assert.deepEqual(await ledger("Book", entry), [entry]);
+      assert.deepEqual(await ledger("Count", { value: 2 }), [{ value: "1" }, { value: "2" }]);
+    }
+  });
+
+  test("grpc-go's health client, which Kubernetes' probe uses, gets the status", async () => {
+    const probe = buildGo("tests/interop/grpcurl");
+    for (const name of ["", "acme.shop.v1.Shop"]) {
+      assert.equal((await exec(probe, [service.address!, name])).stdout, "SERVING\n");
+    }
+    await assert.rejects(exec(probe, [service.address!, "other"]), /code = NotFound/);
+  });
+
+  test("the guide leads from an empty folder to the output that it shows", async () => {
+    const [home, cwd, bin] = [join(folder, "muon"), join(folder, "app"), join(folder, "bin")];
+    for (const path of [home, cwd, bin]) await mkdir(path);
+    await symlink(binary, join(bin, "grpcurl"));
+    await symlink(binaryOf("node"), join(bin, "node"));
+    await copyFile(join(ROOT, "package.json"), join(home, "package.json"));
+    await using build = spawnOn("deno", "tools/build.ts", { args: [join(home, "dist")] });
+    assert.equal(await build.exited, 0, build.stdout);
+    await exec("npm", ["pack", "--ignore-scripts"], { cwd: home });
+
+    const env = {
+      PATH: [bin, ...process.env.PATH!.split(delimiter).filter((path) => !path.startsWith(ROOT))].join(
+        delimiter,
+      ),
+      MUON_REGISTRY_ADDRESS: join(folder, "registry"),
+      TSX_TSCONFIG_PATH: join(cwd, "tsconfig.json"),
+    };
+    const shell = (command: string) =>
+      exec("sh", ["-c", command], { cwd, env: { ...process.env, ...env } })
+        .then(({ stdout }) => stdout, ({ stdout, stderr }) => assert.fail(`${command}\n${stdout}${stderr}`));
+    let page = await readFile(join(ROOT, "docs", "guides", "protobuf.md"), "utf8");
+    for (const port of ["50051", "50052"]) page = page.replaceAll(port, String(await freePort()));
+
+    await using servers = new AsyncDisposableStack();
+    const runLine = async (line: string) => {
+      // The services run on the runtime of this test.
+      const [script, ...args] = /^npx tsx (.*) &$/.exec(line)?.[1]?.split(" ") ?? [];
+      if (script === undefined) await shell(line);
+      else {await servers.use(spawnOn(currentRuntime(), join(cwd, script), { args, cwd, env })).ready(
+          /muon: /,
+        );}
+    };
+    let compared = 0;
+    for (const { language, code, path } of blocksOf(page)) {
+      if (path !== undefined) {
+        await mkdir(dirname(join(cwd, path)), { recursive: true });
+        await writeFile(join(cwd, path), code);
+      }
+      for (const line of language === "sh" ? code.trim().split("\n") : []) await runLine(line);
+      for (const step of language === "console" ? code.split(/^\$ /m).slice(1) : []) {
+        const [command = "", ...output] = step.split("\n");
+        assert.equal(await shell(command), output.join("\n"));
+        compared++;
+      }
+    }
+    assert.ok(compared >= 10);
+    // Also checks the declarations that the plugin wrote.
+    await shell("npx tsc");
+  });
+});
