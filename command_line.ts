@@ -7,9 +7,9 @@
 
 import { BUILT_IN, system as systemOfRuntime } from "./preset.ts";
 import { asVariables } from "./runtime/config/command_line.ts";
-import { readSettings, withSettings } from "./runtime/config/flags.ts";
+import { readOwnFlags, readSettings, withSettings } from "./runtime/config/flags.ts";
 import type { OwnFlags, OwnFlagValues } from "./runtime/model/custom_flags.ts";
-import type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
+import { type MeshOptions, SERVICE_DEFAULTS, type ServiceOptions } from "./runtime/config/options.ts";
 import type { Broker } from "./runtime/broker/broker.ts";
 import type { Registry } from "./runtime/registry/registry.ts";
 import type { Decision } from "./runtime/model/selection.ts";
@@ -18,7 +18,18 @@ import type { Mesh } from "./runtime/service/mesh.ts";
 import { openRegistry } from "./runtime/service/part_factory.ts";
 import { PluginCatalog } from "./runtime/config/plugin_catalog.ts";
 import type { Service } from "./runtime/service/service.ts";
+import type { ServiceRecord } from "./runtime/model/record.ts";
+import { loggerFor } from "./runtime/system/log.ts";
 import type { System } from "./runtime/system/platform.ts";
+
+/** Options that override the command line. `undefined` restores the default. */
+export type ServiceOverrides = { readonly [K in keyof ServiceOptions]?: ServiceOptions[K] | undefined };
+
+/** A service that a command runs. */
+export interface CommandService extends Service {
+  /** Its broker, from the start on. */
+  readonly broker: Broker;
+}
 
 /** A command line that was read. Disposing it closes what was opened. */
 export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposable {
@@ -32,6 +43,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   readonly variables: Readonly<Record<string, string>>;
   /** The options that flags, variables and the config file set. */
   readonly options: ServiceOptions;
+  /** The value of `--enable_tls`, if it is set. */
+  readonly tlsEnabled?: boolean | undefined;
   /** What overrides what, and what was given without effect. */
   readonly notes: readonly string[];
   /** Clock, random numbers and the machine. */
@@ -59,7 +72,24 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
    *
    * @param options Beat what the command line says.
    */
-  service(options: ServiceOptions): Promise<Service>;
+  service(options: ServiceOverrides): Promise<CommandService>;
+  /**
+   * Registers a record, and renews it until the result is disposed.
+   *
+   * @throws {MuonError} If the registry does not accept it.
+   */
+  keepRegistered(record: ServiceRecord): Promise<AsyncDisposable>;
+  /**
+   * Reads the command line of a command that runs within this one, with the same registry and mesh. It accepts only the
+   * command's own flags and `--register_ttl`.
+   *
+   * @param options `flags`: the command's own. `service`: options of the services that it creates.
+   * @throws {UsageError} If a flag is unknown or a value is wrong.
+   */
+  nested<const G extends OwnFlags>(
+    args: readonly string[],
+    options: { readonly flags: G; readonly service: ServiceOverrides },
+  ): CommandLine<G>;
 }
 
 /**
@@ -67,7 +97,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
  *
  * @param args Its words, without the command's name.
  * @param options `flags`: the command's own. `serviceFlags`: names of muon's flags for services that it knows beside those
- * of a mesh. `code`: options for where nothing is said. `system`: time, chance and the machine.
+ * of a mesh. `ownVariables`: matches its own flags that variables set, too.
+ * `code`: options for where nothing is said. `system`: time, chance and the machine.
  * @throws {UsageError} That names the flag, variable or file, and what it must be.
  *
  * @example
@@ -78,9 +109,10 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
  */
 export async function readCommandLine<const F extends OwnFlags>(
   args: readonly string[],
-  { flags, serviceFlags = [], code = {}, system: given }: {
+  { flags, serviceFlags = [], ownVariables, code = {}, system: given }: {
     readonly flags: F;
     readonly serviceFlags?: readonly string[];
+    readonly ownVariables?: RegExp;
     readonly code?: MeshOptions;
     readonly system?: System;
   },
@@ -97,6 +129,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     scope: "mesh",
     serviceFlags,
     own: flags,
+    ownVariables,
     words: true,
     catalog,
     code,
@@ -114,12 +147,33 @@ export async function readCommandLine<const F extends OwnFlags>(
     opened.unshift(made);
     return made;
   };
-  return {
+  /** Creates services, and stops them together with the other parts. */
+  const owner = (parts: AsyncDisposable[], defaults: ServiceOverrides) => ({
+    async service(given: ServiceOverrides) {
+      const [{ assembler }, { ServiceCore }] = await Promise.all([
+        import("./assembler.ts"),
+        import("./runtime/service/service_core.ts"),
+      ]);
+      // The address on the command line belongs to the registry on the command line.
+      const own = { ...defaults, ...("registry" in given ? { registryAddress: undefined } : {}), ...given };
+      const service = new ServiceCore(assembler, { ...code, system, ...own } as ServiceOptions, {
+        ...settings,
+        options: Object.fromEntries(Object.entries(settings.options).filter(([name]) => !(name in own))),
+      });
+      parts.unshift(service);
+      return service;
+    },
+    async [Symbol.asyncDispose]() {
+      for (const part of parts.splice(0)) await part[Symbol.asyncDispose]();
+    },
+  });
+  const line: CommandLine<F> = {
     flags: settings.own as OwnFlagValues<F>,
     words: settings.words,
     afterDashes: args.includes("--") ? args.slice(args.indexOf("--") + 1) : [],
     variables: asVariables(args),
     options,
+    tlsEnabled: settings.tls.enabled,
     notes: settings.notes,
     system,
     setting: (name) => settings.resources.setting(name)?.value,
@@ -136,29 +190,45 @@ export async function readCommandLine<const F extends OwnFlags>(
       const { PROOF, UserKey } = await import("./runtime/system/user_key.ts");
       return { [PROOF]: await new UserKey(system).proofFor(node) };
     },
-    async service(own) {
-      const [{ assembler }, { ServiceCore }] = await Promise.all([
-        import("./assembler.ts"),
-        import("./runtime/service/service_core.ts"),
-      ]);
-      const service = new ServiceCore(assembler, { ...code, system, ...own }, {
-        ...settings,
-        options: Object.fromEntries(Object.entries(settings.options).filter(([name]) => !(name in own))),
+    async keepRegistered(record) {
+      const { Registration } = await import("./runtime/service/registration.ts");
+      const registration = new Registration({
+        registry: await line.registry(),
+        records: [record],
+        ttl: options.registerTtl ?? SERVICE_DEFAULTS.registerTtl,
+        interval: options.registerInterval ?? SERVICE_DEFAULTS.registerInterval,
+        clock: system.clock,
+        random: system.random,
+        log: loggerFor(system, { log: options.log, level: options.logLevel, format: options.logFormat }),
       });
-      opened.unshift(service);
-      return service;
+      await registration.start();
+      return { [Symbol.asyncDispose]: () => registration.stop(AbortSignal.abort()) };
     },
-    async [Symbol.asyncDispose]() {
-      for (const part of opened.splice(0)) await part[Symbol.asyncDispose]();
+    nested(args, { flags, service }) {
+      const own = { ...flags, register_ttl: { type: "duration", help: "" } } as const;
+      const { own: values, words } = readOwnFlags(args, { platform: system.platform, own, catalog });
+      const { register_ttl: registerTtl } = values;
+      return {
+        ...line,
+        ...owner([], service),
+        flags: values as OwnFlagValues<typeof flags>,
+        words,
+        afterDashes: [],
+        options: typeof registerTtl === "number" ? { ...options, registerTtl } : options,
+      };
     },
+    ...owner(opened, {}),
   };
+  return line;
 }
 
-export { isLoopback, parseAddress } from "./runtime/config/address.ts";
+export { advertisedAddress, isLoopback, parseAddress } from "./runtime/config/address.ts";
 export { asksForHelp, takesValue } from "./runtime/config/command_line.ts";
+export { FLAGS, seconds } from "./runtime/config/flag_table.ts";
+export { parseValue } from "./runtime/config/flag_values.ts";
 export { SERVICE_DEFAULTS } from "./runtime/config/options.ts";
 export { UsageError } from "./runtime/config/usage_error.ts";
-export { checkServiceName, endpointOf } from "./runtime/model/definition.ts";
+export { checkServiceName, endpointOf, handlerOf } from "./runtime/model/definition.ts";
 export { MuonError } from "./runtime/model/errors.ts";
 export { BROKER_SERVICE, parseRecord } from "./runtime/model/record.ts";
 export type { ResourceReport } from "./runtime/model/resource.ts";
@@ -171,6 +241,8 @@ export { formatDecision } from "./runtime/selector/decision.ts";
 export { listenTls } from "./runtime/service/tls.ts";
 export { type Clock, sleep } from "./runtime/system/clock.ts";
 export { StartError } from "./runtime/system/start_error.ts";
+export { pathOf, routeOf } from "./runtime/transport/http/paths.ts";
+export { iterateUntil, untilAborted } from "./runtime/util/async.ts";
 export { readJson } from "./runtime/util/json.ts";
 export { nearest } from "./runtime/util/suggest.ts";
 

@@ -15,6 +15,8 @@ export { type RouteMatch, RouteTable, sameRequests } from "./runtime/rest/route_
 export { Cors, pageHeaders, parseOrigin } from "./runtime/system/cors.ts";
 export type { BareAnswer, BareRequest, MessageSocket, RequestHead } from "./runtime/system/host.ts";
 export { pathOfUrl } from "./runtime/system/request_path.ts";
+export { encodeValue } from "./runtime/transport/header_values.ts";
+export { isTransport } from "./runtime/transport/http/headers.ts";
 export type { IncomingCall } from "./runtime/transport/transport.ts";
 export { isPromise, isStream } from "./runtime/util/async.ts";
 export { readBody } from "./runtime/util/body.ts";

@@ -264,7 +264,7 @@ export interface GuardedServer extends AsyncDisposable {
  * ```
  */
 export async function serveGuarded(
-  { system: { platform }, options }: Pick<CommandLine, "system" | "options">,
+  line: Pick<CommandLine, "system" | "options" | "tlsEnabled">,
   { address, fetch, answer, sockets, ...who }: GuardOptions & {
     readonly address: string;
     readonly fetch: (request: Request, peer: Peer) => Response | Promise<Response>;
@@ -276,36 +276,15 @@ export async function serveGuarded(
     };
   },
 ): Promise<GuardedServer> {
-  const { name, token, hosts = [], authenticates = false } = who;
-  const flag = `--${name}_address`;
-  const { hostname, port } = await checked(() => parseAddress(address, flag), `${flag} 127.0.0.1:8080`);
+  const { name, hosts = [] } = who;
+  const { platform } = line.system;
+  const { hostname, port, tls } = await checkListening(line, { ...who, address });
   const local = isLoopback(hostname);
-  const asksForCertificate = options.tls?.clientCa !== undefined;
-  // On loopback a certificate is for the calls that this process makes: browsers would not know it by that name.
-  const tls = local && !asksForCertificate ? undefined : listenTls(options.tls);
-  if (token !== undefined && token.length < SHORTEST_TOKEN) {
-    throw wrongUse(
-      `--${name}_token must have at least ${SHORTEST_TOKEN} characters`,
-      `--${name}_token $(openssl rand -hex 16)`,
-    );
-  }
-  if (!local && token === undefined && !asksForCertificate && !authenticates) {
-    throw wrongUse(
-      `Will not listen on ${address} without a token: everyone on that network could use it`,
-      `--${name}_token $(openssl rand -hex 16), or client certificates: --tls_client_ca_file`,
-    );
-  }
-  if (!local && tls === undefined && options.insecure !== true) {
-    throw wrongUse(
-      `Will not listen on ${address} without TLS: everyone on that network could read requests`,
-      "--tls_cert_file and --tls_key_file, or --insecure behind a proxy that ends TLS",
-    );
-  }
   const guard = new Guard({ ...who, local, hosts: local ? hosts : [platform.hostname, ...hosts] });
   const host = await platform.serve({ hostname, port, ...(tls === undefined ? {} : { tls }) }).catch(
     (cause) => {
       if (!(cause instanceof StartError)) throw cause;
-      throw new StartError(cause.message.replaceAll("--server_address", flag), { cause });
+      throw new StartError(cause.message.replaceAll("--server_address", `--${name}_address`), { cause });
     },
   );
   host.mount({
@@ -333,6 +312,50 @@ export async function serveGuarded(
     drain: (signal) => host.drain(signal),
     [Symbol.asyncDispose]: () => host[Symbol.asyncDispose](),
   };
+}
+
+/**
+ * Checks that a server may listen on an address, and returns how it does.
+ *
+ * @throws {CommandError} As {@link serveGuarded}.
+ */
+export async function checkListening(
+  { options, tlsEnabled: enabled }: Pick<CommandLine, "options" | "tlsEnabled">,
+  { name, address, token, authenticates = false }: GuardOptions & { readonly address: string },
+): Promise<{ readonly hostname: string; readonly port: number; readonly tls: ReturnType<typeof listenTls> }> {
+  const flag = `--${name}_address`;
+  const { hostname, port } = await checked(() => parseAddress(address, flag), `${flag} 127.0.0.1:8080`);
+  const local = isLoopback(hostname);
+  const asksForCertificate = options.tls?.clientCa !== undefined && enabled !== false;
+  if (enabled === true && options.tls?.cert === undefined) {
+    throw wrongUse(
+      "--enable_tls needs a certificate and its key",
+      "--tls_cert_file cert.pem --tls_key_file key.pem",
+    );
+  }
+  // On loopback a certificate is for the calls that this process makes: browsers would not know it by that name.
+  const tls = local && !asksForCertificate && enabled !== true
+    ? undefined
+    : await checked(() => listenTls(options.tls, { enabled }), "muon help flags");
+  if (token !== undefined && token.length < SHORTEST_TOKEN) {
+    throw wrongUse(
+      `--${name}_token must have at least ${SHORTEST_TOKEN} characters`,
+      `--${name}_token $(openssl rand -hex 16)`,
+    );
+  }
+  if (!local && token === undefined && !asksForCertificate && !authenticates) {
+    throw wrongUse(
+      `Will not listen on ${address} without a token: everyone on that network could use it`,
+      `--${name}_token $(openssl rand -hex 16), or client certificates: --tls_client_ca_file`,
+    );
+  }
+  if (!local && tls === undefined && options.insecure !== true) {
+    throw wrongUse(
+      `Will not listen on ${address} without TLS: everyone on that network could read requests`,
+      "--tls_cert_file and --tls_key_file, or --insecure behind a proxy that ends TLS",
+    );
+  }
+  return { hostname, port, tls };
 }
 
 function requestOf(head: RequestHead): GuardedRequest {

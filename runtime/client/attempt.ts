@@ -5,6 +5,7 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
+import { isDebug } from "../model/definition.ts";
 import { MuonError, ofCall } from "../model/errors.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { Node } from "../model/record.ts";
@@ -21,7 +22,7 @@ import { isStream, untilAborted } from "../util/async.ts";
 import { decodeAnswers, unreadable } from "./answers.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
-import { transportOfAddress } from "./direct_address.ts";
+import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
 import { encodeInput, pump } from "./inputs.ts";
 import type { Answers } from "./pending_call.ts";
 import { knowsAnother } from "./pick_node.ts";
@@ -106,7 +107,7 @@ export class Attempt implements ReplySink {
   /** The open connection to the node, if there is one. */
   get connection(): Connection | undefined {
     if (isNear(this.#pick)) return undefined;
-    return this.#plan.client.connections.open(this.node, this.#transport);
+    return this.#plan.client.connections.open(this.#peer, this.#transport);
   }
 
   /** Sends the input and returns the response. Connects to the node first, if necessary. */
@@ -185,6 +186,15 @@ export class Attempt implements ReplySink {
     );
   }
 
+  /** The node to connect to. A program behind `muon sidecar` has no `Debug` endpoints: its sidecar serves them. */
+  get #peer(): Node {
+    const { node } = this;
+    const { sidecar } = node.metadata;
+    return sidecar !== undefined && isDebug(this.#plan.target.endpoint) && /^wss?:/.test(sidecar)
+      ? pickOfAddress(sidecar, "muon.v1").candidate.node
+      : node;
+  }
+
   get #transport(): string | undefined {
     const { options } = this.#plan;
     return options?.transport ?? transportOfAddress(options?.address);
@@ -194,7 +204,7 @@ export class Attempt implements ReplySink {
     const { client: { connections }, options } = this.#plan;
     const { tried = [], signal } = this.#call;
     if (isNear(this.#pick)) return this.#pick.connection();
-    return connections.connect(this.node, {
+    return connections.connect(this.#peer, {
       name: this.#transport,
       signal,
       elsewhere: options?.address === undefined

@@ -105,7 +105,7 @@ export function parseLine(
     readonly platform: Platform;
     readonly options: {
       readonly own?: OwnFlags;
-      readonly catalog: PluginCatalog;
+      readonly catalog: Pick<PluginCatalog, "flags" | "names">;
       readonly words?: boolean;
     };
     readonly known: readonly string[];
@@ -136,7 +136,7 @@ export function parseLine(
       }
       const meant = didYouMean(`--${name}`, [...kinds.keys()].map((one) => `--${one}`));
       const [kind] = name.split("_");
-      const owner = meant === "" && CHOICE_KINDS.includes(kind as ChoiceKind)
+      const owner = meant === "" && kinds.has(kind!) && CHOICE_KINDS.includes(kind as ChoiceKind)
         ? ` If it belongs to a ${kind}, name that, too: --${kind} NAME ${written}.`
         : "";
       throw new UsageError(`Unknown flag ${written}${meant || "."}${owner} See --help`);

@@ -45,6 +45,8 @@ export interface Flag {
   readonly chosen?: boolean;
   /** Whether `connect` supports the flag, too. @default {false} */
   readonly mesh?: boolean;
+  /** Another variable that sets it: the spelling in the help text of early versions of Go Micro. */
+  readonly alias?: string;
   /** For a flag of Go Micro that has no effect in muon: the reason, for the log. */
   readonly unused?: string;
   /** Values of Go Micro that are accepted but have no effect, each with the reason for the log. */
@@ -217,8 +219,20 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: "Listen with TLS",
     initial: "true once certificate and key are given",
   },
-  tls_cert_file: { sets: "tlsCertFile", kind: "text", mesh: true, help: "File: certificate chain, PEM" },
-  tls_key_file: { sets: "tlsKeyFile", kind: "text", mesh: true, help: "File: its key, PEM" },
+  tls_cert_file: {
+    sets: "tlsCertFile",
+    alias: "MICRO_TLS_CERT_File",
+    kind: "text",
+    mesh: true,
+    help: "File: certificate chain, PEM",
+  },
+  tls_key_file: {
+    sets: "tlsKeyFile",
+    alias: "MICRO_TLS_KEY_File",
+    kind: "text",
+    mesh: true,
+    help: "File: its key, PEM",
+  },
   tls_ca_file: {
     sets: "tlsCaFile",
     kind: "text",

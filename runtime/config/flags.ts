@@ -35,6 +35,8 @@ export interface ReadOptions {
   readonly serviceFlags?: readonly string[];
   /** The user's own flags. @default {{}} */
   readonly own?: OwnFlags;
+  /** Matches the names of own flags that `MUON_*` and `MICRO_*` set, too. @default {none} */
+  readonly ownVariables?: RegExp | undefined;
   /** Plugins that can be chosen by name. */
   readonly catalog: PluginCatalog;
   /** Options passed in code. @default {{}} */
@@ -152,7 +154,9 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     ...(files ? { readTls } : {}),
     own: valuesOf(own, {
       line,
-      others: ({ env }) => env === undefined ? undefined : variable(variables, env),
+      others: ({ env }, name) =>
+        (options.ownVariables?.test(name) ? fromVariables(variables, name) : undefined) ??
+          (env === undefined ? undefined : variable(variables, env)),
     }),
     resources: resourceSettings({
       lookups: settingLookups({ own, line, file, variables, code: code.settings ?? {} }),
@@ -163,6 +167,28 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     words: line.words,
     notes,
   };
+}
+
+/**
+ * Reads a command line that may only have the flags in `own`. It reads no variable and no file, and loads no plugin, so
+ * the arguments may come from a stranger.
+ *
+ * @throws {UsageError} If a flag is unknown or a value is wrong.
+ */
+export function readOwnFlags(
+  args: readonly string[],
+  { platform, own, catalog: { names } }: {
+    readonly platform: Platform;
+    readonly own: OwnFlags;
+    readonly catalog: PluginCatalog;
+  },
+): Pick<Settings, "own" | "words"> {
+  const line = parseLine(args, {
+    platform,
+    known: [],
+    options: { own, catalog: { names, flags: new Map() }, words: true },
+  });
+  return { own: valuesOf(own, { line, others: () => undefined }), words: line.words };
 }
 
 /** Returns the options passed in code, overridden by the settings. */
@@ -243,8 +269,14 @@ function settingLookups({ own, line, file, variables, code }: {
 }
 
 function fromEnvironment(platform: Variables, name: string): Given | undefined {
-  const found = fromVariable(platform, "MUON_", name) ?? fromVariable(platform, "MICRO_", name);
+  const { alias } = FLAGS[name]!;
+  const found = fromVariables(platform, name) ??
+    (alias === undefined ? undefined : variable(platform, alias));
   return found === undefined ? undefined : given(FLAGS[name]!, found.value, found.from);
+}
+
+function fromVariables(platform: Variables, name: string): Written | undefined {
+  return fromVariable(platform, "MUON_", name) ?? fromVariable(platform, "MICRO_", name);
 }
 
 function fromVariable(platform: Variables, prefix: "MUON_" | "MICRO_", name: string): Written | undefined {
@@ -290,7 +322,7 @@ function pluginFlags({ variables, line, file }: {
       line,
       code: settings,
       others: ({ env }, name) =>
-        fromVariable(variables, "MUON_", name) ?? fromVariable(variables, "MICRO_", name) ??
+        fromVariables(variables, name) ??
           (env === undefined ? undefined : variable(variables, env)) ?? file?.get(name),
     });
     return { plugin, settings: { ...values, address: settings.address } };

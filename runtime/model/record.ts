@@ -34,6 +34,7 @@ export interface Node {
   /**
    * Metadata of the node. `muon` lists its protocols (`muon.v1,mucp,connect`), `protocol` is the one for Go Micro
    * (`mucp`), and `secure` is `true` or `false`. `public` is the URL of the port with the service's own routes.
+   * `sidecar` is the URL of the `muon sidecar` that responds to `Debug` calls for the node.
    */
   readonly metadata: Readonly<Record<string, string>>;
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { DeadLetters } from "../broker/broker.ts";
+import type { Broker, DeadLetters } from "../broker/broker.ts";
 import type {
   CallOptions,
   Client,
@@ -110,6 +110,11 @@ export class ServiceCore implements Service {
     const given = this.#options.registry;
     if (this.#life.parts === undefined && typeof given === "object" && !isConfigured(given)) return given;
     return this.#parts().components.registry;
+  }
+
+  /** The broker in use, from the start on. */
+  get broker(): Broker {
+    return this.#parts().components.broker;
   }
 
   get address(): string | undefined {

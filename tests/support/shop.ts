@@ -13,8 +13,7 @@ import { Orders } from "../../examples/shop/orders.ts";
 import { Payments } from "../../examples/shop/payments.ts";
 import { Users } from "../../examples/shop/users.ts";
 import { connect, createService, type Mesh, type MeshOptions, type Service } from "../../mod.ts";
-import type { Io } from "../../toolkit/cli/command.ts";
-import { main } from "../../toolkit/cli/main.ts";
+import { startMuon } from "./command.ts";
 
 /** A running shop. Disposing it stops everything. */
 export interface Shop extends AsyncDisposable {
@@ -61,24 +60,6 @@ export async function startShop(): Promise<Shop> {
  * @returns Where it is; disposing it ends the command.
  */
 export async function startWeb(code: MeshOptions): Promise<{ readonly url: string } & AsyncDisposable> {
-  const started = Promise.withResolvers<string>();
-  const end = new AbortController();
-  const io: Io = {
-    out: (text) => started.resolve(JSON.parse(text).url),
-    err: (text) => started.reject(new Error(text)),
-    json: true,
-    terminal: false,
-    width: Infinity,
-    colour: false,
-    signal: end.signal,
-    async *input() {},
-  };
-  const ended = main(["web", "--web_address", "127.0.0.1:0"], io, { code });
-  return {
-    url: await started.promise,
-    async [Symbol.asyncDispose]() {
-      end.abort(new Error("the test is over"));
-      await ended;
-    },
-  };
+  const muon = startMuon("web --web_address :0", { code });
+  return { url: await muon.printed(/http:\S+/), [Symbol.asyncDispose]: muon[Symbol.asyncDispose] };
 }

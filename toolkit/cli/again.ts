@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { CommandLine } from "../../command_line.ts";
+import { type CommandLine, sleep } from "../../command_line.ts";
 import type { Io } from "./command.ts";
 
 /** Time between two looks, in ms. */
@@ -31,12 +31,6 @@ export async function again(
     if (io.json) io.out(text);
     else if (io.terminal) io.out(`\x1b[H\x1b[2J${text}`);
     else io.out(round === 0 ? text : `\n${text}`);
-    await new Promise<void>((resolve, reject) => {
-      const timer = setTimeout(resolve, INTERVAL);
-      io.signal.addEventListener("abort", () => {
-        clearTimeout(timer);
-        reject(io.signal.reason);
-      }, { once: true });
-    });
+    await sleep(line.system.clock, INTERVAL, { signal: io.signal });
   }
 }

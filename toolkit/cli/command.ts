@@ -5,7 +5,7 @@
  */
 
 import type { CommandLine } from "../../command_line.ts";
-import type { OwnFlags } from "../../plugin.ts";
+import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord, Status } from "../../plugin.ts";
 
 /** Where a command writes, and how. */
 export interface Io {
@@ -30,12 +30,27 @@ export interface Io {
   endWithin?(time: number): void;
   /** Reads stdin. */
   input(): AsyncIterable<Uint8Array>;
+  /** Set if the command runs for a client of a sidecar or a person in a chat. It must not use files then. */
+  readonly guest?: {
+    /**
+     * Finds a method that the guest may call.
+     *
+     * @throws {CommandError} If there is none.
+     */
+    method(records: readonly ServiceRecord[], word: string): EndpointRecord;
+  };
 }
 
 /** Flags of every command. */
 export const COMMON_FLAGS = {
   json: { type: "boolean", help: "Print JSON" },
   timeout: { type: "duration", help: "Time for each call (default: 5s)" },
+} as const satisfies OwnFlags;
+
+/** Flags of the commands that can run at a sidecar. */
+export const PROXY_FLAGS = {
+  proxy_address: { type: "string", help: "Run the command at this muon sidecar: host:port or URL" },
+  proxy_token: { type: "string", help: "The token of that sidecar" },
 } as const satisfies OwnFlags;
 
 /** What one of a command's words is, so that completion can offer those that exist. */
@@ -61,8 +76,8 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   readonly logLevel?: "info" | "warn" | "error";
   /** What it opens. */
   readonly needs: "nothing" | "registry" | "mesh";
-  /** Whether it changes something, so that a bot or a page asks before it runs. @default {false} */
-  readonly changes?: boolean;
+  /** Whether it changes something, so that guests need `--allow_changes`. @default {false} */
+  readonly changes?: boolean | ((flags: OwnFlagValues<F>) => boolean);
   /**
    * Runs it.
    *
@@ -83,15 +98,23 @@ export class CommandError extends Error {
   readonly next: string;
   /** 2: the command line is wrong, and nothing was sent. */
   readonly exitCode: 1 | 2;
+  /** Its status in JSON. By default `invalid_argument` for the exit code 2, else `not_found`. */
+  readonly status: Status;
 
   /** @param how `exitCode` is 1 unless it says so. */
   constructor(
     message: string,
-    how: { readonly next: string; readonly exitCode?: 1 | 2; readonly cause?: unknown },
+    how: {
+      readonly next: string;
+      readonly exitCode?: 1 | 2;
+      readonly status?: Status;
+      readonly cause?: unknown;
+    },
   ) {
     super(message, { cause: how.cause });
     this.next = how.next;
     this.exitCode = how.exitCode ?? 1;
+    this.status = how.status ?? (this.exitCode === 2 ? "invalid_argument" : "not_found");
   }
 }
 
@@ -112,4 +135,17 @@ export async function checked<T>(action: () => T | Promise<T>, next: string): Pr
 /** An error in how a command was written. */
 export function wrongUse(message: string, next: string): CommandError {
   return new CommandError(message, { next, exitCode: 2 });
+}
+
+/** Rejects at Ctrl-C. A command that serves waits for it. */
+export function interrupted({ signal }: Pick<Io, "signal">): Promise<never> {
+  return new Promise((_, reject) => {
+    if (signal.aborted) reject(signal.reason);
+    else signal.addEventListener("abort", () => reject(signal.reason), { once: true });
+  });
+}
+
+/** Splits the value of a flag at its commas. */
+export function listOf(text: string | undefined): readonly string[] {
+  return (text ?? "").split(",").map((part) => part.trim()).filter((part) => part !== "");
 }

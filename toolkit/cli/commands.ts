@@ -14,41 +14,86 @@ export interface CommandEntry {
   readonly aliases: readonly string[];
   /** What it is for; `undefined`: the overview does not list it. */
   readonly group?: "Look" | "Use" | "Build" | "Serve" | "Registry";
+  /**
+   * Whether it can run at a sidecar or in a chat. It must not start programs, and may use files only through `input.ts`
+   * and `output_file.ts`.
+   *
+   * @default {false}
+   */
+  readonly remote?: boolean;
   /** Imports it. */
   load(): Promise<{ readonly default: Command }>;
 }
 
 /** All commands, in the order of the overview. */
 export const COMMANDS: readonly CommandEntry[] = [
-  { name: "list", group: "Look", aliases: ["services"], load: () => import("./commands/list.ts") },
-  { name: "get", group: "Look", aliases: ["describe"], load: () => import("./commands/get.ts") },
-  { name: "health", group: "Look", aliases: [], load: () => import("./commands/health.ts") },
-  { name: "stats", group: "Look", aliases: [], load: () => import("./commands/stats.ts") },
-  { name: "why", group: "Look", aliases: [], load: () => import("./commands/why.ts") },
-  { name: "trace", group: "Look", aliases: [], load: () => import("./commands/trace.ts") },
-  { name: "logs", group: "Look", aliases: [], load: () => import("./commands/logs.ts") },
-  { name: "doctor", group: "Look", aliases: [], load: () => import("./commands/doctor.ts") },
+  {
+    name: "list",
+    group: "Look",
+    aliases: ["services"],
+    remote: true,
+    load: () => import("./commands/list.ts"),
+  },
+  {
+    name: "get",
+    group: "Look",
+    aliases: ["describe"],
+    remote: true,
+    load: () => import("./commands/get.ts"),
+  },
+  { name: "health", group: "Look", aliases: [], remote: true, load: () => import("./commands/health.ts") },
+  { name: "stats", group: "Look", aliases: [], remote: true, load: () => import("./commands/stats.ts") },
+  { name: "why", group: "Look", aliases: [], remote: true, load: () => import("./commands/why.ts") },
+  { name: "trace", group: "Look", aliases: [], remote: true, load: () => import("./commands/trace.ts") },
+  { name: "logs", group: "Look", aliases: [], remote: true, load: () => import("./commands/logs.ts") },
+  { name: "doctor", group: "Look", aliases: [], remote: true, load: () => import("./commands/doctor.ts") },
   { name: "web", group: "Look", aliases: [], load: () => import("./commands/web.ts") },
-  { name: "call", group: "Use", aliases: ["query", "stream"], load: () => import("./commands/call.ts") },
-  { name: "publish", group: "Use", aliases: [], load: () => import("./commands/publish.ts") },
-  { name: "subscribe", group: "Use", aliases: [], load: () => import("./commands/subscribe.ts") },
-  { name: "events", group: "Use", aliases: [], load: () => import("./commands/events.ts") },
+  {
+    name: "call",
+    group: "Use",
+    aliases: ["query", "stream"],
+    remote: true,
+    load: () => import("./commands/call.ts"),
+  },
+  { name: "publish", group: "Use", aliases: [], remote: true, load: () => import("./commands/publish.ts") },
+  {
+    name: "subscribe",
+    group: "Use",
+    aliases: [],
+    remote: true,
+    load: () => import("./commands/subscribe.ts"),
+  },
+  { name: "events", group: "Use", aliases: [], remote: true, load: () => import("./commands/events.ts") },
   { name: "config", group: "Use", aliases: [], load: () => import("./commands/config.ts") },
   { name: "token", group: "Use", aliases: [], load: () => import("./commands/token.ts") },
   { name: "new", group: "Build", aliases: [], load: () => import("./commands/new.ts") },
   { name: "dev", group: "Build", aliases: ["run"], load: () => import("./commands/dev.ts") },
-  { name: "types", group: "Build", aliases: [], load: () => import("./commands/types.ts") },
-  { name: "openapi", group: "Build", aliases: [], load: () => import("./commands/openapi.ts") },
+  { name: "types", group: "Build", aliases: [], remote: true, load: () => import("./commands/types.ts") },
+  { name: "openapi", group: "Build", aliases: [], remote: true, load: () => import("./commands/openapi.ts") },
   { name: "gen", group: "Build", aliases: [], load: () => import("./commands/gen.ts") },
   { name: "proto", group: "Build", aliases: [], load: () => import("./commands/proto.ts") },
   { name: "check", group: "Build", aliases: [], load: () => import("./commands/check.ts") },
   { name: "api", group: "Serve", aliases: [], load: () => import("./commands/api.ts") },
+  { name: "sidecar", group: "Serve", aliases: [], load: () => import("./commands/sidecar.ts") },
+  { name: "bot", group: "Serve", aliases: [], load: () => import("./commands/bot.ts") },
   { name: "mcp", group: "Serve", aliases: [], load: () => import("./commands/mcp.ts") },
   { name: "os", group: "Serve", aliases: [], load: () => import("./commands/os.ts") },
-  { name: "register", group: "Registry", aliases: [], load: () => import("./commands/register.ts") },
-  { name: "deregister", group: "Registry", aliases: [], load: () => import("./commands/deregister.ts") },
+  {
+    name: "register",
+    group: "Registry",
+    aliases: [],
+    remote: true,
+    load: () => import("./commands/register.ts"),
+  },
+  {
+    name: "deregister",
+    group: "Registry",
+    aliases: [],
+    remote: true,
+    load: () => import("./commands/deregister.ts"),
+  },
   { name: "completion", aliases: [], load: () => import("./commands/completion.ts") },
-  { name: "help", aliases: [], load: () => import("./commands/help.ts") },
+  { name: "help", aliases: ["h"], load: () => import("./commands/help.ts") },
   { name: "version", aliases: [], load: () => import("./commands/version.ts") },
 ];
 

@@ -5,7 +5,9 @@
  */
 
 import { MuonError, StartError, UsageError } from "../../command_line.ts";
+import type { Status } from "../../plugin.ts";
 import { CommandError, type Io } from "./command.ts";
+import { memberOfEndpoint } from "./services.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";
 
@@ -17,6 +19,8 @@ export interface Failure {
   readonly next: string;
   /** 2: the command line, a variable or a file is wrong, and nothing was sent. */
   readonly exitCode: 1 | 2;
+  /** Its status, if it is not the error of a call. @default {"internal"} */
+  readonly status?: Status;
   /** The error of a call, if it is one. */
   readonly error?: MuonError;
 }
@@ -28,27 +32,28 @@ export interface Failure {
  */
 export function failureOf(thrown: unknown): Failure | undefined {
   if (thrown instanceof CommandError) {
-    const { message: detail, next, exitCode } = thrown;
-    return { detail, next, exitCode };
+    const { message: detail, next, exitCode, status } = thrown;
+    return { detail, next, exitCode, status };
   }
   if (thrown instanceof UsageError) {
-    return { detail: thrown.message.replace(/ See --help$/, ""), next: "muon help flags", exitCode: 2 };
+    return {
+      detail: thrown.message.replace(/ See --help$/, ""),
+      next: "muon help flags",
+      exitCode: 2,
+      status: "invalid_argument",
+    };
   }
   if (thrown instanceof StartError) {
-    return { detail: thrown.message, next: "muon help flags", exitCode: 1 };
+    return { detail: thrown.message, next: "muon help flags", exitCode: 1, status: "unavailable" };
   }
   if (!(thrown instanceof MuonError)) return undefined;
   return { detail: thrown.detail, next: nextOf(thrown), exitCode: 1, error: thrown };
 }
 
-function nextOf({ id, status, where: { service, endpoint, node, address } }: MuonError): string {
+function nextOf({ id, status, where: { service, endpoint } }: MuonError): string {
   if (id === "muon.registry") return "muon doctor";
   if (service === undefined) return status === "unavailable" ? "muon doctor" : "muon help";
-  const member = endpoint?.slice(endpoint.indexOf(".") + 1).replace(
-    /^[A-Z](?![A-Z])/,
-    (letter) => letter.toLowerCase(),
-  );
-  const method = member === undefined ? service : `${service} ${member}`;
+  const method = endpoint === undefined ? service : `${service} ${memberOfEndpoint(endpoint)}`;
   switch (status) {
     case "unavailable":
       return `muon health ${service}`;
@@ -59,7 +64,7 @@ function nextOf({ id, status, where: { service, endpoint, node, address } }: Muo
     case "internal":
     case "unknown":
     case "data_loss":
-      return `the log of ${node ?? service}${address === undefined ? "" : ` at ${address}`} says why`;
+      return `muon logs ${service} --level warn`;
     case "unauthenticated":
     case "permission_denied":
       return "say who you are: --metadata authorization='Bearer …', or a certificate by --tls_cert_file";
@@ -69,12 +74,10 @@ function nextOf({ id, status, where: { service, endpoint, node, address } }: Muo
 }
 
 /** Writes an error to stderr: for people, or as one JSON object. */
-export function writeFailure(io: Io, { detail, next, exitCode, error }: Failure): void {
+export function writeFailure(io: Io, { detail, next, status = "internal", error }: Failure): void {
   if (io.json) {
     const fields = error === undefined
-      ? exitCode === 2
-        ? { id: "muon", code: 400, detail, status: "invalid_argument" }
-        : { id: "muon", code: 404, detail, status: "not_found" }
+      ? { id: "muon", code: new MuonError(status, detail).code, detail, status }
       : {
         id: error.id,
         code: error.code,
@@ -88,4 +91,9 @@ export function writeFailure(io: Io, { detail, next, exitCode, error }: Failure)
   const { red, dim } = styleOf(io);
   const lines = detail.split("\n").map(clean).join("\n       ");
   io.err(`${red("error")}  ${lines}\n${dim(`    → ${clean(next)}`)}\n`);
+}
+
+/** Writes an unexpected error with its stack, for a server that keeps running. */
+export function reportBug(io: Pick<Io, "err">, error: unknown): void {
+  io.err(`${error instanceof Error ? error.stack : String(error)}\n`);
 }

@@ -29,7 +29,7 @@ const PAIR = /^([A-Za-z_$][\w$.-]*)(:?)=(.*)$/s;
  */
 export async function readInput(
   words: readonly string[],
-  { io, type }: { readonly io: Pick<Io, "input">; readonly type?: ValueRecord | null | undefined },
+  { io, type }: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): Promise<unknown> {
   if (words.length === 0) return undefined;
   const [first = ""] = words;
@@ -38,11 +38,8 @@ export async function readInput(
     return text.trim() === "" ? undefined : json(text, "stdin");
   }
   if (words.length === 1 && first.startsWith("@")) {
-    const path = first.slice(1);
-    const text = await readFile(path, "utf8").catch((cause: Error) => {
-      throw wrongUse(`Cannot read ${path}: ${cause.message}`, FORMS);
-    });
-    return json(text.replace(/^\ufeff/, ""), path);
+    if (io.guest !== undefined) throw wrongUse("Files cannot be read here", "write the input as JSON");
+    return json(await readInputFile(first.slice(1)), first.slice(1));
   }
   const pairs = words.map((word) => PAIR.exec(word));
   if (pairs.every((pair) => pair !== null)) return object(pairs, type);
@@ -55,7 +52,7 @@ export async function readInput(
 /** The input of a method that takes a stream: stdin, one JSON value a line; or the items of a list; or one value. */
 export async function* readItems(
   words: readonly string[],
-  how: { readonly io: Pick<Io, "input">; readonly type?: ValueRecord | null | undefined },
+  how: { readonly io: Pick<Io, "input" | "guest">; readonly type?: ValueRecord | null | undefined },
 ): AsyncIterable<unknown> {
   const [first = "-"] = words;
   if (first === "-") return yield* readLines(how.io);
@@ -64,21 +61,36 @@ export async function* readItems(
   else yield input;
 }
 
-async function* readLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
+/**
+ * Reads the file of `@FILE`.
+ *
+ * @throws {CommandError} If it cannot be read.
+ */
+export async function readInputFile(path: string): Promise<string> {
+  const text = await readFile(path, "utf8").catch((cause: NodeJS.ErrnoException) => {
+    throw wrongUse(`Cannot read ${path}: ${cause.code}`, FORMS);
+  });
+  return text.replace(/^\ufeff/, "");
+}
+
+/** Splits UTF-8 into lines. */
+export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
   const decoder = new TextDecoder();
   let rest = "";
-  let number = 0;
-  const parse = (line: string) => json(line, `line ${number} of stdin`);
-  for await (const chunk of io.input()) {
+  for await (const chunk of chunks) {
     const lines = (rest + decoder.decode(chunk, { stream: true })).split("\n");
     rest = lines.pop()!;
-    for (const line of lines) {
-      number++;
-      if (line.trim() !== "") yield parse(line);
-    }
+    yield* lines;
   }
-  number++;
-  if (rest.trim() !== "") yield parse(rest);
+  if (rest !== "") yield rest;
+}
+
+async function* readLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
+  let number = 0;
+  for await (const line of linesOf(io.input())) {
+    number++;
+    if (line.trim() !== "") yield json(line, `line ${number} of stdin`);
+  }
 }
 
 function object(
@@ -121,7 +133,8 @@ function json(text: string, from = "The input", { typed = from === "The input" }
   }
 }
 
-async function textOf(chunks: AsyncIterable<Uint8Array>): Promise<string> {
+/** Reads UTF-8 to its end. */
+export async function textOf(chunks: AsyncIterable<Uint8Array>): Promise<string> {
   const decoder = new TextDecoder();
   let text = "";
   for await (const chunk of chunks) text += decoder.decode(chunk, { stream: true });

@@ -4,12 +4,13 @@
  * @module
  */
 
-import { asksForHelp, nearest, readCommandLine, takesValue } from "../../command_line.ts";
+import { asksForHelp, type CommandLine, nearest, readCommandLine, takesValue } from "../../command_line.ts";
 import type { MeshOptions } from "../../mod.ts";
-import type { System } from "../../plugin.ts";
-import { COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
+import type { OwnFlags, System } from "../../plugin.ts";
+import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
 import { failureOf, writeFailure } from "./errors.ts";
+import { globalTakesValue, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
 
 /** How {@link main} runs. */
 export interface MainOptions {
@@ -21,6 +22,8 @@ export interface MainOptions {
 
 /** How long what was opened has to close, in ms: a process that is asked for one answer is not to hang after it. */
 const CLOSING = 1_000;
+/** Flags of commands that `MUON_*` and `MICRO_*` set, too: those that configure a server. */
+const VARIABLES = /^(?:api|web|sidecar|healthcheck|proxy|mcp|bot|slack|discord|enable)_/;
 
 /**
  * Runs one command.
@@ -57,7 +60,15 @@ async function runCommand(args: readonly string[], io: Io, options: MainOptions)
     }
     if (asksForHelp(args)) return await run(findCommand("help")!, [], io, options);
     const { overview } = await import("./overview.ts");
-    return await withLine(rest, { flags: COMMON_FLAGS, ...options }, (line) => overview(io, line));
+    const flags = { ...COMMON_FLAGS, ...PROXY_FLAGS };
+    return await withLine(
+      rest,
+      { flags, ...options },
+      (line) =>
+        line.flags.proxy_address === undefined
+          ? overview(io, line)
+          : run(findCommand("list")!, rest, io, options),
+    );
   }
   if (asksForHelp(rest)) return await run(findCommand("help")!, [entry.name], io, options);
   return await run(entry, rest, io, options);
@@ -70,24 +81,41 @@ async function run(
   options: MainOptions,
 ): Promise<number> {
   const { default: command } = await entry.load();
-  const { flags, serviceFlags = [], logLevel = "error" } = command;
+  const { name, remote = false } = entry;
+  const { serviceFlags = [], logLevel = "error" } = command;
+  const own = { ...COMMON_FLAGS, ...command.flags };
+  const flags = remote ? { ...own, ...PROXY_FLAGS } : own;
+  const known = { name, flags: [...Object.keys(flags), ...serviceFlags] };
+  const { rest, notes } = withoutUnusedFlags(args, known);
   return await withLine(
-    args,
-    { flags: { ...COMMON_FLAGS, ...flags }, serviceFlags, ...options, code: { logLevel, ...options.code } },
-    (line) => command.run(io, line),
+    rest,
+    { flags, serviceFlags, ...options, code: { logLevel, ...options.code } },
+    async (line) => {
+      const variables = command.needs === "nothing" ? [] : unusedVariables(line.system.platform, known);
+      for (const note of [...notes, ...variables]) io.err(`${io.json ? JSON.stringify({ note }) : note}\n`);
+      if (!hasProxy(line)) return await command.run(io, line);
+      const { runAtProxy } = await import("./proxy.ts");
+      return await runAtProxy(io, line, { name, flags: own });
+    },
   );
 }
 
-type Line = Awaited<ReturnType<typeof readCommandLine<typeof COMMON_FLAGS>>>;
+function hasProxy(line: CommandLine): line is CommandLine<typeof PROXY_FLAGS> {
+  return line.flags.proxy_address !== undefined;
+}
 
-async function withLine(
+async function withLine<F extends OwnFlags>(
   args: readonly string[],
   { code, ...options }:
-    & { readonly flags: typeof COMMON_FLAGS; readonly serviceFlags?: readonly string[] }
+    & { readonly flags: F; readonly serviceFlags?: readonly string[] }
     & MainOptions,
-  action: (line: Line) => Promise<number>,
+  action: (line: CommandLine<F>) => Promise<number>,
 ): Promise<number> {
-  const line = await readCommandLine(args, { ...options, code: { logLevel: "error", ...code } });
+  const line = await readCommandLine(args, {
+    ...options,
+    ownVariables: VARIABLES,
+    code: { logLevel: "error", ...code },
+  });
   try {
     return await action(line);
   } finally {
@@ -128,7 +156,8 @@ function hasValue(flag: string, rest: readonly string[]): boolean {
   if (common !== undefined) return common.type !== "boolean";
   const isCommand = (word = "") => word === "registry" || findCommand(word) !== undefined;
   // A flag of the command's own is not known yet.
-  return takesValue(flag) ?? (!isCommand(rest[0]) && isCommand(rest[1]));
+  return takesValue(flag) ?? globalTakesValue(flag) ??
+    (!isCommand(rest[0]) && !rest[0]?.startsWith("-") && rest.some((word) => isCommand(word)));
 }
 
 function unknownCommand(word: string): Error {

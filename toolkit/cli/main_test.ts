@@ -3,9 +3,8 @@
  * be read before it is committed.
  */
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import {
@@ -19,6 +18,7 @@ import {
   Subscribe,
 } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
+import { argumentsOf, assertGolden } from "../../tests/support/command.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import type { Io } from "./command.ts";
 import { COMMANDS } from "./commands.ts";
@@ -131,9 +131,8 @@ async function muon(
       yield await Promise.resolve(new TextEncoder().encode(stdin));
     },
   };
-  const args = [...line.matchAll(/'([^']*)'|(\S+)/g)].map(([, quoted, bare]) => quoted ?? bare!);
   const system = createVirtualSystem({ ...shared, files, seed: 9, pid: 9 });
-  const code = await main(args, io, { system, code: { broker: "memory" } });
+  const code = await main(argumentsOf(line), io, { system, code: { broker: "memory" } });
   return { ...said, code };
 }
 
@@ -153,9 +152,7 @@ async function golden(
     }`;
     text += code === 0 ? "\n" : `exit ${code}\n\n`;
   }
-  const file = join(GOLDEN, `${name}.txt`);
-  if (process.env.WRITE_GOLDEN === "1") writeFileSync(file, text);
-  assert.equal(text, readFileSync(file, "utf8"));
+  assertGolden(name, text);
 }
 
 describe("the output of", () => {
@@ -259,6 +256,7 @@ describe("the output of", () => {
       ["mcp --expose shop.orders --allow_changes", { stdin: '{"jsonrpc":"2.0","id":1,"method":"ping"}' }],
       ["mcp --expose shop.orders", { stdin: "" }],
       ["mcp", { stdin: "" }],
+      ["web", stopped],
       ["mcp --mcp_address 127.0.0.1:8083 --mcp_token 0123456789abcdef", stopped],
     ]);
   });
@@ -387,6 +385,25 @@ describe("the output of", () => {
       "mcp shop.orders",
       "mcp --mcp_address 0.0.0.0:8083",
       "mcp --mcp_address :8083 --mcp_token short",
+      "web shop.orders",
+      "web --web_address 0.0.0.0:8082",
+      "web --enable_tls",
+      "sidecar python app.py",
+      "sidecar --server_address :5000",
+      "sidecar --server_name ml",
+      "sidecar --server_name ml --server_address 0.0.0.0:5000",
+      ...[
+        "--subscribe a=b",
+        "--healthcheck_url up",
+        "--healthcheck_interval 0",
+        "--sidecar_describe missing.json",
+        "--sidecar_describe package.json",
+      ]
+        .map((flag) => `sidecar --server_name ml --server_address :5000 ${flag}`),
+      "sidecar --sidecar_address 0.0.0.0:8081",
+      "sidecar --sidecar_cors *",
+      "bot slack",
+      ...["slack", "discord", "hipchat", "./missing.ts"].map((name) => `bot --inputs ${name}`),
     ]));
 });
 
@@ -398,6 +415,7 @@ test("each error says what to do next", () => {
 test("golden/ has nothing that no test makes", () => {
   const names = [
     "api",
+    "bot",
     "call",
     "config",
     "errors",
@@ -407,8 +425,10 @@ test("golden/ has nothing that no test makes", () => {
     "help",
     "list",
     "overview",
+    "proxy",
     "publish",
     "register",
+    "sidecar",
     "trace",
     "types",
   ];

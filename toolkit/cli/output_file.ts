@@ -18,11 +18,12 @@ export const OUT_FLAG = { out: { type: "string", help: "File to write instead of
  * @throws {CommandError} If the file cannot be written.
  */
 export async function writeOutput(
-  io: Pick<Io, "out">,
+  io: Pick<Io, "out" | "guest">,
   text: string,
   file: string | undefined,
 ): Promise<void> {
   if (file === undefined) return io.out(text);
+  if (io.guest !== undefined) throw wrongUse("Files cannot be written here", "leave out --out");
   await writeFile(file, text).catch((error: NodeJS.ErrnoException) => {
     throw wrongUse(`Cannot write ${file}: ${error.code}`, "--out FILE in a folder that is there");
   });

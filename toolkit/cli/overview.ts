@@ -49,12 +49,14 @@ export async function overview(io: Io, line: CommandLine): Promise<number> {
   } else if (first === undefined) {
     io.out(
       `Nothing is running here (${place}).\n` +
-        `Start a service, or name the registry that yours use:  ${bold("muon --registry mdns")}\n`,
+        `Create a service:  ${bold("muon new hello")}   Or name the registry that yours use:  ${
+          bold("muon --registry mdns")
+        }\n`,
     );
   } else {
     io.out(
       `Here: ${count(services.length, "service")} on ${count(nodes, "node")} (${place}). ` +
-        `Try  ${bold(`muon get ${clean(first.name)}`)}\n`,
+        `Try  ${bold(`muon get ${clean(first.name)}`)}  or  ${bold("muon web")}\n`,
     );
   }
   io.out(

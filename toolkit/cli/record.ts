@@ -28,11 +28,31 @@ export async function readRecord(
     throw wrongUse(`Which service? Write its record after ${command}`, next);
   }
   try {
-    const record = parseRecord(value);
-    checkServiceName(record.name);
-    if (record.nodes.length === 0) throw new TypeError("Registry record's nodes must not be empty");
-    return { ...record, version: record.version === "" ? "latest" : record.version };
+    return checkedRecord(value);
   } catch (cause) {
     throw wrongUse((cause as Error).message, next);
   }
+}
+
+/**
+ * Checks a record that is to be registered. As in Go, field names may be capitalized: `Name`, `Nodes`.
+ *
+ * @throws {TypeError} That names the field that is wrong.
+ */
+export function checkedRecord(value: unknown): ServiceRecord {
+  const record = parseRecord(withLowerCaseFields(value));
+  checkServiceName(record.name);
+  if (record.nodes.length === 0) throw new TypeError("Registry record's nodes must not be empty");
+  return { ...record, version: record.version === "" ? "latest" : record.version };
+}
+
+function withLowerCaseFields(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(withLowerCaseFields);
+  if (typeof value !== "object" || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([name, inner]) => {
+      const field = name.toLowerCase();
+      return [field, field === "metadata" ? inner : withLowerCaseFields(inner)];
+    }),
+  );
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { BROKER_SERVICE, type CommandLine, nearest } from "../../command_line.ts";
+import { BROKER_SERVICE, type CommandLine, endpointOf, nearest } from "../../command_line.ts";
 import type { EndpointRecord, Node, Registry, ServiceRecord } from "../../plugin.ts";
 import { CommandError, wrongUse } from "./command.ts";
 
@@ -116,6 +116,8 @@ export function findMethod(records: readonly ServiceRecord[], word: string): End
   const found = methods.find((method) => memberOf(method) === word || method.name === word) ??
     methods.find(({ name }) => name.slice(name.indexOf(".") + 1).toLowerCase() === lower);
   if (found !== undefined) return found;
+  const unlisted = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
+  if (unlisted !== undefined) return unlisted;
   if (/^[^.\s]+\.[^.\s]+$/.test(word)) return undefined;
   const { name } = records[0]!;
   const members = methods.map(memberOf);
@@ -127,6 +129,22 @@ export function findMethod(records: readonly ServiceRecord[], word: string): End
     {
       next: members.length === 0 ? `name its endpoint: muon call ${name} Handler.Method` : `muon get ${name}`,
     },
+  );
+}
+
+/** A method of a program that was registered without a list of its methods. */
+function unlistedMethod({ name: service, nodes }: ServiceRecord, word: string): EndpointRecord | undefined {
+  const isMember = /^\w+$/.test(word) && nodes.some(({ metadata }) => metadata.muon === "connect");
+  if (!isMember && !/^\w+\.\w+$/.test(word)) return undefined;
+  const name = isMember ? endpointOf(service, word) : word;
+  return { name, request: null, response: null, metadata: { member: memberOfEndpoint(name) } };
+}
+
+/** The usual name of an endpoint on a typed client: `hello` for `Greeter.Hello`. */
+export function memberOfEndpoint(endpoint: string): string {
+  return endpoint.slice(endpoint.indexOf(".") + 1).replace(
+    /^[A-Z](?![A-Z])/,
+    (letter) => letter.toLowerCase(),
   );
 }
 

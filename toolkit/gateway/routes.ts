@@ -106,7 +106,8 @@ function keyOf(service: string, method: string): string {
   return `${service} ${method}`;
 }
 
-function exposed(record: ServiceRecord, method: EndpointRecord): ExposedMethod {
+/** Describes a method of a record for {@link RestServer}. */
+export function exposed(record: ServiceRecord, method: EndpointRecord): ExposedMethod {
   const { metadata, name, request } = method;
   return {
     service: record.name,

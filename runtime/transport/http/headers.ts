@@ -46,7 +46,7 @@ const TRANSPORT_FAMILIES = /^(?:connect|grpc|content|proxy|sec|access-control|tr
 const TRAILER = "trailer-";
 
 /** Whether a header is not metadata. */
-function isTransport(name: string): boolean {
+export function isTransport(name: string): boolean {
   return TRANSPORT.has(name) || TRANSPORT_FAMILIES.test(name);
 }
 

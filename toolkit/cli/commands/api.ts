@@ -14,7 +14,7 @@ import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
 import type { Routes } from "../../gateway/routes.ts";
 import { parseOrigin } from "../../../rest.ts";
 import { serveGuarded } from "../../guard.ts";
-import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
+import { checked, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
@@ -62,7 +62,7 @@ export default defineCommand({
     },
     enable_rpc: { type: "boolean", help: "Serve Go Micro's POST /rpc" },
   },
-  serviceFlags: ["insecure", "tls_client_ca_file"],
+  serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
   needs: "mesh",
   async run(io, line) {
     const [extra] = line.words;
@@ -125,10 +125,7 @@ export default defineCommand({
     });
     io.endWithin?.(DRAIN + 1_000);
     report(io, { url: server.url, gateway });
-    await new Promise<void>((resolve) => {
-      io.signal.addEventListener("abort", () => resolve());
-      if (io.signal.aborted) resolve();
-    });
+    await interrupted(io).catch(() => {});
     const signal = AbortSignal.timeout(DRAIN);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
     throw io.signal.reason;
@@ -172,10 +169,6 @@ async function handlerNamed(
         "muon help api",
       );
   }
-}
-
-function listOf(text: string | undefined): readonly string[] {
-  return (text ?? "").split(",").map((part) => part.trim()).filter((part) => part !== "");
 }
 
 /** Prints where it listens, and what it serves. */

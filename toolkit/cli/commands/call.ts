@@ -29,7 +29,6 @@ export default defineCommand({
     first: { type: "number", help: "End a stream after so many values" },
   },
   needs: "mesh",
-  changes: true,
   async run(io, line) {
     const [service, method, ...words] = line.words;
     if (service === undefined) {
@@ -44,7 +43,7 @@ export default defineCommand({
     }
     const mesh = await line.mesh();
     const records = await findService(mesh.registry, service, io.signal);
-    const endpoint = findMethod(records, method);
+    const endpoint = io.guest?.method(records, method) ?? findMethod(records, method);
     const { kind, stream } = endpoint?.metadata ?? {};
     const how = { io, type: endpoint?.request };
     const input = kind === "client" || kind === "bidi" ? readItems(words, how) : await readInput(words, how);

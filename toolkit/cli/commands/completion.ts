@@ -62,7 +62,7 @@ export default defineCommand({
 });
 
 /** What may stand in the place of the last word, each with a tab and what it is. */
-async function candidates(line: CommandLine, words: readonly string[]): Promise<readonly string[]> {
+export async function candidates(line: CommandLine, words: readonly string[]): Promise<readonly string[]> {
   const last = words.at(-1) ?? "";
   const before = words.slice(0, -1).filter((word) => !word.startsWith("-"));
   const [name, ...given] = before;

@@ -21,7 +21,7 @@ export default defineCommand({
     "PER S counts published events, on average since their services started. Dead letters are events that no handler could\n" +
     "process. The sqlite broker keeps those of all processes.",
   needs: "mesh",
-  changes: true,
+  changes: ({ again }) => again !== undefined,
   async run(io, line) {
     const [extra] = line.words;
     if (extra !== undefined) {

@@ -10,7 +10,16 @@ import { table } from "../view/table.ts";
 import { typeText, valueText } from "../view/type.ts";
 
 /** Metadata of nodes that other columns show, or that says nothing to people. */
-const NOT_LABELS = new Set(["muon", "protocol", "server", "transport", "broker", "registry", "secure"]);
+const NOT_LABELS = new Set([
+  "muon",
+  "protocol",
+  "server",
+  "transport",
+  "broker",
+  "registry",
+  "secure",
+  "sidecar",
+]);
 
 export default defineCommand({
   summary: "Shows the nodes of a service, its methods, its subscriptions, and what it uses",

@@ -1,7 +1,7 @@
 /** `muon help` */
-import { flagsHelp, nearest } from "../../../command_line.ts";
+import { FLAGS, flagsHelp, nearest, seconds } from "../../../command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
-import { COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
+import { COMMON_FLAGS, defineCommand, type Io, PROXY_FLAGS, wrongUse } from "../command.ts";
 import { COMMANDS, findCommand } from "../commands.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
@@ -15,8 +15,10 @@ export default defineCommand({
   async run(io, line) {
     const [topic] = line.words;
     if (topic === undefined) await showAll(io);
-    else if (topic === "flags") io.out(await flagsHelp());
-    else await showCommand(io, topic);
+    else if (topic === "flags") {
+      const proxy = flagLines(PROXY_FLAGS).map((line) => `  ${line}\n`).join("");
+      io.out(`${await flagsHelp()}\nFor services that this machine cannot reach:\n${proxy}`);
+    } else await showCommand(io, topic);
     return 0;
   },
 });
@@ -50,7 +52,8 @@ async function showAll(io: Io): Promise<void> {
   );
 }
 
-async function showCommand(io: Io, topic: string): Promise<void> {
+/** Prints the help of one command. */
+export async function showCommand(io: Io, topic: string): Promise<void> {
   const entry = findCommand(topic);
   if (entry === undefined) {
     const meant = nearest(topic, COMMANDS.map(({ name }) => name));
@@ -64,9 +67,8 @@ async function showCommand(io: Io, topic: string): Promise<void> {
   io.out(`${bold(`muon ${entry.name}`)}${usage === "" ? "" : ` ${usage}`}\n\n${summary}.\n`);
   if (details !== undefined) io.out(`${details}\n`);
   if (entry.aliases.length > 0) io.out(`Also: ${entry.aliases.map((alias) => `muon ${alias}`).join(", ")}\n`);
-  const lines = flagLines({ ...flags, ...COMMON_FLAGS });
+  const lines = flagLines({ ...flags, ...asOwnFlags(serviceFlags), ...COMMON_FLAGS });
   io.out(`\n${dim("Flags")}\n${lines.map((line) => `  ${line}\n`).join("")}`);
-  for (const flag of serviceFlags) io.out(`  --${flag}: see docs/reference/flags.md\n`);
   io.out("  and those of muon help flags\n");
   io.out(`\n${dim("Examples")}\n${examples.map((example) => `  muon ${example}\n`).join("")}`);
 }
@@ -83,5 +85,20 @@ const VALUES = {
 function flagLines(flags: OwnFlags): readonly string[] {
   const heads = Object.entries(flags).map(([name, { type }]) => `--${name}${VALUES[type]}`);
   const width = Math.max(...heads.map((head) => head.length));
-  return Object.values(flags).map(({ help }, at) => `${heads[at]!.padEnd(width)}  ${help}`);
+  return Object.values(flags).map(({ help, type, default: initial }, at) => {
+    const shown = type === "duration" && typeof initial === "number" ? seconds(initial) : initial;
+    const note = initial === undefined || help.includes("(default") ? "" : ` (default: ${shown})`;
+    return `${heads[at]!.padEnd(width)}  ${help}${note}`;
+  });
+}
+
+/** Describes flags of services like a command's own. */
+function asOwnFlags(names: readonly string[]): OwnFlags {
+  return Object.fromEntries(names.map((name) => {
+    const { kind, help } = FLAGS[name]!;
+    return [name, {
+      type: kind === "boolean" || kind === "duration" || kind === "pairs" ? kind : "string",
+      help,
+    }];
+  }));
 }

@@ -1,12 +1,12 @@
 /** `muon mcp` */
-import { MuonError } from "../../../command_line.ts";
+import { iterateUntil, MuonError } from "../../../command_line.ts";
 import { looseText, readBody } from "../../../rest.ts";
 import { Catalog } from "../../catalog.ts";
 import { exposureOf } from "../../exposure.ts";
 import { serveGuarded } from "../../guard.ts";
 import { type McpMessage, McpServer, TOOLS_CHANGED } from "../../mcp/protocol.ts";
 import { Tools } from "../../mcp/tools.ts";
-import { defineCommand, type Io, wrongUse } from "../command.ts";
+import { defineCommand, interrupted, type Io, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -35,7 +35,7 @@ export default defineCommand({
     mcp_host: { type: "string", help: "Name by which clients reach it, behind a proxy" },
     mcp_token: { type: "string", help: "Secret that clients must send" },
   },
-  serviceFlags: ["insecure", "tls_client_ca_file"],
+  serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
   needs: "mesh",
   async run(io, line) {
     const [extra] = line.words;
@@ -69,11 +69,7 @@ export default defineCommand({
     const url = `${listener.url}/mcp`;
     io.out(io.json ? `${jsonLine({ url })}\n` : `muon mcp on ${styleOf(io).bold(url)}\n`);
     await explain(io, tools);
-    await new Promise<void>((resolve) => {
-      io.signal.addEventListener("abort", () => resolve());
-      if (io.signal.aborted) resolve();
-    });
-    throw io.signal.reason;
+    return await interrupted(io);
   },
 });
 
@@ -107,14 +103,7 @@ async function serveStdio(
     running.add(done);
     void done.finally(() => running.delete(done));
   };
-  const ended = Promise.withResolvers<never>();
-  const abort = () => ended.reject(io.signal.reason);
-  io.signal.addEventListener("abort", abort, { once: true });
-  if (io.signal.aborted) abort();
-  const input = io.input()[Symbol.asyncIterator]();
-  for (;;) {
-    const { done, value } = await Promise.race([input.next(), ended.promise]);
-    if (done) break;
+  for await (const value of iterateUntil(io.input(), io.signal)) {
     const lines = (rest + decoder.decode(value, { stream: true })).split("\n");
     rest = lines.pop()!;
     if (rest.length > MAX_MESSAGE) throw wrongUse("A message on stdin is longer than 4 MiB", "muon help mcp");

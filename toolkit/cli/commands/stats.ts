@@ -52,6 +52,9 @@ function rowsOf(answer: NodeAnswer<Stats>, id: string): readonly (readonly Cell[
     const text = isAlive(answer) ? "(it counts nothing)" : reasonOf(error);
     return [[...start, isAlive(answer) ? text : { text, colour: "red" }, ...blank]];
   }
+  if (answer.node.metadata.sidecar !== undefined) {
+    return [[...start, "(its sidecar does not see its calls)", ...blank]];
+  }
   if (typeof value?.endpoints !== "object" || value.endpoints === null) {
     return [[...start, "(it counts nothing that muon knows)", ...blank]];
   }

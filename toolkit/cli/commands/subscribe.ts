@@ -1,8 +1,7 @@
 /** `muon subscribe` */
-import { BROKER_SERVICE } from "../../../command_line.ts";
 import type { Context } from "../../../mod.ts";
-import type { Registry, ServiceRecord } from "../../../plugin.ts";
-import { checked, defineCommand, wrongUse } from "../command.ts";
+import { checked, defineCommand, interrupted, wrongUse } from "../command.ts";
+import { withoutOwnRecord } from "../own_record.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
@@ -18,6 +17,7 @@ export default defineCommand({
   serviceFlags: ["server_address", "server_advertise", "insecure"],
   details: "With the http broker, publishers on other machines need an address to send to: --server_address.",
   needs: "mesh",
+  changes: ({ queue }) => queue !== undefined,
   async run(io, line) {
     const [topic, extra] = line.words;
     if (topic === undefined) {
@@ -31,11 +31,9 @@ export default defineCommand({
       throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help subscribe");
     }
     const ended = Promise.withResolvers<void>();
-    const interrupted = () => ended.reject(io.signal.reason);
-    io.signal.addEventListener("abort", interrupted);
     const service = await line.service({
       name: "muon.subscriber",
-      registry: withoutServices(await line.registry()),
+      registry: withoutOwnRecord(await line.registry()),
       ops: false,
     });
     let count = 0;
@@ -52,24 +50,7 @@ export default defineCommand({
       await service.start();
     }, "muon help subscribe");
     if (io.terminal && !io.json) io.err(`${styleOf(io).dim(`Waiting for ${clean(topic)}. Ctrl-C ends.`)}\n`);
-    await ended.promise;
+    await Promise.race([ended.promise, interrupted(io)]);
     return 0;
   },
 });
-
-/** A registry in which this process registers its subscription alone: it is no service that others are to see. */
-function withoutServices(registry: Registry): Registry {
-  const isHidden = ({ name }: ServiceRecord) => name !== BROKER_SERVICE;
-  return new Proxy(registry, {
-    get(target, key) {
-      const value = Reflect.get(target, key, target);
-      if (typeof value !== "function") return value;
-      // It is closed by who opened it.
-      if (key === Symbol.asyncDispose) return () => Promise.resolve();
-      return (...args: readonly unknown[]) => {
-        const hidden = (key === "register" || key === "deregister") && isHidden(args[0] as ServiceRecord);
-        return hidden ? Promise.resolve() : Reflect.apply(value, target, args);
-      };
-    },
-  });
-}

@@ -2,7 +2,7 @@
 import { serveGuarded } from "../../guard.ts";
 import { Monitor } from "../../web/monitor.ts";
 import { webServer } from "../../web/server.ts";
-import { defineCommand, wrongUse } from "../command.ts";
+import { defineCommand, interrupted, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -26,9 +26,8 @@ export default defineCommand({
     web_host: { type: "string", help: "Name by which browsers reach it, behind a proxy" },
     web_token: { type: "string", help: "Secret that browsers must show once" },
   },
-  serviceFlags: ["insecure", "tls_client_ca_file"],
+  serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
   needs: "mesh",
-  changes: true,
   async run(io, line) {
     const [extra] = line.words;
     if (extra !== undefined) throw wrongUse(`web takes no name, and ${extra} was given`, "muon help web");
@@ -42,10 +41,6 @@ export default defineCommand({
       fetch: webServer({ line, monitor }),
     });
     io.out(io.json ? `${jsonLine({ url: server.url })}\n` : `muon web on ${styleOf(io).bold(server.url)}\n`);
-    await new Promise((_, reject) => {
-      io.signal.addEventListener("abort", () => reject(io.signal.reason));
-      if (io.signal.aborted) reject(io.signal.reason);
-    });
-    return 0;
+    return await interrupted(io);
   },
 });

@@ -10,6 +10,7 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { BROKER_SERVICE } from "../../../command_line.ts";
 import type { Registry } from "../../../plugin.ts";
+import { signalProcess } from "../../signal_process.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
 
 /** How long a new process has to register, in ms. */
@@ -55,7 +56,7 @@ export class Supervisor implements AsyncDisposable {
   /** All that have not ended, each with its end. */
   readonly #alive = new Map<ChildProcess, Promise<string>>();
   readonly #killAll = () => {
-    for (const child of this.#alive.keys()) child.kill("SIGKILL");
+    for (const child of this.#alive.keys()) signalProcess(child, "SIGKILL");
   };
 
   constructor(options: SupervisorOptions) {
@@ -90,7 +91,7 @@ export class Supervisor implements AsyncDisposable {
     signal.throwIfAborted();
     const old = this.#current.get(file);
     if (failure !== undefined) {
-      child.kill("SIGTERM");
+      signalProcess(child, "SIGTERM");
       return report({ event: "failed", file, detail: failure, running: old !== undefined });
     }
     const ms = Math.round(performance.now() - started);
@@ -102,18 +103,19 @@ export class Supervisor implements AsyncDisposable {
     });
     if (old !== undefined) {
       await delay(HANDOVER, undefined, { signal });
-      old.kill("SIGTERM");
+      signalProcess(old, "SIGTERM");
     }
     report({ event: "ready", file, id, pid: child.pid!, ms });
   }
 
   /** Stops the process of a file. */
   stop(file: string): void {
-    this.#current.get(file)?.kill("SIGTERM");
+    const child = this.#current.get(file);
+    if (child !== undefined) signalProcess(child, "SIGTERM");
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const child of this.#alive.keys()) child.kill("SIGTERM");
+    for (const child of this.#alive.keys()) signalProcess(child, "SIGTERM");
     await Promise.race([Promise.all(this.#alive.values()), delay(STOP_TIMEOUT, undefined, { ref: false })]);
     this.#killAll();
     await Promise.all(this.#alive.values());

@@ -5,12 +5,30 @@
  */
 
 import { MuonError } from "../../../mod.ts";
-import { isJson, JSON_CODEC, LIMITS, looseText, readBody } from "../../../rest.ts";
+import { type BareRequest, isJson, JSON_CODEC, LIMITS, looseText, readBody } from "../../../rest.ts";
 import type { GatewayHandler } from "../handler.ts";
 
 /** Serves `/rpc` with `{"service","method","request"}`, or with a form of the same fields. */
 export const rpc: GatewayHandler = async ({ request, path, routes, call }) => {
   if (path !== "/rpc" || request.method !== "POST") return undefined;
+  const { service, endpoint, input } = await readRpc(request);
+  const found = routes.find(service, endpoint);
+  if (found === undefined) {
+    throw new MuonError("not_found", `${service} ${endpoint} is not exposed, or is not there`, {
+      id: "muon.api",
+    });
+  }
+  return await call(found, input);
+};
+
+/**
+ * Reads the body of `POST /rpc`.
+ *
+ * @throws {MuonError} `invalid_argument`, if a field is wrong or missing.
+ */
+export async function readRpc(
+  request: BareRequest,
+): Promise<{ readonly service: string; readonly endpoint: string; readonly input: unknown }> {
   const bytes = await readBody(request, { limit: LIMITS.maxMessage, what: "input", id: "muon.api" });
   const { service, method, endpoint = method, address, request: given } = fieldsOf(bytes, {
     isForm: !isJson(request.headers.get("content-type")) && !/^\s*\{/.test(looseText(bytes.subarray(0, 64))),
@@ -20,14 +38,8 @@ export const rpc: GatewayHandler = async ({ request, path, routes, call }) => {
   if (address !== undefined && address !== "") {
     throw wrong("address is not taken here: the gateway picks the node");
   }
-  const found = routes.find(service, endpoint);
-  if (found === undefined) {
-    throw new MuonError("not_found", `${service} ${endpoint} is not exposed, or is not there`, {
-      id: "muon.api",
-    });
-  }
-  return await call(found, (typeof given === "string" ? parsed(given) : given) ?? {});
-};
+  return { service, endpoint, input: (typeof given === "string" ? parsed(given) : given) ?? {} };
+}
 
 function fieldsOf(
   bytes: Uint8Array,

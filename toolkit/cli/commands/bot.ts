@@ -1,0 +1,134 @@
+/** `muon bot` */
+import { type CommandLine, MuonError } from "../../../command_line.ts";
+import type { OwnFlags } from "../../../plugin.ts";
+import { Bot } from "../../bot/bot.ts";
+import { serveChat } from "../../bot/chat.ts";
+import type { Input, InputContext } from "../../bot/input.ts";
+import { runShell } from "../../bot/shell.ts";
+import { exposureOf } from "../../exposure.ts";
+import { defineCommand, listOf, wrongUse } from "../command.ts";
+import { reportBug } from "../errors.ts";
+import { jsonLine } from "../view/json.ts";
+import { clean } from "../view/style.ts";
+
+const FLAGS = {
+  inputs: {
+    type: "string",
+    help: "terminal, slack, discord or ./FILE, separated by commas",
+    default: "terminal",
+  },
+  bot_allow: { type: "string", help: "Ids of the chat users who may use it, or *" },
+  expose: { type: "string", help: "Methods besides those with http: shop.*, !shop.payments" },
+  allow_changes: { type: "boolean", help: "Let chat users run what may change something" },
+  bot_namespace: {
+    type: "string",
+    help: "The service NAMESPACE.WORD serves the command WORD",
+    default: "go.micro.bot",
+  },
+  slack_token: { type: "string", help: "Bot token, xoxb-…" },
+  slack_app_token: { type: "string", help: "App-level token for Socket Mode, xapp-…" },
+  slack_url: { type: "string", help: "Slack's API", default: "https://slack.com/api" },
+  discord_token: { type: "string", help: "Bot token" },
+  discord_url: { type: "string", help: "Discord's API", default: "https://discord.com/api/v10" },
+} as const satisfies OwnFlags;
+
+export default defineCommand({
+  summary: "Runs commands and calls methods from Slack, Discord or an interactive shell",
+  usage: "",
+  words: [],
+  examples: ["bot", "bot --inputs slack --bot_allow U012AB3CD --expose shop.orders"],
+  details: "In a chat, write  @muon health  or  @muon orders get id=o1.\n" +
+    "Set tokens as variables: MUON_SLACK_TOKEN, MUON_SLACK_APP_TOKEN, MUON_DISCORD_TOKEN.",
+  flags: FLAGS,
+  needs: "mesh",
+  async run(io, line) {
+    const { flags, words: [extra], system: { clock } } = line;
+    if (extra !== undefined) {
+      throw wrongUse(`bot takes no name, and ${extra} was given`, `muon bot --inputs ${extra}`);
+    }
+    const names = [...new Set(listOf(flags.inputs))];
+    const botFor = (expose: string | undefined, changes: boolean) =>
+      new Bot(
+        {
+          line,
+          exposure: exposureOf(expose),
+          changes,
+          callsAreChanges: true,
+          report: (error) => reportBug(io, error),
+        },
+        flags.bot_namespace,
+      );
+    const bot = botFor(flags.expose, flags.allow_changes);
+    const allowed = listOf(flags.bot_allow);
+    const ended = new AbortController();
+    const signal = AbortSignal.any([io.signal, ended.signal]);
+    try {
+      const chats = await Promise.all(
+        names.filter((name) => name !== "terminal").map(async (name) => {
+          const log = (text: string) =>
+            io.err(`${io.json ? jsonLine({ input: name, text }) : clean(`${name}  ${text}`)}\n`);
+          const context = { clock, signal, log };
+          return { context, input: await inputNamed(name, { line, context }) };
+        }),
+      );
+      await line.mesh();
+      const serving = chats.map(async ({ input, context }) => {
+        if (allowed.length === 0) {
+          context.log("nobody may use the bot yet: write to it, and add your id to --bot_allow");
+        }
+        await serveChat(input, { bot, allowed, context });
+        return 0;
+      });
+      // The user of the terminal can run every command anyway.
+      if (names.includes("terminal") || names.length === 0) {
+        serving.push(runShell({ ...io, signal }, { bot: botFor("*", true), line }));
+      }
+      const codes = await Promise.all(serving);
+      io.signal.throwIfAborted();
+      return Math.max(...codes);
+    } finally {
+      ended.abort();
+    }
+  },
+});
+
+async function inputNamed(
+  name: string,
+  { line: { flags, system }, context }: {
+    readonly line: CommandLine<typeof FLAGS>;
+    readonly context: InputContext;
+  },
+): Promise<Input> {
+  const required = (flag: "slack_token" | "slack_app_token" | "discord_token"): string => {
+    const token = flags[flag]?.trim() ?? "";
+    // fetch would put a token with other characters into its error.
+    if (/^[!-~]+$/.test(token)) return token;
+    throw wrongUse(`The input ${name} needs a valid --${flag}`, `set MUON_${flag.toUpperCase()}`);
+  };
+  if (name === "slack") {
+    const options = {
+      token: required("slack_token"),
+      appToken: required("slack_app_token"),
+      url: flags.slack_url,
+    };
+    return (await import("../../bot/slack.ts")).slack(options, context);
+  }
+  if (name === "discord") {
+    const options = { token: required("discord_token"), url: flags.discord_url };
+    return (await import("../../bot/discord.ts")).discord(options, context);
+  }
+  if (!/^[./]/.test(name)) {
+    throw wrongUse(`There is no input ${name}`, "--inputs terminal, slack, discord, or ./my_input.ts");
+  }
+  try {
+    const module = await system.platform.importModule?.(name);
+    const input = typeof module?.default === "function" ? await module.default(context) : undefined;
+    if (typeof input?.messages === "function" && typeof input.reply === "function") return input;
+    throw new Error(module === undefined ? "there is no such file" : "it does not export an input");
+  } catch (error) {
+    throw wrongUse(
+      `Cannot load the input ${name}: ${MuonError.from(error).detail}`,
+      "export default (context) => ({ name, messages, reply })",
+    );
+  }
+}

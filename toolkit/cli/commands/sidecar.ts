@@ -1,0 +1,198 @@
+/** `muon sidecar` */
+import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../../command_line.ts";
+import { MuonError } from "../../../mod.ts";
+import { sleep } from "../../../plugin.ts";
+import { parseOrigin } from "../../../rest.ts";
+import { Catalog } from "../../catalog.ts";
+import { exposureOf } from "../../exposure.ts";
+import { checkListening, serveGuarded } from "../../guard.ts";
+import { healthChanges } from "../../sidecar/health.ts";
+import { startProgram } from "../../sidecar/program.ts";
+import { ProgramNode } from "../../sidecar/program_node.ts";
+import { SidecarServer } from "../../sidecar/server.ts";
+import { PROGRAM_FLAGS, type ProgramSettings, readProgramSettings } from "../../sidecar/settings.ts";
+import { checked, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
+import { reportBug } from "../errors.ts";
+import { withoutOwnRecord } from "../own_record.ts";
+import { jsonLine } from "../view/json.ts";
+import { clean, styleOf } from "../view/style.ts";
+
+/** Content types of requests. Python's `urllib` and `curl -d` send JSON as a form; `/broker` takes bytes. */
+const TYPES = [
+  "application/json",
+  "application/x-www-form-urlencoded",
+  "application/octet-stream",
+  "application/protobuf",
+];
+
+export default defineCommand({
+  summary: "Makes a program in any language a service, and lets it call and publish over HTTP",
+  usage: "[-- PROGRAM…]",
+  words: [],
+  examples: [
+    "sidecar --server_name ml.scorer -- python app.py",
+    "sidecar --server_name ml.scorer --server_address :5000 --healthcheck_url /health --subscribe order.placed=/orders",
+    "sidecar --sidecar_address 0.0.0.0:8081 --sidecar_token $TOKEN --insecure --expose 'shop.*'",
+  ],
+  details: "The program listens on $PORT, and gets calls as POST /ml.scorer.Scorer/Score with JSON.\n" +
+    "It calls with POST $MUON_SIDECAR_URL/SERVICE/METHOD, and publishes with POST $MUON_SIDECAR_URL/publish/TOPIC.\n" +
+    "With a token, or beyond this machine, clients can only use what --expose and --allow_changes allow.",
+  flags: {
+    ...PROGRAM_FLAGS,
+    sidecar_address: { type: "string", help: "host:port to listen on", default: "127.0.0.1:8081" },
+    sidecar_host: { type: "string", help: "Names by which clients reach it, separated by commas" },
+    sidecar_token: { type: "string", help: "Secret that clients must send" },
+    sidecar_cors: { type: "string", help: "Origins whose pages may call, separated by commas" },
+    expose: { type: "string", help: "Methods that clients may call: shop.*, !shop.payments" },
+    allow_changes: { type: "boolean", help: "Let remote clients publish and register" },
+  },
+  serviceFlags: [
+    "server_name",
+    "server_version",
+    "server_id",
+    "server_address",
+    "server_advertise",
+    "server_metadata",
+    "register_ttl",
+    "register_interval",
+    "stop_timeout",
+    "enable_tls",
+    "insecure",
+    "tls_client_ca_file",
+  ],
+  logLevel: "warn",
+  needs: "mesh",
+  async run(io, line) {
+    const { flags, words, afterDashes: command, system: { clock } } = line;
+    const { sidecar_address: address, sidecar_token: token } = flags;
+    const { stopTimeout = SERVICE_DEFAULTS.stopTimeout, tls } = line.options;
+    if (words.length > command.length) {
+      throw wrongUse("The program comes after --", `muon sidecar --server_name NAME -- ${words.join(" ")}`);
+    }
+    const origins = await checked(
+      () => listOf(flags.sidecar_cors).map((origin) => parseOrigin(origin, "--sidecar_cors")),
+      "muon help sidecar",
+    );
+    if (origins.includes("*") && token === undefined) {
+      throw wrongUse(
+        "With --sidecar_cors '*', every website could use your services",
+        "name the origins, or set --sidecar_token",
+      );
+    }
+    const listening = {
+      name: "sidecar",
+      address,
+      token,
+      origins,
+      hosts: listOf(flags.sidecar_host),
+      types: TYPES,
+    };
+    await checkListening(line, listening);
+    const local = isLoopback(parseAddress(address).hostname);
+    const trusted = local && token === undefined && tls?.clientCa === undefined;
+    const exposure = exposureOf(flags.expose ?? (trusted ? "*" : undefined));
+    const settings = await readProgramSettings(line);
+
+    // --server_address and --server_advertise are the program's.
+    const own = {
+      address: local && settings?.local !== false ? "127.0.0.1:0" : "0.0.0.0:0",
+      advertise: undefined,
+    };
+    const node = settings && new ProgramNode(line, settings);
+    await using service = await checked(async () => {
+      const registry = withoutOwnRecord(await line.registry());
+      const service = await (node?.service(own) ?? line.service({ ...own, name: "muon.sidecar", registry }));
+      await service.start();
+      return service;
+    }, "muon help sidecar");
+    await using catalog = await Catalog.open({ mesh: service, clock });
+    const api = new SidecarServer({
+      service,
+      catalog,
+      origins,
+      check: settings?.check,
+      secrets: token === undefined ? [] : ["authorization", "cookie"],
+      guest: {
+        line,
+        exposure,
+        changes: trusted || flags.allow_changes,
+        service: { ...own, id: undefined },
+        report: (error) => reportBug(io, error),
+      },
+    });
+    await using server = await serveGuarded(line, {
+      ...listening,
+      fetch: (request, peer) => api.fetch(request, peer),
+      sockets: api,
+    });
+    const { url } = server;
+    io.out(
+      io.json ? `${jsonLine({ event: "serving", url })}\n` : `muon sidecar on ${styleOf(io).bold(url)}\n`,
+    );
+    // Events, the program, its calls and the service each get the timeout.
+    io.endWithin?.(4 * stopTimeout + 1_000);
+
+    const ended = new AbortController();
+    const env = {
+      MUON_SIDECAR_URL: url.replace("//0.0.0.0:", "//127.0.0.1:"),
+      ...(token === undefined ? {} : { MUON_SIDECAR_TOKEN: token }),
+      ...(settings && { HOST: settings.listens.hostname, PORT: String(settings.listens.port) }),
+    };
+    const program = command.length === 0
+      ? undefined
+      : await startProgram(command, { env, clock, stopTimeout, output: io.json ? 2 : 1 });
+    const following = node && followHealth(io, { line, node, settings, signal: ended.signal });
+    try {
+      const code = await Promise.race([interrupted(io), ...(program === undefined ? [] : [program.exited])]);
+      report(io, { event: "ended", code }, `${command[0]}, with exit code ${code}`);
+      return code;
+    } finally {
+      // Callers leave first. The program can use the sidecar until it has ended.
+      ended.abort();
+      await following;
+      await node?.[Symbol.asyncDispose]();
+      await program?.[Symbol.asyncDispose]();
+      await api.drain(AbortSignal.timeout(stopTimeout));
+    }
+  },
+});
+
+/** Keeps the program registered while it is healthy. */
+async function followHealth(io: Io, { line, node, settings, signal }: {
+  readonly line: CommandLine<typeof PROGRAM_FLAGS>;
+  readonly node: ProgramNode;
+  readonly settings: ProgramSettings;
+  readonly signal: AbortSignal;
+}): Promise<void> {
+  const { name: service, address, check } = settings;
+  const { system: { clock }, flags: { healthcheck_interval: interval } } = line;
+  while (!signal.aborted) {
+    try {
+      for await (const detail of healthChanges(check, { clock, interval, signal })) {
+        if (detail === undefined) {
+          await node.register();
+          report(io, { event: "ready", service, address }, `${service} at ${address}`);
+        } else {
+          await node.deregister();
+          report(io, { event: "unhealthy", service, detail }, `${service} gets no calls: ${detail}`);
+        }
+      }
+    } catch (error) {
+      // The registry may come back.
+      const { detail } = MuonError.from(error);
+      report(io, { event: "failed", service, detail }, `${detail}; will try again`);
+      await sleep(clock, interval, { signal }).catch(() => {});
+    }
+  }
+}
+
+function report(
+  io: Io,
+  fields: { readonly event: string; readonly [name: string]: unknown },
+  text: string,
+): void {
+  const { green, red } = styleOf(io);
+  if (io.json) io.out(`${jsonLine(fields)}\n`);
+  else if (fields.event === "ready") io.out(`${green("ready")}  ${clean(text)}\n`);
+  else io.err(`${red(fields.event)}  ${clean(text)}\n`);
+}

@@ -1,0 +1,102 @@
+/**
+ * Go Micro's `micro` accepts each of its global flags with every command. So does `muon`, and it says in one line if a
+ * flag has no effect.
+ *
+ * @module
+ */
+
+import type { Platform } from "../../plugin.ts";
+import { wrongUse } from "./command.ts";
+
+/** A command, and the names of the flags that it reads. */
+interface Known {
+  readonly name: string;
+  readonly flags: readonly string[];
+}
+
+const OF_SERVICES = "it is a flag of services and of muon sidecar";
+const of = (command: string) => `it is a flag of muon ${command}`;
+
+/** What to say about a flag if the command does not read it. */
+const UNUSED: ReadonlyMap<string, string> = new Map(Object.entries({
+  server_name: OF_SERVICES,
+  server_version: OF_SERVICES,
+  server_id: OF_SERVICES,
+  server_address: OF_SERVICES,
+  server_advertise: OF_SERVICES,
+  server_metadata: OF_SERVICES,
+  register_ttl: OF_SERVICES,
+  register_interval: OF_SERVICES,
+  enable_tls: "it is a flag of servers; calls use TLS if the node does",
+  api_address: of("api"),
+  api_handler: of("api"),
+  api_namespace: of("api"),
+  api_cors: of("api"),
+  web_address: of("web"),
+  web_namespace: "serve web apps with muon api --api_handler web --api_namespace NAME",
+  web_cors: "other origins may never use the dashboard; let them call muon api --api_cors ORIGIN",
+  sidecar_address: of("sidecar"),
+  sidecar_cors: of("sidecar"),
+  enable_stats: "stats are always on, see muon stats",
+  proxy_address: "it cannot run at a sidecar",
+}));
+
+/** The variables that a command of Go Micro reads, and muon's does not. Others are probably meant for another program. */
+const EXPECTED: Readonly<Record<string, readonly string[]>> = {
+  api: ["enable_stats"],
+  sidecar: ["enable_stats"],
+  web: ["enable_stats", "web_namespace", "web_cors"],
+};
+
+/** Whether a global flag, written as `--api_handler`, takes a value; `undefined`: it is not one of them. */
+export function globalTakesValue(flag: string): boolean | undefined {
+  const name = nameOf(flag);
+  return UNUSED.has(name) ? !name.startsWith("enable_") : undefined;
+}
+
+/**
+ * Removes the global flags that a command does not read, and returns a note for each.
+ *
+ * @throws {CommandError} For `--proxy_address`: without it, the command would use other services than the user means.
+ */
+export function withoutUnusedFlags(
+  args: readonly string[],
+  command: Known,
+): { readonly rest: readonly string[]; readonly notes: readonly string[] } {
+  const rest = [...args];
+  const notes = new Set<string>();
+  for (let at = 0; at < rest.length && rest[at] !== "--"; at++) {
+    const word = rest[at]!;
+    const name = nameOf(word);
+    if (!UNUSED.has(name) || command.flags.includes(name)) continue;
+    if (name === "proxy_address") {
+      throw wrongUse(`muon ${command.name} cannot run at a sidecar`, "leave out --proxy_address");
+    }
+    notes.add(noteOn(`--${name}`, { name, command }));
+    const hasValue = globalTakesValue(word) && !word.includes("=") && !rest[at + 1]?.startsWith("--");
+    rest.splice(at--, hasValue ? 2 : 1);
+  }
+  return { rest, notes: [...notes] };
+}
+
+/** Returns a note for each variable that is set for a command, and has no effect. */
+export function unusedVariables(platform: Pick<Platform, "env">, command: Known): readonly string[] {
+  return ["proxy_address", ...EXPECTED[command.name] ?? []]
+    .filter((name) => !command.flags.includes(name))
+    .flatMap((name) =>
+      [`MUON_${name.toUpperCase()}`, `MICRO_${name.toUpperCase()}`]
+        .filter((variable) => platform.env(variable))
+        .map((variable) => noteOn(variable, { name, command }))
+    );
+}
+
+function noteOn(
+  written: string,
+  { name, command }: { readonly name: string; readonly command: Known },
+): string {
+  return `${written} has no effect on muon ${command.name}: ${UNUSED.get(name)}`;
+}
+
+function nameOf(word: string): string {
+  return /^--([\w-]+)/.exec(word)?.[1]?.replaceAll("-", "_") ?? "";
+}

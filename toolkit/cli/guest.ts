@@ -1,0 +1,114 @@
+/**
+ * Runs commands for guests: clients of a sidecar, and people in a chat. They share the mesh of the command that serves
+ * them. They cannot use its files, set its flags, or call what is not exposed.
+ *
+ * @module
+ */
+
+import type { CommandLine, ServiceOverrides } from "../../command_line.ts";
+import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import type { Exposure } from "../exposure.ts";
+import { CommandError, COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
+import { findCommand } from "./commands.ts";
+import { failureOf, writeFailure } from "./errors.ts";
+import { findMethod, memberOf } from "./services.ts";
+
+/** What a guest may do, and with which mesh. */
+export interface Guest {
+  /** The command line of the sidecar or the bot. */
+  readonly line: CommandLine;
+  /** The methods that a guest may call. */
+  readonly exposure: Exposure;
+  /** Whether a guest may publish, register and deliver dead letters again. */
+  readonly changes: boolean;
+  /** Whether methods also need `changes`, unless they declare `readOnly`. @default {false} */
+  readonly callsAreChanges?: boolean;
+  /** Options of the service with which `subscribe` receives events. @default {{}} */
+  readonly service?: ServiceOverrides;
+  /** Receives errors that are bugs of muon. Guests do not get their text. */
+  report(error: unknown): void;
+}
+
+/** Metadata that only muon and Go Micro set, such as `muon-account`. */
+const INTERNAL = /^(?:x-)?(?:micro|muon)-/i;
+
+/**
+ * Runs a command. It never throws: errors go to `io.err`.
+ *
+ * @param args The command's name, then its words and flags.
+ * @returns The exit code.
+ */
+export async function runAsGuest(args: readonly string[], given: Io, guest: Guest): Promise<number> {
+  const [name = "", ...rest] = args;
+  const io: Io = {
+    ...given,
+    json: given.json || rest.includes("--json"),
+    guest: { method: (records, method) => exposedMethod(guest, { records, method }) },
+  };
+  try {
+    const entry = findCommand(name);
+    if (entry?.remote !== true) throw wrongUse(`The command ${name} cannot run here`, "muon help");
+    const { default: command } = await entry.load();
+    await using line = guest.line.nested(rest, {
+      flags: { ...COMMON_FLAGS, ...command.flags },
+      service: guest.service ?? {},
+    });
+    const flags: CommandLine["flags"] = line.flags;
+    const { changes = false } = command;
+    if (typeof changes === "function" ? changes(flags) : changes) allowChange(guest, `muon ${entry.name}`);
+    const forged = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL.test(key));
+    if (forged !== undefined) throw wrongUse(`Only muon sets the metadata ${forged}`, "leave it out");
+    return await command.run(io, line);
+  } catch (error) {
+    return writeGuestFailure(error, io, guest);
+  }
+}
+
+/** Writes any error for a guest, and returns the exit code. */
+export function writeGuestFailure(error: unknown, io: Io, guest: Guest): number {
+  if (io.signal.aborted) return 130;
+  const failure = failureOf(error);
+  if (failure === undefined) guest.report(error);
+  writeFailure(
+    io,
+    failure ?? { detail: "internal error", next: "the log of the server says why", exitCode: 1 },
+  );
+  return failure?.exitCode ?? 1;
+}
+
+/**
+ * Finds a method that a guest may call.
+ *
+ * @throws {CommandError} If there is no such method, or the guest may not call it.
+ */
+export function exposedMethod(
+  guest: Guest,
+  { records, method }: { readonly records: readonly ServiceRecord[]; readonly method: string },
+): EndpointRecord {
+  const service = records[0]!;
+  const endpoint = findMethod(records, method);
+  if (endpoint === undefined || !guest.exposure.allows(service, endpoint)) {
+    throw new CommandError(`${service.name} ${method} is not exposed here`, {
+      next: "--expose of the sidecar or bot names the methods that may be called",
+      status: "permission_denied",
+    });
+  }
+  if (guest.callsAreChanges && endpoint.metadata.readOnly !== "true") {
+    allowChange(guest, `${service.name} ${memberOf(endpoint)}`);
+  }
+  return endpoint;
+}
+
+/**
+ * Checks that a guest may change something.
+ *
+ * @param what The action, for the error.
+ * @throws {CommandError} If not.
+ */
+export function allowChange({ changes }: Guest, what: string): void {
+  if (changes) return;
+  throw new CommandError(`${what} is not allowed here, because it may change something`, {
+    next: "start the sidecar or bot with --allow_changes",
+    status: "permission_denied",
+  });
+}

@@ -1,0 +1,144 @@
+/**
+ * `/registry` and `/broker` of Go Micro's sidecar, for programs that were written for it.
+ * Source: micro/micro at 688a7fc0, `internal/handler/registry.go` and `broker.go`.
+ *
+ * @module
+ */
+
+import { Buffer } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import { parseValue } from "../../command_line.ts";
+import { type Broker, MuonError, type Registry } from "../../plugin.ts";
+import {
+  type BareAnswer,
+  errorText,
+  isTransport,
+  JSON_CODEC,
+  LIMITS,
+  type MessageSocket,
+  PushIterator,
+  readBody,
+  utf8,
+} from "../../rest.ts";
+import { checkedRecord } from "../cli/record.ts";
+import { allServices, findService } from "../cli/services.ts";
+import { headersOf } from "../gateway/handlers/seed_request.ts";
+
+const READING = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
+const EMPTY: BareAnswer = { status: 200, headers: {}, body: null };
+/** Bytes that may wait in each direction of a socket. Beyond that, it is closed. */
+const MAX_BUFFERED = 4 * LIMITS.maxMessage;
+
+interface RegistryQuery {
+  readonly registry: Registry;
+  readonly query: URLSearchParams;
+}
+
+interface BrokerQuery {
+  readonly broker: Broker;
+  readonly query: URLSearchParams;
+}
+
+/** Serves `GET /registry[?service=NAME]`, `POST /registry?ttl=30s` and `DELETE /registry`. */
+export async function registryRequest(
+  request: Request,
+  { registry, query }: RegistryQuery,
+): Promise<BareAnswer> {
+  if (request.method === "GET") {
+    const name = query.get("service");
+    const records = name === null
+      ? (await allServices(registry)).flatMap(({ records }) => records)
+      : await findService(registry, name);
+    return { status: 200, headers: { "content-type": "application/json" }, body: JSON.stringify(records) };
+  }
+  const record = checkedRecord(JSON_CODEC.decode(await readBody(request, READING)));
+  const ttl = query.get("ttl");
+  if (request.method === "DELETE") await registry.deregister(record);
+  else if (ttl === null) {
+    throw new TypeError("A record needs a time to live: POST /registry?ttl=30s, and repeat it in time");
+  } else await registry.register(record, { ttl: parseValue("duration", [ttl], "ttl") as number });
+  return EMPTY;
+}
+
+/** Sends changes of the registry as `{"Action","Service"}`, starting with a `create` for each record. */
+export function registrySocket(socket: MessageSocket, { registry, query }: RegistryQuery): void {
+  const closed = new AbortController();
+  socket.listen({ message() {}, drain() {}, close: () => closed.abort() });
+  closeAfter(socket, async () => {
+    let synced = false;
+    for await (
+      const event of registry.watch({ service: query.get("service") ?? undefined, signal: closed.signal })
+    ) {
+      if (event.type !== "sync") send(socket, { Action: event.type, Service: event.service });
+      else if (synced) throw new MuonError("aborted", "changes of the registry were missed: connect again");
+      else for (const record of event.services) send(socket, { Action: "create", Service: record });
+      synced = true;
+    }
+  });
+}
+
+/** Serves `POST /broker?topic=NAME`: publishes the body as it is, with the request's headers except `without`. */
+export async function publishRaw(
+  request: Request,
+  { broker, query, without }: BrokerQuery & { readonly without: readonly string[] },
+): Promise<BareAnswer> {
+  const topic = topicOf(query);
+  const headers = headersOf(request, without)
+    .filter(([name]) => name === "content-type" || !isTransport(name))
+    .map(([name, value]) => [name.replaceAll(/\b[a-z]/g, (letter) => letter.toUpperCase()), value]);
+  const body = await readBody(request, READING);
+  await broker.publish(topic, { id: randomUUID(), header: Object.fromEntries(headers), body });
+  return EMPTY;
+}
+
+/** Serves `/broker?topic=NAME[&queue=NAME]`: sends events as `{"Header","Body"}`, and publishes what it receives. */
+export function brokerSocket(
+  socket: MessageSocket,
+  { broker, query, contentType }: BrokerQuery & { readonly contentType: string },
+): void {
+  const received = new PushIterator<Uint8Array>();
+  let waiting = 0;
+  socket.listen({
+    message(body) {
+      waiting += body.length;
+      if (waiting <= MAX_BUFFERED) received.push(body);
+      else {received.end(
+          new MuonError("resource_exhausted", "events arrive faster than the broker accepts them"),
+        );}
+    },
+    drain() {},
+    close: () => received.end(),
+  });
+  closeAfter(socket, async () => {
+    const topic = topicOf(query);
+    await using subscription = await broker.subscribe(topic, ({ message: { header, body } }) => {
+      if (received.ended) throw new MuonError("unavailable", "the subscriber has disconnected");
+      send(socket, { Header: header, Body: Buffer.from(body).toString("base64") });
+    }, { queue: query.get("queue") ?? undefined });
+    void subscription.closed.then((error) => received.end(error));
+    for await (const body of received) {
+      await broker.publish(topic, { id: randomUUID(), header: { "Content-Type": contentType }, body });
+      waiting -= body.length;
+    }
+  });
+}
+
+function topicOf(query: URLSearchParams): string {
+  const topic = query.get("topic");
+  if (topic) return topic;
+  throw new MuonError("invalid_argument", "Topic not specified: /broker?topic=NAME", { id: "muon.sidecar" });
+}
+
+function send(socket: MessageSocket, value: unknown): void {
+  if (socket.buffered <= MAX_BUFFERED) return socket.send(utf8(JSON.stringify(value)));
+  socket.terminate();
+  throw new MuonError("resource_exhausted", "the client does not read its messages");
+}
+
+/** Closes a socket when its work is over. An error is the last message. */
+function closeAfter(socket: MessageSocket, work: () => Promise<void>): void {
+  work().then(() => socket.close(1000), (error) => {
+    socket.send(utf8(`{"error":${errorText(MuonError.from(error))}}`));
+    socket.close(1011);
+  });
+}

@@ -1,0 +1,96 @@
+/**
+ * Reads the methods of a program from its OpenAPI document.
+ * Source: {@link https://spec.openapis.org/oas/v3.1.0 | OpenAPI 3.1}.
+ *
+ * @module
+ */
+
+import { endpointOf, pathOf, routeOf } from "../../command_line.ts";
+import type { ServiceDefinition } from "../../mod.ts";
+import type { AnySchema } from "../../plugin.ts";
+import { wrongUse } from "../cli/command.ts";
+import { memberOfEndpoint } from "../cli/services.ts";
+import { fields } from "../web/stats.ts";
+
+type Json = Readonly<Record<string, unknown>>;
+
+/**
+ * Returns an endpoint for each operation `POST /<service>.<Handler>/<Method>`. Callers use no other paths.
+ *
+ * @throws {CommandError} If there is no such operation, or a `$ref` points to nothing in the document.
+ */
+export function endpointsOf(document: unknown, service: string): ServiceDefinition["endpoints"] {
+  const endpoints = Object.entries(fields(fields(document).paths)).flatMap(([path, item]) => {
+    const route = routeOf(path);
+    const { post } = fields(item);
+    if (route?.service !== service || post === undefined) return [];
+    const { requestBody, responses, summary, description = summary, ...extensions } = fields(post);
+    const input = bodySchema(requestBody, document);
+    const output = bodySchema(fields(responses)["200"], document);
+    const readOnly = extensions["x-muon-read-only"] === true;
+    return [{
+      name: route.endpoint,
+      member: memberOfEndpoint(route.endpoint),
+      kind: "unary" as const,
+      readOnly,
+      idempotent: readOnly || extensions["x-muon-idempotent"] === true,
+      ...(typeof description === "string" ? { description } : {}),
+      ...(input === undefined ? {} : { input }),
+      ...(output === undefined ? {} : { output }),
+    }];
+  });
+  if (endpoints.length > 0) return endpoints;
+  throw wrongUse(
+    `The document of --sidecar_describe has no method of ${service}`,
+    `describe a method hello as POST ${pathOf({ service, endpoint: endpointOf(service, "hello") })}`,
+  );
+}
+
+/** The schema of a request's or response's JSON. It only describes: the program validates its own input. */
+function bodySchema(body: unknown, document: unknown): AnySchema | undefined {
+  const { $ref } = fields(body);
+  const { content } = typeof $ref === "string" ? resolve($ref, document) : fields(body);
+  const { schema } = fields(fields(content)["application/json"]);
+  if (schema === undefined) return undefined;
+  const whole = standalone(fields(schema), document);
+  return {
+    "~standard": {
+      version: 1,
+      vendor: "OpenAPI",
+      validate: (value) => value === undefined ? { issues: [{ message: "a value is required" }] } : { value },
+      jsonSchema: { input: () => whole, output: () => whole },
+    },
+  };
+}
+
+/** Copies a schema out of its document. The schemas that it refers to go into `$defs`. */
+function standalone({ $ref, ...schema }: Json, document: unknown): Json {
+  const names = new Map<string, string>();
+  const $defs: Record<string, unknown> = {};
+  const define = (reference: string): string => {
+    let name = names.get(reference);
+    if (name === undefined) {
+      name = reference.replace("#/components/schemas/", "").replaceAll(/[^\w.-]/g, "_");
+      names.set(reference, name);
+      $defs[name] = copy(resolve(reference, document));
+    }
+    return `#/$defs/${name}`;
+  };
+  const copy = (part: Json): Json =>
+    JSON.parse(
+      JSON.stringify(part),
+      (key, value) => key === "$ref" && typeof value === "string" ? define(value) : value,
+    );
+  const root = copy(typeof $ref === "string" ? { ...resolve($ref, document), ...schema } : schema);
+  return names.size === 0 ? root : { ...root, $defs };
+}
+
+function resolve(reference: string, document: unknown): Json {
+  const [start, ...keys] = reference.split("/").map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
+  const found = keys.reduce((value, key) => fields(value)[key], document);
+  if (start === "#" && found !== undefined) return fields(found);
+  throw wrongUse(
+    `The document of --sidecar_describe refers to ${reference}, which it does not contain`,
+    "put all schemas into one file",
+  );
+}

@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { describeEndpoint } from "../../runtime/model/description.ts";
+import { endpointsOf } from "./openapi.ts";
+
+const documentWith = (schemas: object) => ({
+  paths: {
+    "/health": { get: {} },
+    "/other.Other/Walk": { post: {} },
+    "/tree.Tree/Walk": {
+      post: { "x-muon-idempotent": true, requestBody: { $ref: "#/components/requestBodies/Node" } },
+    },
+  },
+  components: {
+    schemas,
+    requestBodies: {
+      Node: { content: { "application/json": { schema: { $ref: "#/components/schemas/Node" } } } },
+    },
+  },
+});
+
+test("a recursive schema is copied with what it refers to, and other paths are left out", () => {
+  const node = (prefix: string) => ({ type: "object", properties: { next: { $ref: `${prefix}/Node` } } });
+  const [walk, ...others] = endpointsOf(
+    documentWith({ Node: node("#/components/schemas"), Unused: {} }),
+    "tree",
+  );
+  const { name, member, idempotent, input } = describeEndpoint(walk!);
+  assert.deepEqual([name, member, idempotent, others], ["Tree.Walk", "walk", true, []]);
+  assert.deepEqual(input, { ...node("#/$defs"), $defs: { Node: node("#/$defs") } });
+});
+
+test("a reference to a missing schema is an error", () => {
+  assert.throws(() => endpointsOf(documentWith({}), "tree"), /refers to #\/components\/schemas\/Node/);
+});

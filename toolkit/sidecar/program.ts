@@ -1,0 +1,75 @@
+/**
+ * Runs the program behind a sidecar.
+ *
+ * @module
+ */
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { constants } from "node:os";
+import process from "node:process";
+import type { Clock } from "../../plugin.ts";
+import { wrongUse } from "../cli/command.ts";
+import { signalProcess } from "../signal_process.ts";
+
+/** A running program. Disposing it sends SIGTERM, and SIGKILL after its stop timeout. */
+export interface Program extends AsyncDisposable {
+  /** Its exit code. As in a shell, that is 128 plus the signal's number if a signal ended it. */
+  readonly exited: Promise<number>;
+}
+
+/** Options of {@link startProgram}. */
+export interface ProgramOptions {
+  /** Variables in addition to those of this process. */
+  readonly env: Readonly<Record<string, string>>;
+  /** Where its stdout goes: 1, or 2 for stderr. */
+  readonly output: 1 | 2;
+  /** Time between SIGTERM and SIGKILL, in ms. */
+  readonly stopTimeout: number;
+  /** Clock for that timeout. */
+  readonly clock: Clock;
+}
+
+/**
+ * Starts a program.
+ *
+ * @param command Its name and its arguments.
+ * @throws {CommandError} If it cannot be started.
+ */
+export async function startProgram(
+  command: readonly string[],
+  { env, output, stopTimeout, clock }: ProgramOptions,
+): Promise<Program> {
+  const [file = "", ...args] = command;
+  const child = spawn(file, args, { env: { ...process.env, ...env }, stdio: ["ignore", output, 2] });
+  const kill = () => signalProcess(child, "SIGKILL");
+  const exited = new Promise<number>((resolve) => {
+    child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
+  });
+  await once(child, "spawn").catch(({ code, message }: NodeJS.ErrnoException) => {
+    const reason = code === "ENOENT" ? "there is no such program" : message;
+    throw wrongUse(`Cannot start ${file}: ${reason}`, "check the command after --");
+  });
+  // A second Ctrl-C ends this process at once.
+  process.on("exit", kill);
+  return {
+    exited,
+    async [Symbol.asyncDispose]() {
+      signalProcess(child, "SIGTERM");
+      const timer = clock.after(stopTimeout, kill);
+      await exited;
+      timer.cancel();
+      process.off("exit", kill);
+    },
+  };
+}
+
+/** Returns a TCP port that is free now. */
+export async function freePort(): Promise<number> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  await new Promise((resolve) => server.close(resolve));
+  return port;
+}

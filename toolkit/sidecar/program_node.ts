@@ -1,0 +1,164 @@
+/**
+ * Makes a program that serves JSON over HTTP a node of a service.
+ *
+ * The record has the program's address, so calls do not pass through the sidecar. The sidecar runs a service of the same
+ * name, which responds to `Debug` calls and receives events. The metadata `sidecar` of the node has its address.
+ *
+ * @module
+ */
+
+import {
+  type CommandLine,
+  type CommandService,
+  handlerOf,
+  SERVICE_DEFAULTS,
+  type ServiceOverrides,
+  untilAborted,
+} from "../../command_line.ts";
+import { type Context, MuonError, type ServiceDefinition } from "../../mod.ts";
+import { type DeliveryResult, type ServiceRecord, sleep } from "../../plugin.ts";
+import { encodeValue, isTransport, JSON_CODEC } from "../../rest.ts";
+import { withoutOwnRecord } from "../cli/own_record.ts";
+import { networkReason } from "../network_error.ts";
+
+/** How long callers need to learn from the registry that a node has left, in ms. */
+const HANDOVER = 250;
+
+/** Describes a program. */
+export interface ProgramDescription {
+  /** Name of its service. */
+  readonly name: string;
+  /** Where the sidecar reaches it: `http://127.0.0.1:5000`. */
+  readonly url: string;
+  /** Where callers reach it: `host:port`. */
+  readonly address: string;
+  /** Its methods, if they are known. */
+  readonly endpoints: ServiceDefinition["endpoints"];
+  /** The path that receives the events of each topic. */
+  readonly subscriptions: Readonly<Record<string, string>>;
+}
+
+/** A program as a node. Disposing it deregisters the program, and waits for the events that it is handling. */
+export class ProgramNode implements AsyncDisposable {
+  readonly #line: CommandLine;
+  readonly #program: ProgramDescription;
+  readonly #deliveries = new Set<Promise<void>>();
+  #record: ServiceRecord | undefined;
+  #registration: AsyncDisposable | undefined;
+  /** Resolved while the program is registered. */
+  #ready = Promise.withResolvers<void>();
+
+  constructor(line: CommandLine, program: ProgramDescription) {
+    this.#line = line;
+    this.#program = program;
+  }
+
+  /** Creates the service that stands in for the program. Start it before {@link ProgramNode.register}. */
+  async service(options: ServiceOverrides): Promise<CommandService> {
+    const { name, url, endpoints, subscriptions } = this.#program;
+    const registry = withoutOwnRecord(await this.#line.registry(), (record) => this.#record = record);
+    const service = await this.#line.service({ ...options, name, registry });
+    if (endpoints.length > 0) {
+      const methods = endpoints.map(({ name: endpoint, member }) => [
+        member,
+        (input: unknown, context: Context) => context.call(name, endpoint, input, { address: url }),
+      ]);
+      service.handle(
+        {
+          name,
+          version: "latest",
+          handler: handlerOf(name),
+          metadata: {},
+          forward: [],
+          endpoints,
+          subscriptions: [],
+        },
+        Object.fromEntries(methods),
+      );
+    }
+    for (const [topic, path] of Object.entries(subscriptions)) {
+      service.subscribe(topic, (event, context) => this.#deliver(path, { event, context }), { queue: name });
+    }
+    return service;
+  }
+
+  /**
+   * Registers the program, and starts to deliver events to it.
+   *
+   * @throws {MuonError} If the registry does not accept the record.
+   */
+  async register(): Promise<void> {
+    this.#registration ??= await this.#line.keepRegistered(withProgram(this.#record!, this.#program.address));
+    this.#ready.resolve();
+  }
+
+  /** Deregisters the program. Events wait until it is registered again. */
+  async deregister(): Promise<void> {
+    const registration = this.#registration;
+    if (registration === undefined) return;
+    this.#registration = undefined;
+    this.#ready = Promise.withResolvers();
+    await registration[Symbol.asyncDispose]();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#registration === undefined) return;
+    const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#line;
+    await this.deregister();
+    const finished = Promise.allSettled([sleep(clock, HANDOVER), ...this.#deliveries]);
+    await untilAborted(finished, AbortSignal.timeout(stopTimeout)).catch(() => {});
+  }
+
+  async #deliver(path: string, delivery: Delivery): Promise<DeliveryResult> {
+    if (this.#registration === undefined) {
+      // Failing now would use up the event's attempts while the program starts.
+      const { signal, stopping } = delivery.context;
+      await untilAborted(this.#ready.promise, AbortSignal.any([signal, stopping])).catch(() => {});
+      if (this.#registration === undefined) return { retry: 0 };
+    }
+    const posted = post(new URL(this.#program.url + path), delivery);
+    this.#deliveries.add(posted);
+    await posted.finally(() => this.#deliveries.delete(posted));
+  }
+}
+
+interface Delivery {
+  readonly event: unknown;
+  readonly context: Context;
+}
+
+/** @throws {MuonError} Unless the program responds with 2xx. */
+async function post(
+  url: URL,
+  { event, context: { metadata, eventId = "", endpoint, signal } }: Delivery,
+): Promise<void> {
+  const headers = new Headers({ "content-type": "application/json" });
+  for (const [key, value] of metadata.with({ "muon-topic": endpoint, "muon-event-id": eventId })) {
+    if (!isTransport(key)) headers.set(key, encodeValue(value));
+  }
+  const body = JSON_CODEC.encode(event).slice();
+  const failure = (text: string) =>
+    new MuonError("unavailable", `POST ${url.pathname} ${text}`, { id: "muon.sidecar" });
+  const response = await fetch(url, { method: "POST", headers, body, signal, redirect: "manual" }).catch(
+    (error) => {
+      throw failure(`failed: ${networkReason(error)}`);
+    },
+  );
+  await response.body?.pipeTo(new WritableStream()).catch(() => {});
+  if (!response.ok) throw failure(`returned HTTP ${response.status}`);
+}
+
+/** Replaces the sidecar's own node by the program's. */
+function withProgram(record: ServiceRecord, address: string): ServiceRecord {
+  const own = record.nodes[0]!;
+  const { muon = "", secure, protocol: _, ...labels } = own.metadata;
+  const sidecar = `${secure === "true" ? "wss" : "ws"}://${own.address}`;
+  const metadata = {
+    ...labels,
+    muon: "connect",
+    transport: "http",
+    secure: "false",
+    ...(muon.split(",").includes("muon.v1") ? { sidecar } : {}),
+  };
+  return { ...record, nodes: [{ id: own.id, address, metadata }] };
+}

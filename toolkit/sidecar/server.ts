@@ -1,0 +1,184 @@
+/**
+ * The HTTP API of a sidecar, through which programs in any language use the mesh.
+ *
+ * | path | does |
+ * | --- | --- |
+ * | `POST /SERVICE/METHOD` | calls |
+ * | `POST /publish/TOPIC` | publishes |
+ * | `GET /health` | checks the program |
+ * | `POST /-/command` | runs a command of `muon`, for `--proxy_address` |
+ * | `/rpc`, `/registry`, `/broker` | as Go Micro's sidecar |
+ *
+ * @module
+ */
+
+import type { CommandService } from "../../command_line.ts";
+import { MuonError, type Peer, SILENT } from "../../mod.ts";
+import {
+  type BareAnswer,
+  Cors,
+  type IncomingCall,
+  JSON_CODEC,
+  LIMITS,
+  type MessageSocket,
+  pageHeaders,
+  refuse,
+  type RequestHead,
+  RestServer,
+  type RestTarget,
+} from "../../rest.ts";
+import type { Catalog } from "../catalog.ts";
+import { CommandError } from "../cli/command.ts";
+import { allowChange, exposedMethod, type Guest } from "../cli/guest.ts";
+import { COMMAND_PATH } from "../cli/proxy.ts";
+import { findService } from "../cli/services.ts";
+import { forwarder } from "../gateway/forward.ts";
+import { readRpc } from "../gateway/handlers/rpc.ts";
+import { exposed, type ExposedMethod } from "../gateway/routes.ts";
+import { serveCommand } from "./commands.ts";
+import { brokerSocket, publishRaw, registryRequest, registrySocket } from "./go_micro.ts";
+import type { HealthCheck } from "./health.ts";
+
+const ID = { id: "muon.sidecar" };
+
+/** Options of {@link SidecarServer}. */
+export interface SidecarServerOptions {
+  /** Calls and publishes. */
+  readonly service: CommandService;
+  /** The services of the mesh. */
+  readonly catalog: Catalog;
+  /** What clients may do. */
+  readonly guest: Guest;
+  /** Origins whose pages may call. */
+  readonly origins: readonly string[];
+  /** Headers that do not become metadata, because they hold the sidecar's token. */
+  readonly secrets: readonly string[];
+  /** Checks the program, if there is one. */
+  readonly check: HealthCheck | undefined;
+}
+
+/** Handles the requests that passed the guard. */
+export class SidecarServer {
+  readonly #options: SidecarServerOptions;
+  readonly #cors: Cors;
+  readonly #calls: RestServer<ExposedMethod>;
+  readonly #events: RestServer<RestTarget>;
+
+  constructor(options: SidecarServerOptions) {
+    const { service: mesh, origins, guest: { line: { system: { clock } } } } = options;
+    this.#options = options;
+    this.#cors = new Cors({ origins, setting: "--sidecar_cors", methods: "GET, POST, DELETE" });
+    this.#calls = new RestServer({
+      clock,
+      limits: LIMITS,
+      accept: forwarder({ mesh, log: SILENT, details: true }),
+    });
+    this.#events = new RestServer({ clock, limits: LIMITS, accept: (call) => void this.#publish(call) });
+  }
+
+  /** Responds to a request. */
+  async fetch(request: Request, peer: Peer): Promise<Response> {
+    const { status, headers, body } = await this.#route(request, peer).catch((error) =>
+      refuse(request, shown(error))
+    );
+    const cors = this.#cors.headers(request.headers.get("origin"), pageHeaders(request));
+    return new Response(body as BodyInit | null, { status, headers: { ...cors, ...headers } });
+  }
+
+  /** Whether a WebSocket can be opened at a path. */
+  takesSocket(path: string): boolean {
+    const [name] = path.split("?", 1);
+    return name === "/registry" || name === "/broker" && this.#options.guest.changes;
+  }
+
+  /** Serves a WebSocket. */
+  socket(socket: MessageSocket, _peer: Peer, head: RequestHead): void {
+    const { registry, broker } = this.#options.service;
+    const { pathname, searchParams: query } = new URL(head.path, "http://sidecar");
+    if (pathname === "/registry") registrySocket(socket, { registry, query });
+    else brokerSocket(socket, { broker, query, contentType: head.header("content-type") ?? "text/plain" });
+  }
+
+  /** Waits for running calls. At the signal, ends the streams that are still open. */
+  async drain(signal: AbortSignal): Promise<void> {
+    await Promise.all([this.#calls.drain(signal), this.#events.drain(signal)]);
+  }
+
+  async #route(request: Request, peer: Peer): Promise<BareAnswer> {
+    const { service, guest, check, secrets: without } = this.#options;
+    const { method } = request;
+    const { pathname: path, searchParams: query } = new URL(request.url);
+    if (method === "OPTIONS") {
+      return { status: 204, headers: this.#cors.preflight(request.headers), body: null };
+    }
+    switch (`${method} ${path}`) {
+      case "GET /health": {
+        const problem = await check?.();
+        if (problem !== undefined) throw new MuonError("unavailable", problem, ID);
+        return { status: 200, headers: {}, body: null };
+      }
+      case `POST ${COMMAND_PATH}`:
+        return await serveCommand(request, guest);
+      case "POST /rpc":
+        return await this.#call(request, { peer, ...await readRpc(request) });
+      case "POST /broker":
+        allowChange(guest, "Publishing");
+        return await publishRaw(request, { broker: service.broker, query, without });
+      case "GET /registry":
+      case "POST /registry":
+      case "DELETE /registry":
+        if (method !== "GET") allowChange(guest, "Changing the registry");
+        return await registryRequest(request, { registry: await guest.line.registry(), query });
+    }
+    const [, first, second] = /^\/([^/]+)\/([^/]+)$/.exec(path)?.map(decodeURIComponent) ?? [];
+    if (method !== "POST" || first === undefined || second === undefined) {
+      const detail = `nothing is served at ${method} ${
+        path.slice(0, 200)
+      }: use POST /SERVICE/METHOD or POST /publish/TOPIC`;
+      throw new MuonError("not_found", detail, ID);
+    }
+    if (first !== "publish") return await this.#call(request, { peer, service: first, endpoint: second });
+    allowChange(guest, "Publishing");
+    const target = { service: "", endpoint: second, input: {} };
+    return await this.#events.answer(request, { peer, match: { target, parameters: {} }, without });
+  }
+
+  async #call(
+    request: Request,
+    { peer, service, endpoint, input }: {
+      readonly peer: Peer;
+      readonly service: string;
+      readonly endpoint: string;
+      readonly input?: unknown;
+    },
+  ): Promise<BareAnswer> {
+    const { catalog, guest, service: { registry }, secrets: without } = this.#options;
+    const known = catalog.recordsOf(service);
+    // The service may have started a moment ago.
+    const records = known.length > 0 ? known : await findService(registry, service).catch((error) => {
+      throw error instanceof CommandError ? new MuonError("unavailable", error.message, ID) : error;
+    });
+    const target = exposed(records.at(-1)!, exposedMethod(guest, { records, method: endpoint }));
+    return await this.#calls.answer(request, { peer, match: { target, parameters: {} }, input, without });
+  }
+
+  async #publish(call: IncomingCall): Promise<void> {
+    const { head: { endpoint: topic, metadata }, body, signal } = call;
+    try {
+      const event = JSON_CODEC.decode(body!) ?? {};
+      const { id, accepted } = await this.#options.service.publish(topic, event, { metadata, signal });
+      call.reply(JSON_CODEC.encode({ id, accepted }));
+    } catch (error) {
+      call.fail(shown(error));
+    }
+  }
+}
+
+/** Converts an error for the client. muon refuses wrong values with a `TypeError` or a `RangeError`. */
+function shown(error: unknown): MuonError {
+  if (error instanceof CommandError) {
+    return new MuonError(error.status, `${error.message} (${error.next})`, ID);
+  }
+  const isWrong = error instanceof TypeError || error instanceof RangeError || error instanceof URIError;
+  return isWrong ? new MuonError("invalid_argument", error.message, ID) : MuonError.from(error);
+}

@@ -1,0 +1,110 @@
+/**
+ * The flags of `muon sidecar` that describe its program.
+ *
+ * @module
+ */
+
+import { readFile } from "node:fs/promises";
+import {
+  advertisedAddress,
+  type CommandLine,
+  isLoopback,
+  parseAddress,
+  readJson,
+} from "../../command_line.ts";
+import { SILENT } from "../../mod.ts";
+import type { OwnFlags } from "../../plugin.ts";
+import { wrongUse } from "../cli/command.ts";
+import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
+import { endpointsOf } from "./openapi.ts";
+import { freePort } from "./program.ts";
+import type { ProgramDescription } from "./program_node.ts";
+
+/** The flags, in addition to `--server_name` and `--server_address`. */
+export const PROGRAM_FLAGS = {
+  healthcheck_url: { type: "string", help: "Path or URL that returns 2xx while the program is healthy" },
+  healthcheck_interval: { type: "duration", help: "Time between health checks", default: 5_000 },
+  sidecar_describe: { type: "string", help: "OpenAPI document (JSON) with the program's methods" },
+  subscribe: { type: "pairs", help: "TOPIC=/path: POST the topic's events to the program; may be repeated" },
+} as const satisfies OwnFlags;
+
+/** What the flags say about the program. */
+export interface ProgramSettings extends ProgramDescription {
+  /** Where it listens. */
+  readonly listens: { readonly hostname: string; readonly port: number };
+  /** Whether only this machine can call it. */
+  readonly local: boolean;
+  /** Checks its health. */
+  readonly check: HealthCheck;
+}
+
+/**
+ * Reads the flags. Returns `undefined` if the sidecar has no program to register.
+ *
+ * @throws {CommandError} If a flag is wrong or missing.
+ */
+export async function readProgramSettings(
+  line: CommandLine<typeof PROGRAM_FLAGS>,
+): Promise<ProgramSettings | undefined> {
+  const { options: { name, address: given, advertise, insecure }, flags, system: { platform } } = line;
+  const { healthcheck_url: healthUrl, sidecar_describe: file, subscribe: subscriptions = {} } = flags;
+  if (name === undefined) {
+    if ((given ?? healthUrl ?? file ?? flags.subscribe) === undefined) return undefined;
+    throw wrongUse("The program needs the name of its service", "--server_name ml.scorer");
+  }
+  const { hostname, port: fixed } = parseAddress(given ?? "");
+  if (fixed === 0 && line.afterDashes.length === 0) {
+    throw wrongUse(
+      `The sidecar does not know where ${name} listens`,
+      "--server_address 127.0.0.1:5000, or let the sidecar start it: -- python app.py",
+    );
+  }
+  const local = isLoopback(hostname) && isLoopback(parseAddress(advertise ?? "").hostname);
+  if (!local && insecure !== true) {
+    throw wrongUse(
+      `Will not register ${advertise ?? given}: calls go to the program without TLS`,
+      "--insecure, on a network that you trust",
+    );
+  }
+  const wrong = Object.entries(subscriptions).find(([, path]) => !path.startsWith("/"));
+  if (wrong !== undefined) {
+    throw wrongUse(
+      `--subscribe takes a path: current value is ${wrong.join("=")}`,
+      `--subscribe ${wrong[0]}=/events`,
+    );
+  }
+  if (flags.healthcheck_interval === 0) {
+    throw wrongUse("--healthcheck_interval must be more than 0", "--healthcheck_interval 5s");
+  }
+  const port = fixed || await freePort();
+  const withPort = (host: string) => `${host.includes(":") ? `[${host}]` : host}:${port}`;
+  const reached = hostname === "0.0.0.0" ? "127.0.0.1" : hostname === "::" ? "::1" : hostname;
+  const url = `http://${withPort(reached)}`;
+  if (healthUrl !== undefined && !(/^(?:\/|https?:)/.test(healthUrl) && URL.canParse(healthUrl, url))) {
+    throw wrongUse(
+      `--healthcheck_url must be a path or a URL: current value is ${healthUrl}`,
+      "--healthcheck_url /health",
+    );
+  }
+  return {
+    name,
+    url,
+    local,
+    subscriptions,
+    listens: { hostname, port },
+    address: advertise ?? advertisedAddress(withPort(hostname), { platform, log: SILENT }),
+    endpoints: file === undefined ? [] : endpointsOf(await readDocument(file), name),
+    check: healthUrl === undefined
+      ? portCheck({ hostname: reached, port })
+      : urlCheck(new URL(healthUrl, url)),
+  };
+}
+
+async function readDocument(file: string): Promise<unknown> {
+  try {
+    return readJson((await readFile(file, "utf8")).trim());
+  } catch (error) {
+    const { code = "it is not JSON" } = error as NodeJS.ErrnoException;
+    throw wrongUse(`Cannot read ${file}: ${code}`, "--sidecar_describe openapi.json");
+  }
+}
