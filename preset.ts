@@ -21,6 +21,7 @@ export const BUILT_IN: BuiltIn = {
       denokv: () => import("./runtime/registry/denokv/denokv.ts"),
       etcd: () => import("./runtime/registry/etcd/etcd.ts"),
       mdns: () => import("./runtime/registry/mdns/mdns.ts"),
+      muon: () => import("./runtime/registry/muon/muon.ts"),
       nats: () => import("./runtime/registry/nats/nats.ts"),
       memory: () => import("./runtime/registry/memory.ts"),
     },

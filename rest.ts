@@ -22,3 +22,4 @@ export { isPromise, isStream } from "./runtime/util/async.ts";
 export { readBody } from "./runtime/util/body.ts";
 export { looseText, utf8 } from "./runtime/util/bytes.ts";
 export { PushIterator } from "./runtime/util/push_iterator.ts";
+export { type Rate, RateLimit } from "./runtime/util/rate_limit.ts";

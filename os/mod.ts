@@ -44,3 +44,31 @@ export {
   configStore,
   type StoredConfig,
 } from "./config/store.ts";
+export type {
+  EventFilter,
+  EventHistory,
+  EventKey,
+  EventQuery,
+  EventRecord,
+  NewEvent,
+} from "./event/event.ts";
+export { eventHistory } from "./event/service.ts";
+export type { LogBatch, LogEntry, LogQuery, Logs } from "./log/log.ts";
+export { logs } from "./log/service.ts";
+export type {
+  Monitor,
+  NodeChange,
+  NodeHealth,
+  NodeState,
+  NodeStats,
+  ServiceHealth,
+} from "./monitor/monitor.ts";
+export { monitor, nodeChanged } from "./monitor/service.ts";
+export type { NodeName } from "./nodes/places.ts";
+export type { UnreadNode } from "./nodes/recordings.ts";
+export { limit, type LimitOptions } from "./router/limit.ts";
+export { routed } from "./router/routed.ts";
+export type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router/router.ts";
+export { router } from "./router/service.ts";
+export { traces } from "./trace/service.ts";
+export type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace/trace.ts";

@@ -10,6 +10,12 @@ import { authDefinition, authService } from "./auth/service.ts";
 import { configDefinition, configService } from "./config/service.ts";
 import { kvDefinition, kvService } from "./kv/service.ts";
 import { syncDefinition, syncService } from "./sync/service.ts";
+import { discoveryDefinition, discoveryService } from "./discovery/service.ts";
+import { eventDefinition, eventService } from "./event/service.ts";
+import { logDefinition, logService } from "./log/service.ts";
+import { monitorDefinition, monitorRoutes, monitorService } from "./monitor/service.ts";
+import { routerDefinition, routerService } from "./router/service.ts";
+import { traceDefinition, traceService } from "./trace/service.ts";
 
 /** For each part, what adds its service `muon.<part>` to a process. */
 const SERVICES = {
@@ -17,6 +23,12 @@ const SERVICES = {
   config: (service) => service.handle(configDefinition, configService),
   kv: (service) => service.handle(kvDefinition, kvService),
   sync: (service) => service.handle(syncDefinition, syncService),
+  discovery: (service) => service.handle(discoveryDefinition, discoveryService(service)),
+  event: (service) => service.handle(eventDefinition, eventService),
+  log: (service) => service.handle(logDefinition, logService),
+  monitor: (service) => service.handle(monitorDefinition, monitorService).app(monitorRoutes),
+  router: (service) => service.handle(routerDefinition, routerService),
+  trace: (service) => service.handle(traceDefinition, traceService),
 } satisfies Record<string, (service: Service) => unknown>;
 
 /** A part of the OS. */

@@ -100,6 +100,10 @@ function machinePlatform(
       return hostname();
     },
     pid: process.pid,
+    cpuTime() {
+      const { user, system } = process.cpuUsage();
+      return (user + system) / 1_000;
+    },
     get uid() {
       return process.getuid?.();
     },

@@ -8,37 +8,18 @@ import type { Credentials } from "../../runtime/model/call.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { OWNER_PROOF, ownerProofs } from "../../runtime/system/owner_proof.ts";
+import { TokenSource } from "../../runtime/system/token_source.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
-import { OWNER_PROOF, subjectOf } from "./owner.ts";
 import { provider, unsupported } from "./provider.ts";
-import { TokenSource } from "./token_source.ts";
-
-/** How long a proof is used again, in ms. */
-const PROOF_REUSE = 5_000;
 
 /** Returns credentials that send a token, if there is one, and the owner's proof to services named `muon.*`. */
 export function credentialsOf({ system, log, token }: Pick<ResourceContext, "system" | "log"> & {
   readonly token?: () => string | undefined | Promise<string>;
 }): Credentials {
-  const proofs = new Map<string, Promise<string | undefined>>();
-  let since = 0;
-  const prove = async (subject: string) => {
-    const { UserKey } = await import("../../runtime/system/user_key.ts");
-    return await new UserKey(system, "owner").proofFor(subject).catch((error): undefined => {
-      // A container may have no key file, and need none: a token or a rule can admit it.
-      log.debug("calls are made without the user's key file", { error });
-    });
-  };
-  const proofFor = (subject: string) => {
-    if (Math.abs(system.clock.wall() - since) > PROOF_REUSE) {
-      since = system.clock.wall();
-      proofs.clear();
-    }
-    if (!proofs.has(subject)) proofs.set(subject, prove(subject));
-    return proofs.get(subject);
-  };
+  const proofFor = ownerProofs({ system, log });
   return async ({ service, address }) => {
-    const proof = isOsService(service) ? await proofFor(subjectOf(service, address)) : undefined;
+    const proof = isOsService(service) ? await proofFor(service, address) : undefined;
     const bearer = await token?.();
     return {
       ...(proof === undefined ? {} : { [OWNER_PROOF]: proof }),

@@ -7,16 +7,7 @@
 import { deepFreeze } from "../freeze.ts";
 import type { Account } from "./auth.ts";
 
-/** Metadata key of the owner's proof. */
-export const OWNER_PROOF = "muon-owner-token";
+export { OWNER_PROOF, subjectOf } from "../../runtime/system/owner_proof.ts";
 
 /** The owner's account. Compare by identity: a token could have the same id. */
 export const OWNER: Account = deepFreeze({ id: "muon:owner", scopes: [], claims: {} });
-
-/**
- * Returns what a proof is made for. It has the address, because anyone who can write to the registry can claim the name
- * and id of a node, and could then pass on the proofs that arrive.
- */
-export function subjectOf(service: string, address: string): string {
-  return `${service} ${address}`;
-}

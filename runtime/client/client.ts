@@ -133,6 +133,7 @@ export class RpcClient implements AsyncDisposable {
       target,
       input,
       options,
+      added: undefined,
       parent,
       pending: pending as PendingCall,
       span,

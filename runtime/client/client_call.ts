@@ -40,6 +40,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   input: unknown;
   metadata: Metadata = Metadata.EMPTY;
   attempt = 0;
+  filters: Invocation["filters"] = undefined;
+  weights: Invocation["weights"] = undefined;
   readonly #plan: CallPlan;
   readonly #life: CallLifetime;
   #values: Values | undefined = undefined;
@@ -139,6 +141,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   run(): Promise<unknown> {
     this.#check("A call's interceptor", this.#outcome !== undefined);
     this.#current = this.#failed = undefined;
+    const { filters, weights } = this;
+    this.#plan.added = filters === undefined && weights === undefined ? undefined : { filters, weights };
     const { promise } = this.#outcome = Promise.withResolvers();
     this.#makeAttempts(this.#now());
     return promise;

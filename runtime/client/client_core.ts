@@ -89,6 +89,8 @@ export interface CallPlan {
   readonly input: unknown;
   /** Options that the caller passed. */
   readonly options: CallOptions | undefined;
+  /** What the call's interceptors have added to the options. */
+  added: { readonly filters: Invocation["filters"]; readonly weights: Invocation["weights"] } | undefined;
   /** The call whose handler makes this one. */
   readonly parent: CallParent | undefined;
   /** The object that the caller received. */

@@ -18,7 +18,7 @@ type Tried = readonly string[] | undefined;
 export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
   const { client: { selector, near }, options, target } = plan;
   if (options?.address !== undefined) return pickOfAddress(options.address, options.transport);
-  const nearby = near?.(target.pickContext(options, tried));
+  const nearby = near?.(contextOf(plan, tried));
   if (nearby !== undefined) return nearby;
   if (selector.ready(target.service) !== undefined || unchecked(plan) !== undefined) return undefined;
   return pickKnown(plan, tried);
@@ -51,7 +51,17 @@ function unchecked({ client: { selector }, options, target: { service, versions 
   return versions?.check(selector.candidates(service), options?.filters);
 }
 
-function contextOf({ options, span, target }: CallPlan, tried: Tried): PickContext {
-  const context = target.pickContext(options, tried);
+function contextOf({ options, added, span, target }: CallPlan, tried: Tried): PickContext {
+  const given = target.pickContext(options, tried);
+  const context = added === undefined ? given : withAdded(given, added);
   return span === undefined ? context : { ...context, explain: span.explain };
+}
+
+function withAdded(context: PickContext, added: NonNullable<CallPlan["added"]>): PickContext {
+  const { service, endpoint, tried, strategy, ejection, explain, fits } = context;
+  const filters = added.filters === undefined ? context.filters : [...context.filters, ...added.filters];
+  const weights = context.weights === undefined
+    ? added.weights
+    : [...context.weights, ...added.weights ?? []];
+  return { service, endpoint, filters, tried, weights, strategy, ejection, explain, fits };
 }

@@ -11,6 +11,7 @@ import type { Peer } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { Metadata, MetadataInit } from "./metadata.ts";
+import type { RecordReader } from "./record_watch.ts";
 import type { StandardSchemaV1 } from "./schema.ts";
 
 /** A topic with the schema of its events. */
@@ -202,6 +203,8 @@ export interface ResourceContext {
    * for itself.
    */
   readonly caller: Caller;
+  /** Finds the nodes of services. */
+  readonly registry: RecordReader;
   /** Logger of the mesh or service. */
   readonly log: Logger;
   /** Clock, random numbers and the machine. */

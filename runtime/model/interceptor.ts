@@ -9,6 +9,7 @@ import type { Endpoint, Kind } from "./endpoint.ts";
 import { textOf } from "./errors.ts";
 import type { Metadata } from "./metadata.ts";
 import type { Node } from "./record.ts";
+import type { Filter, Weight } from "./selection.ts";
 
 /** A call, a stream or an event that passes through interceptors. */
 export interface Invocation {
@@ -32,6 +33,10 @@ export interface Invocation {
   input: unknown;
   /** Metadata of the call or event. It may be replaced on the client. */
   metadata: Metadata;
+  /** Filters beside those of the call's options. A call interceptor may set them before it calls `next`. */
+  filters?: readonly Filter[] | undefined;
+  /** Weights beside those of the call's options, as {@link Invocation.filters}. */
+  weights?: readonly Weight[] | undefined;
   /** Typed values of this call, local to this process. */
   readonly values: Values;
   /** Aborted when the call ends early. */

@@ -32,6 +32,12 @@ export interface RecordSource {
   watch(options: { readonly service?: string; readonly signal: AbortSignal }): AsyncIterable<RecordEvent>;
 }
 
+/** A registry that can be read. */
+export interface RecordReader extends RecordSource {
+  /** Returns the records of a service, one for each version. */
+  getService(name: string, options?: { readonly signal?: AbortSignal | undefined }): Promise<ServiceRecord[]>;
+}
+
 /** What a {@link RecordWatch} needs. */
 export interface RecordWatchOptions {
   /** Registry to watch. */

@@ -275,21 +275,21 @@ describe("where several settings choose a registry,", () => {
 
   test("a flag wins over an object, that over variables, those over the file, and that over a name", async () => {
     const named = (name: string) => definePlugin({ kind: "registry", name, create: () => object(name) });
-    const plugins = ["flag", "muon", "micro", "config", "code"].map(named);
+    const plugins = ["flag", "variable", "micro", "config", "code"].map(named);
     const config = { registry: "config" };
     const MUON_CONFIG_FILE = "/etc/muon.json";
-    const all = { MUON_REGISTRY: "muon", MICRO_REGISTRY: "micro", MUON_CONFIG_FILE };
+    const all = { MUON_REGISTRY: "variable", MICRO_REGISTRY: "micro", MUON_CONFIG_FILE };
     const chosen = async (machine: Parameters<typeof play>[0], registry: MeshOptions["registry"]) => {
       const { registry: name, log } = await play(machine, { plugins, registry });
       return `${name}: ${/^.*overrides.*$/m.exec(log)?.[0]}`;
     };
     assert.equal(
       await chosen({ args: ["--registry=flag"], env: all, config }, object("object")),
-      'flag: --registry ("flag") overrides the option registry ("object") and MUON_REGISTRY ("muon") and ' +
+      'flag: --registry ("flag") overrides the option registry ("object") and MUON_REGISTRY ("variable") and ' +
         'MICRO_REGISTRY ("micro") and "registry" in /etc/muon.json ("config")',
     );
     assert.match(await chosen({ env: all, config }, object("object")), /^object: the option registry/);
-    assert.match(await chosen({ env: all, config }, "code"), /^muon: MUON_REGISTRY/);
+    assert.match(await chosen({ env: all, config }, "code"), /^variable: MUON_REGISTRY/);
     assert.match(
       await chosen({ env: { MICRO_REGISTRY: "micro", MUON_CONFIG_FILE }, config }, "code"),
       /^micro/,

@@ -234,8 +234,8 @@ export class CandidateGroup implements NodeGroup {
     if (this.#keptCount >= MAX_KEPT) this.#forget();
     this.#keptCount++;
     const kept = this.#kept.get(endpoint);
-    if (kept === undefined) this.#kept.set(endpoint, [found]);
-    else kept.push(found);
+    // The newest first: weights that were replaced are never looked up again.
+    this.#kept.set(endpoint, [found, ...kept ?? []]);
   }
 
   #forget(): void {

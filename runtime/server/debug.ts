@@ -1,5 +1,5 @@
 /**
- * The endpoints that every service has: `Debug.Health`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
+ * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
  * `Debug.Explain` and `Debug.Resources`.
  *
  * @module
@@ -28,6 +28,10 @@ export interface DebugInfo {
   now(): number;
   /** `ok` while it accepts calls, else `starting` or `stopping`. */
   health(): string;
+  /** Runs the readiness checks, and returns the reasons of those that fail. @default {there are none} */
+  failing?(): Promise<Readonly<Record<string, string>>>;
+  /** CPU time that the process has used, in ms. @default {it is unknown} */
+  cpuTime?(): number | undefined;
   /** For how long the registry has been unreachable, in ms; 0 while it is reachable. */
   registryAway(): number;
   /** Counts the calls and events of the process. @default {there are none} */
@@ -98,6 +102,8 @@ export interface Stats {
   readonly started: number;
   /** Seconds since then. */
   readonly uptime: number;
+  /** CPU time that the process has used, in s. Missing where the runtime does not know it. */
+  readonly cpu?: number;
   /** For how long the registry has been unreachable, in whole seconds, rounded up; 0 while it is reachable. */
   readonly registryAway: number;
   /** Calls of the service. */
@@ -156,6 +162,7 @@ export interface Description {
 export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<[string, TableEntry]> {
   const responses: Record<string, (input: unknown, context: Context) => unknown> = {
     Health: (): Health => ({ status: info.health() }),
+    Ready: async () => ({ failing: await info.failing?.() ?? {} }),
     Stats: () => stats(service, info),
     Describe: () => ({ ...describeService(service.definition), node: info.node }),
     Recent: async (input, context) => {
@@ -233,10 +240,12 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats {
     total.inflight += inflight;
   }
   const now = info.now();
+  const cpu = info.cpuTime?.();
   return {
     timestamp: Math.floor(now / 1000),
     started: Math.floor(info.started / 1000),
     uptime: Math.floor((now - info.started) / 1000),
+    ...(cpu === undefined ? {} : { cpu: Math.round(cpu) / 1000 }),
     registryAway: Math.ceil(info.registryAway() / 1000),
     ...total,
     endpoints,

@@ -80,7 +80,7 @@ export async function scrape(options: OpsOptions): Promise<string> {
 }
 
 /** Returns the failed checks, with the reasons. */
-async function unready({ clock, debug, checks }: OpsOptions): Promise<Record<string, string>> {
+export async function unready({ clock, debug, checks }: OpsOptions): Promise<Record<string, string>> {
   const health = debug.health();
   if (health !== "ok") return { service: health };
   const failing: Record<string, string> = {};

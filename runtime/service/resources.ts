@@ -59,6 +59,7 @@ export class Resources implements AsyncDisposable {
       variables: (prefix) => settings.variables?.(prefix) ?? {},
       use: (resource) => this.use(resource),
       caller,
+      registry: options.plugins.registry!,
       log,
       system,
       address: () => options.address?.(),

@@ -15,7 +15,7 @@ import type { Components } from "./components.ts";
 import { subscriptionMetrics } from "./event_stats.ts";
 import { checkGuards } from "./guards.ts";
 import { MeshCore } from "./mesh.ts";
-import { type OpsOptions, scrape } from "./ops.ts";
+import { type OpsOptions, scrape, unready } from "./ops.ts";
 import { Neighbour } from "./neighbours.ts";
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import type { Setting } from "../config/setting_source.ts";
@@ -106,6 +106,9 @@ export class Parts {
         started: clock.wall(),
         now: () => clock.wall(),
         health: how.health,
+        // Any caller may ask, so it shows no more than `/readyz`.
+        failing: () => unready(options.ops === false ? { ...this.#ops, checks: {} } : this.#ops),
+        cpuTime: () => system.platform.cpuTime?.(),
         registryAway: () => this.#registryAway(),
         traffic: () => ({
           ...this.mesh.traffic,

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { setImmediate, setTimeout } from "node:timers/promises";
 import {
   connect,
   createService,
@@ -29,7 +30,7 @@ export interface Output {
 
 /** A machine in memory. Disposing it stops what was started on it, the last one first. */
 export class VirtualCluster implements AsyncDisposable {
-  readonly clock: VirtualClock = new VirtualClock();
+  readonly clock: VirtualClock = new VirtualClock({ settle: () => setImmediate() });
   readonly network: VirtualNetwork = new VirtualNetwork();
   readonly #files = new VirtualFiles(this.clock);
   readonly #records = new MemoryRegistryStore(this.clock);
@@ -52,6 +53,21 @@ export class VirtualCluster implements AsyncDisposable {
     this.#started.push(service);
     await service.start();
     return service;
+  }
+
+  /** Lets virtual time pass, and a little real time: signing a proof and importing a module ignore the virtual clock. */
+  async advance(ms: number): Promise<void> {
+    await setTimeout(5);
+    await this.clock.advance(ms);
+  }
+
+  /** Stops a service. One that has served HTTP needs some time for it. */
+  async stop(service: AsyncDisposable): Promise<void> {
+    let stopped = false;
+    const stopping = Promise.resolve(service[Symbol.asyncDispose]()).finally(() => stopped = true);
+    stopping.catch(() => {});
+    while (!stopped) await this.clock.advance(50);
+    await stopping;
   }
 
   /** Connects a client. */
@@ -86,6 +102,6 @@ export class VirtualCluster implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const one of this.#started.splice(0).reverse()) await one[Symbol.asyncDispose]();
+    for (const one of this.#started.splice(0).reverse()) await this.stop(one);
   }
 }

@@ -5,11 +5,11 @@
  */
 
 import { type CommandLine, type Description, MuonError } from "../../command_line.ts";
-import type { CallOptions } from "../../mod.ts";
+import { askEach, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 
-/** Nodes that are asked at a time. */
-const AT_ONCE = 32;
+export { toNode };
+
 /** How long a node has to answer, in ms. */
 const PATIENCE = 2_000;
 
@@ -54,9 +54,7 @@ export async function eachNode<T>(
   const mesh = await line.mesh();
   const { clock } = line.system;
   const timeout = line.flags.timeout ?? PATIENCE;
-  const nodes = records.flatMap((record) => record.nodes.map((node) => ({ record, node })));
-  const answers: NodeAnswer<T>[] = [];
-  const ask = async ({ record, node }: { readonly record: ServiceRecord; readonly node: Node }) => {
+  return await askEach(placesOf(records), async ({ record, node }) => {
     const call = () => mesh.call<T>(record.name, endpoint, undefined, { ...toNode(node), timeout, signal });
     let started = clock.now();
     try {
@@ -70,23 +68,13 @@ export async function eachNode<T>(
       signal.throwIfAborted();
       return { record, node, error: MuonError.from(error), ms: clock.now() - started };
     }
-  };
-  for (let at = 0; at < nodes.length; at += AT_ONCE) {
-    answers.push(...await Promise.all(nodes.slice(at, at + AT_ONCE).map(ask)));
-  }
-  return answers;
-}
-
-/** Options of a call that this node serves, or none. */
-export function toNode(node: Node): Pick<CallOptions, "filters" | "retries" | "ejection"> {
-  const keep = (candidate: { readonly node: Node }) => candidate.node.id === node.id;
-  return { filters: [{ name: `node=${node.id}`, keep }], retries: 0, ejection: false };
+  });
 }
 
 /** Whether a node answered, if only that it has no `Debug`, as Go Micro's of some versions have none. */
 export function isAlive({ error }: NodeAnswer<unknown>): boolean {
   return error === undefined ||
-    error.answered && (error.status === "not_found" || error.status === "unimplemented");
+    lacksEndpoint(error);
 }
 
 /** Why a node did not answer, in a few words. */

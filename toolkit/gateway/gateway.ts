@@ -23,6 +23,7 @@ import {
   type MessageSocket,
   pageHeaders,
   pathOfUrl,
+  RateLimit,
   refuse,
   type RequestHead,
   RestServer,
@@ -36,7 +37,7 @@ import { forwarder } from "./forward.ts";
 import type { GatewayHandler, Passed, Unrouted } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
-import { parseRate, RateLimit } from "./rate_limit.ts";
+import { parseRate } from "./rate_limit.ts";
 import { type ExposedMethod, Routes } from "./routes.ts";
 import { serveSocket } from "./sockets.ts";
 
@@ -130,7 +131,7 @@ class GatewayCore implements Gateway {
       methods: "GET, POST, PUT, PATCH, DELETE",
     });
     this.#untrusted = (options.trustedProxies ?? 0) > 0 ? [] : ["forwarded", "x-forwarded-for", "x-real-ip"];
-    this.#rate = rate === undefined ? undefined : new RateLimit(parseRate(rate), { clock });
+    this.#rate = rate === undefined ? undefined : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
     this.#server = new RestServer({ clock, limits: LIMITS, accept: forwarder({ mesh, log, details }) });
   }
 

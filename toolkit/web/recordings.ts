@@ -5,13 +5,11 @@
  */
 
 import type { CommandLine } from "../../command_line.ts";
+import { recordingOf } from "../../os/nodes/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../plugin.ts";
 import type { Line, SpanView } from "./model.ts";
-import { fields } from "./stats.ts";
-import { callTo, type Place, processOf } from "./targets.ts";
+import { type Place, processOf } from "./targets.ts";
 
-/** How long a node has to begin its stream, in ms. */
-const PATIENCE = 2_000;
 /** How often a node sends what is new, in ms: pages are updated once a second. */
 const INTERVAL = 900;
 /** How many earlier calls, events and log lines to read of each node. */
@@ -31,7 +29,7 @@ export interface Recorded {
 
 /** Opens a stream to each process, and keeps it open. */
 export class Recordings {
-  readonly #line: Pick<CommandLine, "mesh" | "proofFor">;
+  readonly #line: Pick<CommandLine, "mesh" | "system">;
   readonly #to: Recorded;
   readonly #signal: AbortSignal;
   readonly #open = new Map<string, AbortController>();
@@ -40,7 +38,7 @@ export class Recordings {
 
   /** @param how `signal` ends all streams. */
   constructor(
-    line: Pick<CommandLine, "mesh" | "proofFor">,
+    line: Pick<CommandLine, "mesh" | "system">,
     how: { readonly to: Recorded; readonly signal: AbortSignal },
   ) {
     this.#line = line;
@@ -72,25 +70,11 @@ export class Recordings {
     { record, node }: Place,
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<void> {
-    const mesh = await this.#line.mesh();
-    const how = {
-      ...callTo(node),
-      timeout: PATIENCE,
-      signal,
-      metadata: await this.#line.proofFor(node.id),
-    };
+    const access = { caller: await this.#line.mesh(), system: this.#line.system };
     const request = { latest: LATEST, follow: true, interval: INTERVAL };
-    for await (const item of mesh.call(record.name, "Debug.Recent", request, how)) {
-      const { calls, spans, lines } = fields(item);
-      for (const each of [...list(calls), ...list(spans)]) {
-        const { trace } = fields(each);
-        if (isSpan(each) && !isOwn(each.endpoint)) {
-          this.#to.span(typeof trace === "string" ? trace : "", each);
-        }
-      }
-      for (const each of list(lines).map(fields)) {
-        if (!isOwn(each.method)) this.#to.line(lineOf(each, { record, name }));
-      }
+    for await (const { calls, spans, lines } of recordingOf(access, { record, node }, { request, signal })) {
+      for (const each of [...calls, ...spans]) if (!isOwn(each.endpoint)) this.#to.span(each.trace, each);
+      for (const each of lines) if (!isOwn(each.method)) this.#to.line(lineOf(each, { record, name }));
     }
   }
 }
@@ -98,16 +82,6 @@ export class Recordings {
 /** Whether an endpoint is one that tools call, as this one does. */
 function isOwn(endpoint: unknown): boolean {
   return typeof endpoint === "string" && endpoint.startsWith("Debug.");
-}
-
-function list(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value : [];
-}
-
-function isSpan(value: unknown): value is SpanView {
-  const { kind, service, endpoint, start, ms, status } = fields(value);
-  return typeof kind === "string" && typeof service === "string" && typeof endpoint === "string" &&
-    typeof start === "number" && typeof ms === "number" && typeof status === "string";
 }
 
 function lineOf(

@@ -24,6 +24,7 @@ import type {
   SubscribeOptions,
   Subscription,
 } from "../broker.ts";
+import { checkSequence } from "../position.ts";
 import { checkSubscribe, STORED_RETRY } from "../delivery_policy.ts";
 import { DISK_RETENTION, RETENTION_FLAG } from "../retention.ts";
 import { checkSize, checkSubject } from "../nats/message.ts";
@@ -145,6 +146,7 @@ class Stored implements JetStreamBroker {
   async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     checkTopicName(topic);
     checkSubject(topic);
+    checkSequence(options.from, this.name);
     this.#mustBeOpen("read");
     const stream = await this.#streams.of(topic);
     await this.#checkStored(stream, { topic, from: options.from });
@@ -182,6 +184,7 @@ class Stored implements JetStreamBroker {
   ): Promise<Subscription> {
     checkSubscribe(this, { ...options, topic });
     checkSubject(topic);
+    checkSequence(options.from, this.name);
     this.#mustBeOpen("subscribe");
     const { nats, system, log = SILENT, lease = LEASE, retry } = this.#options;
     let subscription: Subscription;

@@ -21,6 +21,7 @@ import type {
   SubscribeOptions,
   Subscription,
 } from "../broker.ts";
+import { checkSequence } from "../position.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import type { Registry } from "../../registry/registry.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
@@ -124,6 +125,7 @@ class Sqlite implements SqliteBroker {
   async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     const { from = "first", follow = false, signal } = options;
     checkTopicName(topic);
+    checkSequence(options.from, this.name);
     this.#mustBeOpen("read");
     const open = await this.#file.open();
     const { store } = open;
@@ -150,6 +152,7 @@ class Sqlite implements SqliteBroker {
     options: SubscribeOptions = {},
   ): Promise<Subscription> {
     checkSubscribe(this, { ...options, topic });
+    checkSequence(options.from, this.name);
     this.#mustBeOpen("subscribe");
     const { system, log = SILENT, retry } = this.#options;
     const subscription = await SqliteSubscription.join(this.#file, {

@@ -309,11 +309,6 @@ export class EventStore {
     if (from === "new") return this.#head();
     if ("after" in from) {
       const after = Number(from.after);
-      if (!Number.isSafeInteger(after) || after < 0) {
-        throw new TypeError(
-          `"${from.after}" is not a position of the sqlite broker: take one from an event that was read`,
-        );
-      }
       if (after < oldest) throw this.#gone(topic, `after position ${after}`);
       return after;
     }

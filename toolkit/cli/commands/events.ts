@@ -1,9 +1,9 @@
 /** `muon events` */
 import type { Stats } from "../../../command_line.ts";
+import { processesOf } from "../../../os/nodes/places.ts";
 import type { DeadLetter, ServiceRecord } from "../../../plugin.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { eachNode } from "../nodes.ts";
-import { processesOf } from "../recordings.ts";
 import { allServices } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { table } from "../view/table.ts";

@@ -60,6 +60,13 @@ function checkSettings(line: Pick<CommandLine, "options" | "setting">, parts: re
       "add --auth https://your.issuer",
     );
   }
+  const { registry } = line.options;
+  if (
+    parts.includes("discovery") && typeof registry === "object" && "plugin" in registry &&
+    registry.plugin.name === "muon"
+  ) {
+    throw wrongUse("muon.discovery cannot use the registry muon, which is itself", "muon os --registry file");
+  }
   for (const part of ["kv", "db"]) {
     if (parts.includes(part) && /(^|[,=])\s*muon:?\s*(,|$)/.test(line.setting(part) ?? "")) {
       throw wrongUse(`muon.${part} cannot use the store muon:, which is itself`, `muon os --${part} sqlite:`);

@@ -30,6 +30,7 @@ for (
   const [line, message] of [
     ["os cache", /has no part "cache"; it has .*kv/],
     ["os --server_address 0.0.0.0:8090 --insecure", /without --auth/],
+    ["os --registry muon://127.0.0.1:8090", /which is itself/],
     ["os --kv muon:", /which is itself/],
   ] as const
 ) {

@@ -1,18 +1,15 @@
 /** `muon trace` */
 import type { RecordedLine, Span } from "../../../command_line.ts";
+import type { Place } from "../../../os/nodes/places.ts";
+import { linesOf, type NodeSpan, spansOf } from "../../../os/nodes/recordings.ts";
 import type { Node } from "../../../plugin.ts";
 import { CommandError, defineCommand, wrongUse } from "../command.ts";
-import { type Place, readRecordings } from "../recordings.ts";
+import { readRecordings } from "../recordings.ts";
 import { allServices, shortIds } from "../services.ts";
 import { millis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
 import { type Cell, table } from "../view/table.ts";
 import { textOf } from "./logs.ts";
-
-/** A span, and the node that recorded it. */
-interface NodeSpan extends Place {
-  readonly span: Span;
-}
 
 export default defineCommand({
   summary: "Shows one request through all services: its calls, streams, events and log lines",
@@ -33,9 +30,7 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     const records = services.flatMap(({ records }) => records);
     const recordings = await readRecordings(line, records, { request: { trace }, io });
     const spans = spansOf(recordings);
-    const lines = recordings.flatMap(({ record, node, lines }) =>
-      lines.map((line) => ({ record, node, line }))
-    );
+    const lines = linesOf(recordings);
     if (spans.length + lines.length === 0) {
       throw new CommandError(`No node has recorded anything of trace ${trace}`, {
         next: "run a service on a terminal, or with OTEL_TRACES_SAMPLER_ARG=1, to record all traces",
@@ -64,24 +59,13 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       const from = Math.min(...spans.map(({ span }) => span.start));
       io.out(table(columns, rowsOf(spans, { ids, from }), { io }));
     }
-    const byTime = lines.toSorted((a, b) => String(a.line.time).localeCompare(String(b.line.time)));
-    const texts = byTime.map(({ line: { trace: _, ...line }, ...each }) =>
+    const texts = lines.map(({ line: { trace: _, ...line }, ...each }) =>
       textOf({ ...each, line: line as RecordedLine }, { io, ids })
     );
     if (texts.length > 0) io.out(`\n${texts.join("")}`);
     return 0;
   },
 });
-
-/** All spans, by their begin. Failed ones are among the calls, too. */
-function spansOf(
-  recordings: readonly (Place & { readonly calls: readonly Span[]; readonly spans: readonly Span[] })[],
-): readonly NodeSpan[] {
-  const found = recordings.flatMap(({ record, node, calls, spans }) =>
-    [...spans, ...calls.filter(({ id }) => id === undefined)].map((span) => ({ record, node, span }))
-  );
-  return found.sort((a, b) => a.span.start - b.span.start);
-}
 
 /** The spans as a tree: what a handler calls stands below it. */
 function rowsOf(

@@ -1,8 +1,8 @@
 /** `muon why` */
 import type { Decision } from "../../../mod.ts";
+import { processesOf } from "../../../os/nodes/places.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { toNode } from "../nodes.ts";
-import { processesOf } from "../recordings.ts";
 import { findMethod, findService, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";

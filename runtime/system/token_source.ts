@@ -4,8 +4,10 @@
  * @module
  */
 
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { IssuedToken } from "./auth.ts";
+import type { ResourceContext } from "../model/resource.ts";
+
+/** A token, and its lifetime in ms. */
+type IssuedToken = { readonly token: string; readonly ttl: number };
 
 /** Minimum time between two requests for a token, in ms. It protects the provider from a process with a wrong secret. */
 const PAUSE = 1_000;

@@ -1,0 +1,128 @@
+/**
+ * The service `muon.discovery`, which shares the registry of its process. The interface is the core's `Registry`, and the
+ * client half is the registry `muon`.
+ *
+ * @module
+ */
+
+import type { Context } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { isObject, type ServiceRecord } from "../../runtime/model/record.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import {
+  DISCOVERY,
+  MOST_NAMES,
+  type Snapshot,
+  type SnapshotRequest,
+} from "../../runtime/registry/muon/snapshot.ts";
+import { checkDeregistration, checkRegistration } from "../../runtime/registry/registration.ts";
+import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
+import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
+import { ANY_TEXT, type Field, fields, numberIn, optional, TEXT } from "../service/fields.ts";
+import { defineService, untilStopped } from "../service/service.ts";
+import { Snapshots } from "./snapshots.ts";
+
+/** A record to register. */
+export interface Registration {
+  /** The record, in Go Micro's form. */
+  readonly service: ServiceRecord;
+  /** Time after which its nodes expire, in ms. @default {60_000} */
+  readonly ttl?: number;
+}
+
+/** The methods of the service `muon.discovery`. */
+export interface DiscoveryMethods {
+  /** Adds or replaces the nodes of a record. */
+  register(input: Registration, ctx: Context): Promise<object>;
+  /** Keeps the nodes of a record alive, and registers them again if the registry has lost them. */
+  renew(input: Registration, ctx: Context): Promise<object>;
+  /** Removes the nodes of a record. */
+  deregister(input: Pick<Registration, "service">, ctx: Context): Promise<object>;
+  /** Returns the records of a service, one for each version. */
+  getService(
+    input: { readonly service: string },
+    ctx: Context,
+  ): Promise<{ readonly services: readonly ServiceRecord[] }>;
+  /** Lists all services and versions. */
+  listServices(
+    input: void,
+    ctx: Context,
+  ): Promise<{ readonly services: readonly Pick<ServiceRecord, "name" | "version">[] }>;
+  /** Yields the current records, then each change. */
+  watch(input: { readonly service?: string }, ctx: Context): AsyncIterable<RegistryEvent>;
+  /** Returns the records of some services, unless the caller has them already. */
+  snapshot(input: SnapshotRequest, ctx: Context): Promise<Snapshot>;
+}
+
+const RECORD: Field = { expected: "the record of a service", json: { type: "object" }, accepts: isObject };
+const NAMES: Field = {
+  expected: `a list of up to ${MOST_NAMES} names`,
+  json: { type: "array", items: TEXT.json },
+  accepts: (names) => Array.isArray(names) && names.length <= MOST_NAMES && names.every(TEXT.accepts),
+};
+const writes = { readOnly: false, idempotent: true };
+const registers = { ...writes, input: fields<Registration>({ service: RECORD, ttl: optional(numberIn(1)) }) };
+
+/** Definition of the service `muon.discovery`. */
+export const discoveryDefinition: ServiceDefinition<DiscoveryMethods> = defineService<DiscoveryMethods>(
+  DISCOVERY,
+  {
+    handler: "Registry",
+    endpoints: {
+      register: registers,
+      renew: registers,
+      deregister: { ...writes, input: fields({ service: RECORD }) },
+      getService: { input: fields({ service: TEXT }) },
+      listServices: {},
+      watch: { kind: "server", input: fields({ service: optional(TEXT) }) },
+      snapshot: { input: fields<SnapshotRequest>({ services: optional(NAMES), tag: optional(ANY_TEXT) }) },
+    },
+  },
+);
+
+/**
+ * Implements the service `muon.discovery`. A caller who may register can claim the name of any service.
+ *
+ * @param host The service whose registry is shared.
+ */
+export function discoveryService(host: { readonly registry: Registry }): DiscoveryMethods {
+  const snapshots: Resource<Snapshots> = {
+    name: "discovery",
+    open: ({ system }) => new Snapshots(host.registry, system),
+  };
+  const register = async ({ service, ttl = SERVICE_DEFAULTS.registerTtl }: Registration, ctx: Context) => {
+    await host.registry.register(checkRegistration(service, ttl), { ttl });
+    ctx.use(snapshots).changed(service.name);
+  };
+  return {
+    register: (input, ctx) => write(() => register(input, ctx)),
+    renew: ({ service, ttl = SERVICE_DEFAULTS.registerTtl }, ctx) =>
+      write(async () => {
+        if (!await host.registry.renew?.(checkRegistration(service, ttl), { ttl })) {
+          await register({ service, ttl }, ctx);
+        }
+      }),
+    deregister: ({ service }, ctx) =>
+      write(async () => {
+        await host.registry.deregister(checkDeregistration(service));
+        ctx.use(snapshots).changed(service.name);
+      }),
+    getService: async ({ service }, ctx) => ({ services: await host.registry.getService(service, ctx) }),
+    listServices: async (_, ctx) => ({ services: await host.registry.listServices(ctx) }),
+    watch: ({ service }, ctx) => untilStopped(ctx, (signal) => host.registry.watch({ service, signal })),
+    snapshot: (input, ctx) => ctx.use(snapshots).get(input),
+  };
+}
+
+/** A registry throws a `TypeError` or `RangeError` for a wrong record, which is the caller's mistake. */
+async function write(work: () => Promise<void>): Promise<object> {
+  try {
+    await work();
+    return {};
+  } catch (cause) {
+    throw cause instanceof TypeError || cause instanceof RangeError
+      ? new MuonError("invalid_argument", cause.message, { cause })
+      : cause;
+  }
+}

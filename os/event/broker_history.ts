@@ -1,0 +1,127 @@
+/**
+ * The event history over the broker of this process.
+ *
+ * @module
+ */
+
+import type { Receipt } from "../../runtime/model/call.ts";
+import type { Caller } from "../../runtime/model/context.ts";
+import { checkTopicName, isPattern } from "../../runtime/model/definition.ts";
+import { isOfCall, MuonError } from "../../runtime/model/errors.ts";
+import type { ReadFrom } from "../../runtime/model/event.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { traceIdOf, TRACEPARENT } from "../../runtime/model/trace.ts";
+import { checked, fields, numberIn, optional, PAIRS, TEXT, textFor, TRACE_ID } from "../service/fields.ts";
+import type { EventFilter, EventHistory, EventKey, EventQuery, EventRecord, NewEvent } from "./event.ts";
+
+const topic = textFor((name) => {
+  checkTopicName(name);
+  if (isPattern(name)) throw new TypeError("a pattern");
+}, "the name of one topic");
+const time = optional(numberIn(0));
+const filter = { topic, after: optional(TEXT), since: time, root: optional(TRACE_ID) };
+
+/** Schema of a {@link NewEvent}. */
+export const NEW_EVENT: StandardSchemaV1<NewEvent> = fields<NewEvent>({
+  topic,
+  event: { expected: "set", json: {}, accepts: (event) => event !== undefined },
+  id: optional(TEXT),
+  key: optional(TEXT),
+  metadata: optional(PAIRS),
+});
+/** Schema of an {@link EventKey}. */
+export const EVENT_KEY: StandardSchemaV1<EventKey> = fields<EventKey>({ topic, id: TEXT, since: time });
+/** Schema of an {@link EventFilter}. */
+export const EVENT_FILTER: StandardSchemaV1<EventFilter> = fields<EventFilter>(filter);
+/** Schema of an {@link EventQuery}. */
+export const EVENT_QUERY: StandardSchemaV1<EventQuery> = fields<EventQuery>({
+  ...filter,
+  until: time,
+  limit: optional(numberIn(1)),
+});
+
+/** Implements {@link EventHistory} with `publish` and `read`. */
+export class BrokerHistory implements EventHistory {
+  readonly #caller: Caller;
+
+  constructor(caller: Caller) {
+    this.#caller = caller;
+  }
+
+  async create(given: NewEvent): Promise<Receipt> {
+    const { topic, event, ...options } = checked(NEW_EVENT, given, "event");
+    return await this.#caller.publish(topic, event, options).catch((error) =>
+      Promise.reject(forCaller(error))
+    );
+  }
+
+  async read(
+    key: EventKey,
+    { signal }: { readonly signal?: AbortSignal } = {},
+  ): Promise<EventRecord | undefined> {
+    const { id, ...filter } = checked(EVENT_KEY, key, "key");
+    for await (const record of this.#scan(filter, { follow: false, signal })) {
+      if (record.id === id) return record;
+    }
+    signal?.throwIfAborted();
+    return undefined;
+  }
+
+  async *search(
+    query: EventQuery,
+    { signal }: { readonly signal?: AbortSignal } = {},
+  ): AsyncGenerator<EventRecord, void> {
+    const { limit = Infinity, ...filter } = checked(EVENT_QUERY, query, "query");
+    let count = 0;
+    for await (const record of this.#scan(filter, { follow: false, signal })) {
+      yield record;
+      if (++count >= limit) return;
+    }
+  }
+
+  async *stream(
+    filter: EventFilter,
+    { signal }: { readonly signal?: AbortSignal } = {},
+  ): AsyncGenerator<EventRecord, void> {
+    yield* this.#scan(checked(EVENT_FILTER, filter, "filter"), { follow: true, signal });
+  }
+
+  async *#scan(
+    query: EventQuery,
+    options: { readonly follow: boolean; readonly signal: AbortSignal | undefined },
+  ): AsyncGenerator<EventRecord, void> {
+    const { topic, since = 0, until = Infinity, root: wanted } = query;
+    const from = startOf(query, options.follow);
+    try {
+      for await (const { key, metadata, ...stored } of this.#caller.read(topic, { from, ...options })) {
+        if (stored.time >= until) return;
+        const root = traceIdOf(metadata.get(TRACEPARENT));
+        if (stored.time < since || (wanted !== undefined && root !== wanted)) continue;
+        yield {
+          ...stored,
+          ...(root === undefined ? {} : { root }),
+          ...(key === undefined ? {} : { key }),
+          metadata: metadata.toJSON(),
+        };
+      }
+    } catch (error) {
+      throw forCaller(error);
+    }
+  }
+}
+
+function startOf({ after, since }: EventFilter, follow: boolean): ReadFrom {
+  if (after !== undefined) return { after };
+  if (since === undefined) return follow ? "new" : "first";
+  return since === 0 ? "first" : { time: since };
+}
+
+/** A wrong id, position or metadata key is the caller's mistake, and must not reach it as `internal`. */
+function forCaller(cause: unknown): unknown {
+  if (cause instanceof TypeError || cause instanceof RangeError) {
+    return new MuonError("invalid_argument", cause.message, { id: "muon.event", cause });
+  }
+  return isOfCall(cause) && cause.status === "invalid_argument"
+    ? new MuonError(cause.status, cause.detail, { id: "muon.event", cause })
+    : cause;
+}

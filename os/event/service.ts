@@ -1,0 +1,74 @@
+/**
+ * The service `muon.event`, and the resource `eventHistory`, which uses the broker itself or calls that service.
+ *
+ * @module
+ */
+
+import type { Client, Receipt } from "../../runtime/model/call.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import { osCredentials } from "../auth/credentials.ts";
+import { clientOf, defineService, untilCanceled, untilStopped, usesService } from "../service/service.ts";
+import { BrokerHistory, EVENT_FILTER, EVENT_KEY, EVENT_QUERY, NEW_EVENT } from "./broker_history.ts";
+import type { EventFilter, EventHistory, EventKey, EventQuery, EventRecord, NewEvent } from "./event.ts";
+
+/** The methods of the service `muon.event`. */
+export interface EventMethods {
+  /** As {@link EventHistory.create}. The event belongs to the trace of the call. */
+  create(event: NewEvent, ctx: Context): Promise<Receipt>;
+  /** As {@link EventHistory.read}. */
+  read(key: EventKey, ctx: Context): Promise<{ readonly record?: EventRecord | undefined }>;
+  /** As {@link EventHistory.search}. */
+  search(query: EventQuery, ctx: Context): AsyncIterable<EventRecord>;
+  /** As {@link EventHistory.stream}. */
+  stream(filter: EventFilter, ctx: Context): AsyncIterable<EventRecord>;
+}
+
+/** Definition of the service `muon.event`. */
+export const eventDefinition: ServiceDefinition<EventMethods> = defineService<EventMethods>("muon.event", {
+  endpoints: {
+    create: { input: NEW_EVENT, readOnly: false },
+    read: { input: EVENT_KEY, timeout: 30_000 },
+    search: { kind: "server", input: EVENT_QUERY, timeout: 30_000 },
+    stream: { kind: "server", input: EVENT_FILTER, timeout: Infinity },
+  },
+});
+
+/** Implements the service `muon.event` with the broker of its process. */
+export const eventService: EventMethods = {
+  create: (event, ctx) => new BrokerHistory(ctx).create(event),
+  read: async (key, ctx) => ({ record: await new BrokerHistory(ctx).read(key, ctx) }),
+  search: (query, ctx) => untilStopped(ctx, (signal) => new BrokerHistory(ctx).search(query, { signal })),
+  stream: (filter, ctx) => untilStopped(ctx, (signal) => new BrokerHistory(ctx).stream(filter, { signal })),
+};
+
+function remote(client: Client<EventMethods>): EventHistory {
+  return {
+    create: (event) => client.create(event),
+    read: async (key, { signal } = {}) => (await client.read(key, { signal })).record ?? undefined,
+    search: (query, { signal } = {}) => untilCanceled(signal, (options) => client.search(query, options)),
+    stream: (filter, { signal } = {}) => untilCanceled(signal, (options) => client.stream(filter, options)),
+  };
+}
+
+/**
+ * The events that the broker keeps. With `MUON_OS_SERVICES=event`, those of the service `muon.event` and its broker.
+ *
+ * @example
+ * ```ts
+ * for await (const { event } of ctx.use(eventHistory).search({ topic: "order.placed", root: traceId })) console.log(event);
+ * ```
+ */
+export const eventHistory: Resource<EventHistory> = {
+  name: "event history",
+  open: (context) =>
+    usesService(context, "event")
+      ? remote(clientOf(context, eventDefinition))
+      : new BrokerHistory(context.caller),
+  // A handler's events belong to its trace.
+  bind: (opened, ctx) =>
+    opened instanceof BrokerHistory
+      ? new BrokerHistory(ctx)
+      : remote(ctx.client(eventDefinition, { credentials: ctx.use(osCredentials) })),
+};

@@ -1,0 +1,86 @@
+/**
+ * Reads logs by asking each node.
+ *
+ * @module
+ */
+
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { RecordedLine } from "../../runtime/model/span.ts";
+import { isoTime } from "../../runtime/util/iso_time.ts";
+import { followLines } from "../nodes/follow_lines.ts";
+import { nameOf, recordsOf } from "../nodes/places.ts";
+import {
+  linesOf,
+  type NodeLine,
+  readRecordings,
+  type Recording,
+  type Unread,
+  unreadNodes,
+} from "../nodes/recordings.ts";
+import { BOOLEAN, checked, fields, numberIn, oneOf, optional, TEXT, TRACE_ID } from "../service/fields.ts";
+import type { LogBatch, LogQuery, Logs } from "./log.ts";
+
+/** The levels, from the lowest. */
+export const LEVELS: readonly RecordedLine["level"][] = ["debug", "info", "warn", "error"];
+/** Lines in a batch. With 8,000 characters each, they fit into one message. */
+const BATCH = 100;
+
+/** Schema of a {@link LogQuery}. */
+export const LOG_QUERY: StandardSchemaV1<LogQuery> = fields<LogQuery>({
+  service: optional(TEXT),
+  level: optional(oneOf(LEVELS)),
+  since: optional(numberIn(0, 1e14)),
+  trace: optional(TRACE_ID),
+  follow: optional(BOOLEAN),
+});
+
+/** Whether a line has the level and the time that a query asks for. */
+export function matches(line: RecordedLine, { level = "debug", since }: LogQuery): boolean {
+  return LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) &&
+    (since === undefined || line.time >= isoTime(Math.floor(since)));
+}
+
+/** Implements {@link Logs} with `Debug.Recent`. */
+export class NodeLogs implements Logs {
+  readonly #context: ResourceContext;
+
+  constructor(context: ResourceContext) {
+    this.#context = context;
+  }
+
+  async *read(
+    given?: LogQuery,
+    { signal }: { readonly signal?: AbortSignal } = {},
+  ): AsyncGenerator<LogBatch, void> {
+    const query = checked(LOG_QUERY, given, "query");
+    const { service, trace } = query;
+    const records = () => recordsOf(this.#context.registry, { service, signal });
+    if (query.follow) {
+      for await (const { lines, unread } of followLines(this.#context, { records, trace, signal })) {
+        yield* batchesOf(lines.filter(({ line }) => matches(line, query)), unread);
+      }
+      return;
+    }
+    const found: Recording[] = [];
+    try {
+      const unread = await readRecordings(this.#context, await records(), {
+        request: { what: ["lines"], trace },
+        signal,
+        take: (part) => found.push({ ...part, lines: part.lines.filter((line) => matches(line, query)) }),
+      });
+      yield* batchesOf(linesOf(found), unread);
+    } catch (error) {
+      if (signal?.aborted !== true) throw error;
+    }
+  }
+}
+
+function* batchesOf(lines: readonly NodeLine[], unread: readonly Unread[]): Generator<LogBatch, void> {
+  for (let at = 0; at === 0 || at < lines.length; at += BATCH) {
+    yield {
+      lines: lines.slice(at, at + BATCH).map((each) => ({ ...each.line, recordedBy: nameOf(each) })),
+      unread: at === 0 ? unreadNodes(unread) : [],
+    };
+  }
+}

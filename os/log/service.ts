@@ -1,0 +1,49 @@
+/**
+ * The service `muon.log`, and the resource `logs`, which asks the nodes itself or calls that service.
+ *
+ * @module
+ */
+
+import type { Context } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import { clientOf, defineService, untilCanceled, untilStopped, usesService } from "../service/service.ts";
+import type { LogBatch, LogQuery, Logs } from "./log.ts";
+import { LOG_QUERY, NodeLogs } from "./nodes.ts";
+
+/** The methods of the service `muon.log`. */
+export interface LogMethods {
+  /** As {@link Logs.read}. */
+  read(query: LogQuery, ctx: Context): AsyncIterable<LogBatch>;
+}
+
+const embedded: Resource<Logs> = { name: "logs", open: (context) => new NodeLogs(context) };
+
+/** Definition of the service `muon.log`. */
+export const logDefinition: ServiceDefinition<LogMethods> = defineService<LogMethods>("muon.log", {
+  endpoints: { read: { kind: "server", input: LOG_QUERY, timeout: 30_000 } },
+});
+
+/** Implements the service `muon.log`. */
+export const logService: LogMethods = {
+  read: (query, ctx) => untilStopped(ctx, (signal) => ctx.use(embedded).read(query, { signal })),
+};
+
+/**
+ * The log lines of all nodes. With `MUON_OS_SERVICES=log`, the service `muon.log` reads them.
+ *
+ * @example
+ * ```ts
+ * for await (const { lines } of mesh.use(logs).read({ service: "shop", level: "warn" })) console.log(lines);
+ * ```
+ */
+export const logs: Resource<Logs> = {
+  name: "logs",
+  open(context) {
+    if (!usesService(context, "log")) return context.use(embedded);
+    const client = clientOf(context, logDefinition);
+    return {
+      read: (query = {}, { signal } = {}) => untilCanceled(signal, (options) => client.read(query, options)),
+    };
+  },
+};

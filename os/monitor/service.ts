@@ -1,0 +1,160 @@
+/**
+ * The service `muon.monitor`, and the resource `monitor`, which checks the nodes itself or calls that service.
+ *
+ * @module
+ */
+
+import type { Context, Topic } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { Routes } from "../../runtime/service/routes.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { isHostPort } from "../../runtime/system/host_port.ts";
+import { type Place, processOf } from "../nodes/places.ts";
+import { ANY_TEXT, fields, numberIn, oneOf, optional, PAIRS, TEXT } from "../service/fields.ts";
+import {
+  background,
+  clientOf,
+  defineService,
+  untilCanceled,
+  untilStopped,
+  usesService,
+} from "../service/service.ts";
+import type { Monitor, NodeChange, NodeStats, ServiceHealth } from "./monitor.ts";
+import { NodeMonitor } from "./nodes.ts";
+
+/** A process to scrape, in the format of Prometheus' `http_sd_configs`. */
+export interface ScrapeTarget {
+  /** Its `host:port`. */
+  readonly targets: readonly string[];
+  /** Its scheme, and labels for relabeling. */
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+/** The methods of the service `muon.monitor`. */
+export interface MonitorMethods {
+  /** As {@link Monitor.services}. */
+  services(input: void, ctx: Context): Promise<{ readonly services: readonly ServiceHealth[] }>;
+  /** As {@link Monitor.status}. */
+  status(input: { readonly service: string }, ctx: Context): Promise<ServiceHealth>;
+  /** As {@link Monitor.check}. */
+  healthChecks(input: { readonly service: string }, ctx: Context): Promise<ServiceHealth>;
+  /** As {@link Monitor.stats}. */
+  stats(input: { readonly service: string }, ctx: Context): Promise<{ readonly nodes: readonly NodeStats[] }>;
+  /** As {@link Monitor.watch}. */
+  watch(input: { readonly service?: string }, ctx: Context): AsyncIterable<NodeChange>;
+  /** Lists each muon process once, for Prometheus: `GET /sd`. */
+  targets(input: void, ctx: Context): Promise<readonly ScrapeTarget[]>;
+}
+
+/** Pause before the service tries again to read the registry, or to publish a change, in ms. */
+const RETRY = 1_000;
+const STATE = oneOf(["up", "not ready", "silent", "gone", "unknown"]);
+
+/** The topic to which the service `muon.monitor` publishes each change. Its key is the id of the node. */
+export const nodeChanged: Topic<StandardSchemaV1<NodeChange>> = {
+  name: "muon.monitor.changed",
+  schema: fields<NodeChange>({
+    service: ANY_TEXT,
+    node: ANY_TEXT,
+    version: ANY_TEXT,
+    address: ANY_TEXT,
+    state: STATE,
+    previous: STATE,
+    since: numberIn(0),
+    failing: PAIRS,
+  }),
+};
+
+const embedded: Resource<NodeMonitor> = { name: "monitor", open: (context) => new NodeMonitor(context) };
+
+/** Publishes each change. After a failure it starts over with the current state of all nodes. */
+async function publishChanges(
+  { caller, log, system, use }: ResourceContext,
+  signal: AbortSignal,
+): Promise<void> {
+  for (let failed = false; !signal.aborted;) {
+    try {
+      for await (const change of use(embedded).watch({ signal })) {
+        await caller.publish(nodeChanged, change, { key: change.node, signal });
+        failed = false;
+      }
+    } catch (error) {
+      if (!failed && !signal.aborted) {
+        log.warn("the monitor cannot publish changes, and keeps trying", { error });
+      }
+      failed = true;
+    }
+    await sleep(system.clock, RETRY, { signal, background: true }).catch(() => {});
+  }
+}
+
+const ofService = { input: fields({ service: TEXT }), timeout: 30_000 };
+
+/** Definition of the service `muon.monitor`. */
+export const monitorDefinition: ServiceDefinition<MonitorMethods> = defineService<MonitorMethods>(
+  "muon.monitor",
+  {
+    uses: [background("monitor", publishChanges)],
+    endpoints: {
+      services: { timeout: 30_000 },
+      status: ofService,
+      healthChecks: ofService,
+      stats: ofService,
+      watch: { kind: "server", input: fields({ service: optional(TEXT) }), timeout: Infinity },
+      targets: {},
+    },
+  },
+);
+
+/** Implements the service `muon.monitor`. */
+export const monitorService: MonitorMethods = {
+  services: async (_, ctx) => ({ services: await ctx.use(embedded).services() }),
+  status: ({ service }, ctx) => ctx.use(embedded).status(service),
+  healthChecks: ({ service }, ctx) => ctx.use(embedded).check(service),
+  stats: async ({ service }, ctx) => ({ nodes: await ctx.use(embedded).stats(service) }),
+  watch: ({ service }, ctx) => untilStopped(ctx, (signal) => ctx.use(embedded).watch({ service, signal })),
+  targets: async (_, ctx) => targetsOf(await ctx.use(embedded).places()),
+};
+
+/** Serves `GET /sd`. It is no `http` route of the method, because gateways publish those. */
+export const monitorRoutes: Routes = (app) =>
+  void app.get("/sd", (c) => c.redirect("/muon.monitor.Monitor/Targets?encoding=json&message=%7B%7D", 307));
+
+/** `/metrics` has all services of a process: a second target would count each call twice. */
+function targetsOf(places: readonly Place[]): readonly ScrapeTarget[] {
+  const scraped = places.filter(({ node }) => node.metadata.server === "muon" && isHostPort(node.address));
+  return Array.from(Map.groupBy(scraped, ({ node }) => node.address), ([address, all]) => ({
+    targets: [address],
+    labels: {
+      __scheme__: all[0]!.node.metadata.secure === "true" ? "https" : "http",
+      __meta_muon_process: processOf(all[0]!),
+      __meta_muon_services: all.map(({ record }) => record.name).sort().join(),
+    },
+  }));
+}
+
+/**
+ * The health of all nodes. With `MUON_OS_SERVICES=monitor`, the service `muon.monitor` checks them.
+ *
+ * @example
+ * ```ts
+ * for await (const { node, state } of mesh.use(monitor).watch({ service: "shop" })) console.log(node, state);
+ * ```
+ */
+export const monitor: Resource<Monitor> = {
+  name: "monitor",
+  open(context) {
+    if (!usesService(context, "monitor")) return context.use(embedded);
+    const client = clientOf(context, monitorDefinition);
+    return {
+      services: async () => (await client.services()).services,
+      status: (service) => client.status({ service }),
+      check: (service) => client.healthChecks({ service }),
+      stats: async (service) => (await client.stats({ service })).nodes,
+      watch: ({ service, signal } = {}) =>
+        untilCanceled(signal, (options) => client.watch({ service }, options)),
+    };
+  },
+};

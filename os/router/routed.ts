@@ -1,0 +1,110 @@
+/**
+ * The interceptor that applies routes and load weights to the calls of a process.
+ *
+ * @module
+ */
+
+import type { Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
+import type { Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import type { Weight } from "../../runtime/model/selection.ts";
+import { deadlineIn, until } from "../../runtime/service/phases.ts";
+import { Mirror } from "../kv/mirror.ts";
+import { stores } from "../kv/stores.ts";
+import { LOAD_TTL, LOADS, ROUTES, RouteTable, WEIGHT, weightsOf } from "./table.ts";
+
+/** How long the first calls of a process wait for the routes, in ms. */
+const FIRST_WAIT = 1_000;
+
+/** A copy of all routes and loads. No call waits for the store, except at the start. */
+class Routing implements Disposable {
+  /** Set until the routes were read, or that has failed. Never rejects. */
+  loading: Promise<void> | undefined;
+  readonly #context: ResourceContext;
+  readonly #tables: Mirror<RouteTable>;
+  readonly #loads: Mirror<{ readonly weights: readonly Weight[]; readonly expires: number }>;
+
+  constructor(context: ResourceContext) {
+    this.#context = context;
+    const mirror = <T>(bucket: string, parse: (value: unknown) => T) =>
+      new Mirror(context, { store: context.use(stores).of(bucket), prefix: `${bucket}/`, parse });
+    this.#tables = mirror(ROUTES, (value) => new RouteTable(value));
+    this.#loads = mirror(LOADS, (value) => {
+      const byNode = weightsOf(value);
+      const weight: Weight = {
+        name: `${WEIGHT}load`,
+        cacheable: true,
+        of: ({ node }) => byNode.get(node.id) ?? 1,
+      };
+      // A store that is down cannot report that the entry has expired.
+      return { weights: [weight], expires: context.system.clock.now() + LOAD_TTL };
+    });
+    this.loading = this.#load();
+  }
+
+  async #load(): Promise<void> {
+    using deadline = deadlineIn(this.#context.system.clock, FIRST_WAIT);
+    await until(deadline.signal, Promise.all([this.#tables.load(), this.#loads.load()])).catch((error) => {
+      this.#context.log.warn("cannot read the routes; calls go to all versions until the store responds", {
+        error: deadline.signal.aborted ? `no response within ${FIRST_WAIT} ms` : error,
+      });
+    });
+    this.loading = undefined;
+  }
+
+  apply(call: Invocation): Invocation {
+    const { clock, random } = this.#context.system;
+    // An outer interceptor may repeat the call, which then still has the weights of its first run.
+    call.weights &&= call.weights.filter(({ name }) => !name.startsWith(WEIGHT));
+    const table = this.#tables.entries.get(call.service);
+    if (table !== undefined) addWeights(call, table.choose(call.metadata, random).weights);
+    const load = this.#loads.entries.get(call.service);
+    if (load !== undefined && clock.now() < load.expires) addWeights(call, load.weights);
+    return call;
+  }
+
+  report(): readonly ResourceFact[] {
+    if (!this.#tables.loaded) throw new Error("the routes have not been read yet");
+    return [...this.#tables.entries.values()].flatMap(({ routes }) => routes).map((
+      { service, id, version, share = 1, when = {} },
+    ) => ({
+      name: `${service} ${id}`,
+      value: `${+(100 * share).toFixed(3)} % to ${version}`,
+      ...(Object.keys(when).length === 0 ? {} : { note: `when ${JSON.stringify(when)}` }),
+    }));
+  }
+
+  [Symbol.dispose](): void {
+    this.#tables[Symbol.dispose]();
+    this.#loads[Symbol.dispose]();
+  }
+}
+
+function addWeights(call: Invocation, weights: readonly Weight[]): void {
+  call.weights = call.weights === undefined ? weights : [...call.weights, ...weights];
+}
+
+const routing: Resource<Routing> = {
+  name: "routes",
+  open: (context) => new Routing(context),
+  report: (opened) => opened.report(),
+};
+
+/**
+ * Applies the routes and load weights in the store to each call. While the store is unreachable, the known routes stay in
+ * use, and the weights for 30 seconds. Put it after interceptors that set metadata.
+ *
+ * @example
+ * ```ts
+ * const mesh = await connect({ callInterceptors: [routed] });
+ * ```
+ */
+export const routed: Interceptor = (next) => (call) => {
+  if (call.side === "server") {
+    throw new TypeError("routed belongs into callInterceptors, not interceptors");
+  }
+  if (call.kind === "event") return next(call);
+  const known = call.use(routing);
+  return known.loading === undefined
+    ? next(known.apply(call))
+    : known.loading.then(() => next(known.apply(call)));
+};

@@ -1,0 +1,89 @@
+/**
+ * The service `muon.router`, and the resource `router`, which uses the store itself or calls that service.
+ *
+ * @module
+ */
+
+import type { Context } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import { clientOf, defineService, usesService } from "../service/service.ts";
+import { loadReporter } from "./load.ts";
+import type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router.ts";
+import { keyOf, SEARCH, SELECT, STATS, StoreRouter } from "./store.ts";
+import { NEW_ROUTE, ROUTE, ROUTE_KEY } from "./table.ts";
+
+/** The methods of the service `muon.router`. */
+export interface RouterMethods {
+  /** `Rule.Create`: as {@link Router.create}. */
+  create(route: NewRoute, ctx: Context): Promise<void>;
+  /** `Rule.Read`: as {@link Router.read}. */
+  read(key: RouteKey, ctx: Context): Promise<{ readonly route?: Route | undefined }>;
+  /** `Rule.Update`: as {@link Router.update}. */
+  update(route: Route, ctx: Context): Promise<void>;
+  /** `Rule.Delete`: as {@link Router.delete}. */
+  delete(key: RouteKey, ctx: Context): Promise<void>;
+  /** `Rule.Search`: as {@link Router.search}. */
+  search(query: { readonly service?: string }, ctx: Context): Promise<{ readonly routes: readonly Route[] }>;
+  /** As {@link Router.select}. */
+  select(call: SelectRequest, ctx: Context): Promise<Selection>;
+  /** As {@link Router.stats}. */
+  stats(input: { readonly service: string }, ctx: Context): Promise<Load>;
+}
+
+const ready = (opened: Router) => opened.search({ service: "muon.router" });
+const embedded: Resource<Router> = { name: "router", open: (context) => new StoreRouter(context), ready };
+
+/** Definition of the service `muon.router`. */
+export const routerDefinition: ServiceDefinition<RouterMethods> = defineService<RouterMethods>(
+  "muon.router",
+  {
+    uses: [embedded, loadReporter],
+    endpoints: {
+      create: { name: "Rule.Create", input: NEW_ROUTE, readOnly: false },
+      read: { name: "Rule.Read", input: ROUTE_KEY },
+      update: { name: "Rule.Update", input: ROUTE, readOnly: false, idempotent: true },
+      delete: { name: "Rule.Delete", input: ROUTE_KEY, readOnly: false },
+      search: { name: "Rule.Search", input: SEARCH },
+      select: { input: SELECT },
+      stats: { input: STATS },
+    },
+  },
+);
+
+/** Implements the service `muon.router`. No routed call passes through it. */
+export const routerService: RouterMethods = {
+  create: (route, ctx) => ctx.use(embedded).create(route),
+  read: async (key, ctx) => ({ route: await ctx.use(embedded).read(key) }),
+  update: (route, ctx) => ctx.use(embedded).update(route),
+  delete: (key, ctx) => ctx.use(embedded).delete(key),
+  search: async (query, ctx) => ({ routes: await ctx.use(embedded).search(query) }),
+  select: (call, ctx) => ctx.use(embedded).select(call),
+  stats: ({ service }, ctx) => ctx.use(embedded).stats(service),
+};
+
+/**
+ * The routes in the store. With `MUON_OS_SERVICES=router`, the service `muon.router` reads and changes them.
+ *
+ * @example
+ * ```ts
+ * await mesh.use(router).create({ service: "shop", id: "canary", version: "2.0.0", share: 0.1 });
+ * ```
+ */
+export const router: Resource<Router> = {
+  name: "router",
+  ready,
+  open(context) {
+    if (!usesService(context, "router")) return context.use(embedded);
+    const client = clientOf(context, routerDefinition);
+    return {
+      create: (route) => client.create(route),
+      read: async (key) => (await client.read(keyOf(key))).route ?? undefined,
+      update: (route) => client.update(route),
+      delete: (key) => client.delete(keyOf(key)),
+      search: async (query = {}) => (await client.search(query)).routes,
+      select: (call) => client.select(call),
+      stats: (service) => client.stats({ service }),
+    };
+  },
+};

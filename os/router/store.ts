@@ -1,0 +1,140 @@
+/**
+ * The router over the store of this process.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { Documents } from "../kv/documents.ts";
+import { stores } from "../kv/stores.ts";
+import { placesOf } from "../nodes/places.ts";
+import { checked, fields, optional, PAIRS } from "../service/fields.ts";
+import type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router.ts";
+import { LOADS, NEW_ROUTE, ROUTE, ROUTE_KEY, ROUTES, RouteTable, SERVICE, weightsOf } from "./table.ts";
+
+/** Most routes of one service. Each call is compared with all of them. */
+const MOST_ROUTES = 100;
+
+/** Schema of a {@link SelectRequest}. */
+export const SELECT: StandardSchemaV1<SelectRequest> = fields<SelectRequest>({
+  service: SERVICE,
+  metadata: optional(PAIRS),
+});
+/** Schema of the input of `Rule.Search`. */
+export const SEARCH: StandardSchemaV1<{ readonly service?: string }> = fields<{ service?: string }>({
+  service: optional(SERVICE),
+});
+/** Schema of the input of `Router.Stats`. */
+export const STATS: StandardSchemaV1<{ readonly service: string }> = fields<{ service: string }>({
+  service: SERVICE,
+});
+
+/** Implements {@link Router}. */
+export class StoreRouter implements Router {
+  readonly #context: ResourceContext;
+  readonly #routes: Documents<readonly Route[]>;
+  readonly #loads: Documents<Load>;
+
+  constructor(context: ResourceContext) {
+    this.#context = context;
+    this.#routes = new Documents(context.use(stores).of(ROUTES), `${ROUTES}/`);
+    this.#loads = new Documents(context.use(stores).of(LOADS), `${LOADS}/`);
+  }
+
+  async create(given: NewRoute): Promise<void> {
+    const { before, ...route } = checked(NEW_ROUTE, given, "route");
+    const { service } = route;
+    await this.#change(service, (routes) => {
+      if (routes.some(({ id }) => id === route.id)) {
+        throw new MuonError("already_exists", `${service} already has a route "${route.id}": update it`, {
+          id: ROUTES,
+        });
+      }
+      if (routes.length >= MOST_ROUTES) {
+        throw new MuonError("resource_exhausted", `${service} has ${MOST_ROUTES} routes: delete one`, {
+          id: ROUTES,
+        });
+      }
+      return routes.toSpliced(
+        before === undefined ? routes.length : indexOf(routes, { service, id: before }),
+        0,
+        route,
+      );
+    });
+  }
+
+  async read(key: RouteKey): Promise<Route | undefined> {
+    const { service, id } = checked(ROUTE_KEY, keyOf(key), "key");
+    return (await this.search({ service })).find((route) => route.id === id);
+  }
+
+  async update(given: Route): Promise<void> {
+    const route = checked(ROUTE, given, "route");
+    await this.#change(route.service, (routes) => routes.with(indexOf(routes, route), route));
+  }
+
+  async delete(given: RouteKey): Promise<void> {
+    const key = checked(ROUTE_KEY, keyOf(given), "key");
+    await this.#change(key.service, (routes) => routes.toSpliced(indexOf(routes, key), 1));
+  }
+
+  async search(query?: { readonly service?: string }): Promise<readonly Route[]> {
+    const { service } = checked(SEARCH, query, "query");
+    return service === undefined
+      ? (await this.#routes.list()).flat()
+      : (await this.#routes.get(service))?.value ?? [];
+  }
+
+  async select(call: SelectRequest): Promise<Selection> {
+    const { service, metadata = {} } = checked(SELECT, call, "call");
+    const { registry, system: { random } } = this.#context;
+    const [routes, load, records] = await Promise.all([
+      this.search({ service }),
+      this.stats(service),
+      registry.getService(service),
+    ]);
+    const pairs = new Map(Object.entries(metadata).map(([key, value]) => [key.toLowerCase(), value]));
+    const { route, includes } = new RouteTable(routes).choose(pairs, random);
+    const chosen = records.filter(({ version }) => includes(version));
+    const weights = weightsOf(load);
+    return {
+      ...(route === undefined ? {} : { route: route.id }),
+      nodes: placesOf(chosen.length > 0 ? chosen : records)
+        .map(({ record: { version }, node: { id, address } }) => ({
+          id,
+          address,
+          version,
+          weight: weights.get(id) ?? 1,
+        })),
+    };
+  }
+
+  async stats(service: string): Promise<Load> {
+    checked(STATS, { service }, "query");
+    return (await this.#loads.get(service))?.value ?? { weights: {} };
+  }
+
+  /** Changes the routes of a service, again if another writer was faster. */
+  async #change(service: string, change: (routes: readonly Route[]) => readonly Route[]): Promise<void> {
+    for (;;) {
+      const { value = [], revision = 0 } = await this.#routes.get(service) ?? {};
+      const routes = change(value);
+      if (await this.#routes.write(service, routes.length === 0 ? null : routes, { revision })) return;
+    }
+  }
+}
+
+/** Returns only the key, so that a whole route can stand for it. */
+export function keyOf(key: RouteKey): RouteKey {
+  return { service: key?.service, id: key?.id };
+}
+
+function indexOf(routes: readonly Route[], { service, id }: RouteKey): number {
+  const ids = routes.map((route) => route.id);
+  if (ids.includes(id)) return ids.indexOf(id);
+  throw new MuonError("not_found", `${service} has no route "${id}"; it has ${ids.join(", ") || "none"}`, {
+    id: ROUTES,
+  });
+}

@@ -1,0 +1,117 @@
+/**
+ * What the server and client halves of the OS's services share.
+ *
+ * @module
+ */
+
+import type { Client } from "../../runtime/model/call.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import {
+  type EndpointDefinition,
+  handlerOf,
+  pascalCase,
+  type ServiceDefinition,
+} from "../../runtime/model/definition.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { AnyResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { allow } from "../auth/allow.ts";
+import { osCredentials } from "../auth/credentials.ts";
+
+/**
+ * Defines a service that `allow()` protects.
+ *
+ * @param service `endpoints` by member. Each is unary and read-only, and has the name `Handler.Member`, unless it says
+ * otherwise.
+ */
+export function defineService<T>(name: string, { handler = handlerOf(name), uses, endpoints }: {
+  readonly handler?: string;
+  readonly uses?: readonly AnyResource[];
+  readonly endpoints: { readonly [K in keyof T]: Partial<EndpointDefinition> };
+}): ServiceDefinition<T> {
+  return {
+    name,
+    version: "1.0.0",
+    handler,
+    metadata: {},
+    forward: [],
+    interceptors: [allow()],
+    ...(uses === undefined ? {} : { uses }),
+    endpoints: Object.entries<Partial<EndpointDefinition>>(endpoints).map((
+      [member, { readOnly = true, ...rest }],
+    ) => ({
+      name: `${handler}.${pascalCase(member)}`,
+      member,
+      kind: "unary",
+      idempotent: readOnly,
+      readOnly,
+      ...rest,
+    })),
+    subscriptions: [],
+  };
+}
+
+/** Returns a client that calls a service of the OS with the credentials of this process. */
+export function clientOf<T>({ caller, use }: ResourceContext, definition: ServiceDefinition<T>): Client<T> {
+  return caller.client(definition, { credentials: use(osCredentials) });
+}
+
+/**
+ * Serves an endless stream. It fails with `unavailable` when the service stops, so that the stop does not wait for it and
+ * the caller knows that it is incomplete.
+ */
+export async function* untilStopped<T>(
+  ctx: Context,
+  open: (signal: AbortSignal) => AsyncIterable<T>,
+): AsyncGenerator<T, void> {
+  yield* open(AbortSignal.any([ctx.signal, ctx.stopping]));
+  if (ctx.stopping.aborted) {
+    throw new MuonError("unavailable", `This node of ${ctx.service} is stopping: call again`);
+  }
+}
+
+/** Reads a stream of a service. As in the embedded parts, an aborted signal ends it without an error. */
+export async function* untilCanceled<T>(
+  signal: AbortSignal | undefined,
+  open: (options: { readonly signal?: AbortSignal }) => AsyncIterable<T>,
+): AsyncGenerator<T, void> {
+  try {
+    yield* open(signal === undefined ? {} : { signal });
+  } catch (error) {
+    if (signal?.aborted !== true) throw error;
+  }
+}
+
+/** Returns a resource for `uses` that does some work until the service stops. */
+export function background(
+  name: string,
+  work: (context: ResourceContext, signal: AbortSignal) => Promise<void>,
+): Resource<AbortController> {
+  return {
+    name,
+    open(context) {
+      const closing = new AbortController();
+      work(context, closing.signal).catch((error) =>
+        context.log.error("background work has ended", { resource: name, error })
+      );
+      return closing;
+    },
+    close: (closing) => closing.abort(),
+  };
+}
+
+const REMOTE_PARTS = ["event", "log", "monitor", "router", "trace"] as const;
+
+/**
+ * Whether this process calls the service of a part instead of doing the work itself. The setting `os_services` lists
+ * these parts: `MUON_OS_SERVICES=trace,log`, or `all`.
+ *
+ * @throws {TypeError} If it lists an unknown part.
+ */
+export function usesService({ setting }: ResourceContext, part: typeof REMOTE_PARTS[number]): boolean {
+  const listed = setting("os_services", "").split(/[\s,]+/).filter((name) => name !== "");
+  const unknown = listed.find((name) => name !== "all" && !REMOTE_PARTS.some((known) => known === name));
+  if (unknown === undefined) return listed.includes(part) || listed.includes("all");
+  throw new TypeError(
+    `The setting os_services must be "all" or a list of ${REMOTE_PARTS.join(", ")}: it has "${unknown}"`,
+  );
+}

@@ -1,0 +1,92 @@
+/**
+ * Reads traces by asking each node.
+ *
+ * @module
+ */
+
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { RecentRequest, Span } from "../../runtime/model/span.ts";
+import { nameOf, recordsOf } from "../nodes/places.ts";
+import {
+  linesOf,
+  type NodeSpan,
+  readRecordings,
+  type Recording,
+  spansOf,
+  type UnreadNode,
+  unreadNodes,
+} from "../nodes/recordings.ts";
+import { BOOLEAN, checked, fields, numberIn, optional, TEXT, TRACE_ID } from "../service/fields.ts";
+import type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace.ts";
+
+/** Limits of a result, which is one message. */
+const MOST = { spans: 1_000, lines: 100 };
+
+/** Schema of the input of `Trace.Read`. */
+export const TRACE_KEY: StandardSchemaV1<{ readonly id: string }> = fields<{ id: string }>({ id: TRACE_ID });
+
+/** Schema of a {@link TraceQuery}. */
+export const TRACE_QUERY: StandardSchemaV1<TraceQuery> = fields<TraceQuery>({
+  service: optional(TEXT),
+  endpoint: optional(TEXT),
+  failed: optional(BOOLEAN),
+  minDuration: optional(numberIn(0)),
+  since: optional(numberIn(0)),
+  limit: optional(numberIn(1, MOST.spans)),
+});
+
+/** Implements {@link Traces} with `Debug.Recent`. */
+export class NodeTraces implements Traces {
+  readonly #context: ResourceContext;
+
+  constructor(context: ResourceContext) {
+    this.#context = context;
+  }
+
+  async read(id: string, { signal }: { readonly signal?: AbortSignal } = {}): Promise<Trace> {
+    checked(TRACE_KEY, { id }, "trace");
+    const found: Recording[] = [];
+    const unread = await this.#ask({ trace: id }, (part) => found.push(part), signal);
+    const [spans, lines] = [spansOf(found), linesOf(found)];
+    const omitted = spans.splice(MOST.spans).length + lines.splice(MOST.lines).length;
+    return {
+      spans: spans.map(named),
+      lines: lines.map((each) => ({ ...each.line, recordedBy: nameOf(each) })),
+      omitted,
+      unread,
+    };
+  }
+
+  async search(given?: TraceQuery, { signal }: { readonly signal?: AbortSignal } = {}): Promise<FoundTraces> {
+    const { limit = 20, ...query } = checked(TRACE_QUERY, given, "query");
+    let newest: readonly NodeSpan[] = [];
+    const unread = await this.#ask({ what: ["calls", "spans"] }, (part) => {
+      const all = [...newest, ...spansOf([part]).filter(({ span }) => matches(span, query))];
+      all.sort((a, b) => b.span.start - a.span.start);
+      const traces = Map.groupBy(all, ({ span }) => span.trace || span);
+      newest = Array.from(traces.values(), ([latest]) => latest!).slice(0, limit);
+    }, signal);
+    return { spans: newest.map(named), unread };
+  }
+
+  async #ask(
+    request: RecentRequest,
+    take: (part: Recording) => void,
+    signal?: AbortSignal,
+  ): Promise<readonly UnreadNode[]> {
+    const records = await recordsOf(this.#context.registry, { signal });
+    return unreadNodes(await readRecordings(this.#context, records, { request, signal, take }));
+  }
+}
+
+function named(each: NodeSpan): TraceSpan {
+  return { ...each.span, recordedBy: nameOf(each) };
+}
+
+function matches(span: Span, { service, endpoint, failed, minDuration = 0, since = 0 }: TraceQuery): boolean {
+  return (service === undefined || span.service === service) &&
+    (endpoint === undefined || span.endpoint === endpoint) &&
+    (failed === undefined || failed === (span.status !== "ok")) && span.ms >= minDuration &&
+    span.start >= since;
+}

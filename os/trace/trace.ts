@@ -1,0 +1,60 @@
+/**
+ * Traces without a collector: each node keeps its latest spans, and a reader puts them together.
+ *
+ * @module
+ */
+
+import type { Span } from "../../runtime/model/span.ts";
+import type { LogEntry } from "../log/log.ts";
+import type { NodeName } from "../nodes/places.ts";
+import type { UnreadNode } from "../nodes/recordings.ts";
+
+/** A span of some node. */
+export interface TraceSpan extends Span {
+  /** The node that recorded it. */
+  readonly recordedBy: NodeName;
+}
+
+/** One request through all services. */
+export interface Trace {
+  /** Its first 1,000 spans, by their start. `id` and `parent` make them a tree. */
+  readonly spans: readonly TraceSpan[];
+  /** Its first 100 log lines, by their time. */
+  readonly lines: readonly LogEntry[];
+  /** How many later spans and lines were left out. */
+  readonly omitted: number;
+  /** Nodes whose part is missing. */
+  readonly unread: readonly UnreadNode[];
+}
+
+/** Which traces to find: those with a span that meets all conditions. */
+export interface TraceQuery {
+  /** Service that was called, or that published or handled an event. */
+  readonly service?: string;
+  /** Endpoint or topic: `Orders.Place`. */
+  readonly endpoint?: string;
+  /** Whether the span failed. */
+  readonly failed?: boolean;
+  /** Shortest duration, in ms. */
+  readonly minDuration?: number;
+  /** Earliest start, in ms since the epoch. */
+  readonly since?: number;
+  /** Most traces to return, up to 1,000. @default {20} */
+  readonly limit?: number;
+}
+
+/** Result of a search. */
+export interface FoundTraces {
+  /** The latest matching span of each trace, the newest first. Pass its `trace` to {@link Traces.read}. */
+  readonly spans: readonly TraceSpan[];
+  /** Nodes that were not searched. */
+  readonly unread: readonly UnreadNode[];
+}
+
+/** Reads traces. Its methods reject with `invalid_argument` for a wrong input, and `unavailable` without the registry. */
+export interface Traces {
+  /** Returns what the nodes have of a trace. An unknown trace has no spans. */
+  read(id: string, options?: { readonly signal?: AbortSignal }): Promise<Trace>;
+  /** Finds traces. Of those that are not sampled, the nodes have the calls that failed or were slow. */
+  search(query?: TraceQuery, options?: { readonly signal?: AbortSignal }): Promise<FoundTraces>;
+}

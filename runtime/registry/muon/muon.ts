@@ -1,0 +1,120 @@
+/**
+ * The registry `muon`: the registry of another process, which runs the service `muon.discovery`.
+ *
+ * It polls instead of holding a stream open, so that it works behind any proxy and on the edge, and keeps no process
+ * alive. While nothing changes, a poll carries no records.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import type { ServiceRecord } from "../../model/record.ts";
+import { definePlugin } from "../../plugin/plugin.ts";
+import { createPolledRegistry, type PolledBackend } from "../polled.ts";
+import type { Registry } from "../registry.ts";
+import { type ServerOptions, Servers } from "./servers.ts";
+import { DISCOVERY, MOST_NAMES, type Snapshot, type SnapshotRequest } from "./snapshot.ts";
+
+/** Options of {@link createMuonRegistry}. */
+export interface MuonRegistryOptions extends ServerOptions {
+  /** Time between two reads while a service is watched, in ms. @default {1000} */
+  readonly poll?: number | undefined;
+}
+
+/**
+ * Creates a registry that calls the service `muon.discovery`. While no server responds, watches keep the known nodes.
+ *
+ * @throws {TypeError} If an address is invalid.
+ *
+ * @example
+ * ```ts
+ * const registry = createMuonRegistry({ address: "https://os.example.com", token, system: system() });
+ * ```
+ */
+export function createMuonRegistry(options: MuonRegistryOptions): Registry {
+  const { system: { clock }, poll, log } = options;
+  return createPolledRegistry(new Backend(options), { clock, poll, log });
+}
+
+class Backend implements PolledBackend {
+  readonly name = "muon";
+  readonly address: string;
+  anew = false;
+  readonly #servers: Servers;
+  #last: Required<Snapshot> | undefined;
+
+  constructor(options: ServerOptions) {
+    this.#servers = new Servers(options);
+    this.address = options.address;
+  }
+
+  async look(names?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
+    const last = this.#last;
+    const services = names === undefined || names.size > MOST_NAMES ? undefined : [...names].sort();
+    const response = await this.#servers.call(
+      "Snapshot",
+      { services, tag: last?.tag } satisfies SnapshotRequest,
+    );
+    const { instance, tag, records = tag === last?.tag ? last?.records : undefined } = response;
+    if (typeof instance !== "string" || typeof tag !== "string" || !Array.isArray(records)) {
+      throw new MuonError("unavailable", `The server at ${this.address} is not ${DISCOVERY}`, {
+        id: "muon.registry",
+      });
+    }
+    this.anew = last !== undefined && last.instance !== instance;
+    this.#last = { instance, tag, records };
+    return records;
+  }
+
+  async put(service: ServiceRecord, ttl: number): Promise<void> {
+    await this.#servers.call("Register", { service, ttl }).catch((cause) => {
+      // A service retries other errors, but fails its start for a record that the registry cannot store.
+      throw cause?.status === "invalid_argument" ? new RangeError(cause.detail, { cause }) : cause;
+    });
+  }
+
+  async renew(service: ServiceRecord, ttl: number): Promise<boolean> {
+    await this.#servers.call("Renew", { service, ttl });
+    return true;
+  }
+
+  async remove(service: ServiceRecord): Promise<void> {
+    await this.#servers.call("Deregister", { service });
+  }
+
+  close(): Promise<void> {
+    return Promise.resolve(this.#servers.close());
+  }
+}
+
+/** The plugin for `--registry muon://host:port`. */
+export default definePlugin({
+  kind: "registry",
+  name: "muon",
+  flags: {
+    discovery_token: { type: "string", help: "Token for muon.discovery", env: "MUON_AUTH_TOKEN" },
+    discovery_id: { type: "string", help: "Account that gets tokens for muon.discovery" },
+    discovery_secret: { type: "string", help: "Secret of that account" },
+    discovery_token_url: {
+      type: "string",
+      help: "Token endpoint of an OpenID provider, instead of muon.auth",
+    },
+    discovery_poll: { type: "duration", help: "Time between two reads", default: 1_000 },
+  },
+  create({ address = "", options, system, tls, log }) {
+    const { discovery_id: id, discovery_secret: secret, discovery_token_url: url } = options;
+    const login = id === undefined || secret === undefined ? undefined : { id, secret, url };
+    if (login === undefined && (id ?? secret ?? url) !== undefined) {
+      throw new TypeError("A login needs both --discovery_id and MUON_DISCOVERY_SECRET");
+    }
+    return createMuonRegistry({
+      address,
+      system,
+      tls,
+      log,
+      login,
+      token: options.discovery_token,
+      poll: options.discovery_poll,
+    });
+  },
+});

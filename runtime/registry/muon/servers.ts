@@ -1,0 +1,198 @@
+/**
+ * Calls the service `muon.discovery` with `fetch`. A registry exists before any client, and must work on the edge.
+ *
+ * @module
+ */
+
+import { messageOf, MuonError, type Status } from "../../model/errors.ts";
+import { isObject } from "../../model/record.ts";
+import { fetchOf } from "../../system/fetch.ts";
+import { type Logger, SILENT } from "../../system/log.ts";
+import { OWNER_PROOF, ownerProofs } from "../../system/owner_proof.ts";
+import type { DialTlsOptions, System } from "../../system/platform.ts";
+import { TokenSource } from "../../system/token_source.ts";
+import { untilAborted } from "../../util/async.ts";
+import { readBody } from "../../util/body.ts";
+import { text } from "../../util/bytes.ts";
+import { DISCOVERY } from "./snapshot.ts";
+
+/** How long one server has to respond, in ms. */
+const TIMEOUT = 2_000;
+/** Largest response, in bytes. */
+const LIMIT = 67_108_864;
+/** Responses after which another server would not help, by their HTTP status. */
+const REFUSALS: Readonly<Record<number, Status>> = {
+  400: "invalid_argument",
+  401: "unauthenticated",
+  403: "permission_denied",
+};
+const ID = "muon.registry";
+
+/** Where `muon.discovery` runs, and how this process proves who it is. On the same machine, the user's key file does. */
+export interface ServerOptions {
+  /** `host:port` or `https://host:port`; several with commas between them. */
+  readonly address: string;
+  /** Clock and network. */
+  readonly system: System;
+  /** A bearer token. @default {none} */
+  readonly token?: string | undefined;
+  /**
+   * An account that gets and renews tokens by OAuth's client credentials, at `url`. Without `url`, at `/oauth2/token` of
+   * the same servers. @default {none}
+   */
+  readonly login?:
+    | { readonly id: string; readonly secret: string; readonly url?: string | undefined }
+    | undefined;
+  /** Certificates for `https`. @default {the system's authorities} */
+  readonly tls?: DialTlsOptions | undefined;
+  /** Logs when the servers become unreachable. @default {no log} */
+  readonly log?: Logger;
+}
+
+type Json = Readonly<Record<string, unknown>>;
+
+/** Calls the first server that responds, and stays with it. */
+export class Servers {
+  readonly #options: ServerOptions;
+  readonly #fetch: typeof fetch;
+  readonly #proofFor: ReturnType<typeof ownerProofs>;
+  readonly #tokens: TokenSource | undefined;
+  readonly #closing = new AbortController();
+  /** The one that responded last is the first. */
+  #urls: readonly URL[];
+
+  /** @throws {TypeError} If an address is invalid. */
+  constructor(options: ServerOptions) {
+    const { address, system, login, tls, log = SILENT } = options;
+    if (login?.url !== undefined && !(login.url.startsWith("https://") && URL.canParse(login.url))) {
+      throw new TypeError(
+        "The token URL of the muon registry must be an https URL, because it receives a secret",
+      );
+    }
+    this.#options = options;
+    this.#urls = address.split(",").map((one) => urlOf(one.trim()));
+    this.#fetch = fetchOf(system.platform, tls);
+    this.#proofFor = ownerProofs({ system, log });
+    this.#tokens = login && new TokenSource({ system, log }, () => this.#logIn(login));
+  }
+
+  /** @throws {MuonError} `unavailable`, if no server responds; otherwise the error of the service. */
+  async call(method: string, input: object): Promise<Json> {
+    const token = await this.#tokens?.get() ?? this.#options.token;
+    return await this.#anyServer(async (url) => {
+      const proof = await this.#proofFor(
+        DISCOVERY,
+        `${url.hostname}:${url.port || (url.protocol === "https:" ? 443 : 80)}`,
+      );
+      const { status, json } = await this.#post(new URL(`/${DISCOVERY}.Registry/${method}`, url), {
+        body: JSON.stringify(input),
+        headers: {
+          "content-type": "application/json",
+          ...(proof === undefined ? {} : { [OWNER_PROOF]: proof }),
+          ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
+        },
+      });
+      if (status === 200) return json;
+      if (status === 401) this.#tokens?.refused();
+      const refusal = REFUSALS[status];
+      if (refusal === undefined) {
+        throw new Error(`HTTP ${status} ${json.message ?? ""}`);
+      }
+      throw new MuonError(refusal, `The muon registry at ${url.host} refused the call: ${json.message}`, {
+        id: ID,
+      });
+    });
+  }
+
+  close(): void {
+    this.#closing.abort(new MuonError("canceled", "The muon registry is closed", { id: ID }));
+  }
+
+  /** Tries each server until one responds. A `MuonError` counts as a response. */
+  async #anyServer<T>(request: (url: URL) => Promise<T>): Promise<T> {
+    const reasons: string[] = [];
+    for (const url of this.#urls) {
+      try {
+        const result = await request(url);
+        if (reasons.length > 0) this.#urls = [url, ...this.#urls.filter((other) => other !== url)];
+        return result;
+      } catch (error) {
+        if (error instanceof MuonError) throw error;
+        reasons.push(`${url.host}: ${messageOf(error)}`);
+      }
+    }
+    throw new MuonError(
+      "unavailable",
+      `Cannot reach ${DISCOVERY} (${reasons.join("; ")}). Is muon os running there?`,
+      { id: ID },
+    );
+  }
+
+  /** The client credentials grant of {@link https://www.rfc-editor.org/rfc/rfc6749#section-4.4 | RFC 6749 §4.4}. */
+  async #logIn(
+    { id, secret, url }: NonNullable<ServerOptions["login"]>,
+  ): Promise<{ token: string; ttl: number }> {
+    const at = async (endpoint: URL) => {
+      const { status, json: { access_token: token, expires_in: seconds, error } } = await this.#post(
+        endpoint,
+        {
+          body: "grant_type=client_credentials",
+          headers: {
+            "content-type": "application/x-www-form-urlencoded",
+            authorization: `Basic ${btoa(`${encodeURIComponent(id)}:${encodeURIComponent(secret)}`)}`,
+          },
+        },
+      );
+      if (typeof token === "string") return { token, ttl: 1_000 * (Number(seconds) || 300) };
+      if (status >= 500) throw new Error(`HTTP ${status}`);
+      throw new MuonError(
+        "unauthenticated",
+        `${endpoint.host} issues no token for "${id}": ${
+          error ?? `HTTP ${status}`
+        }. Check the id and the secret`,
+        { id: ID },
+      );
+    };
+    return await (url === undefined
+      ? this.#anyServer((server) => at(new URL("/oauth2/token", server)))
+      : at(new URL(url)));
+  }
+
+  async #post(url: URL, init: RequestInit): Promise<{ readonly status: number; readonly json: Json }> {
+    const { signal: closing } = this.#closing;
+    closing.throwIfAborted();
+    const over = new AbortController();
+    const { signal } = over;
+    const timer = this.#options.system.clock.after(
+      TIMEOUT,
+      () => over.abort(new Error(`no response within ${TIMEOUT} ms`)),
+    );
+    const request = async () => {
+      const response = await this.#fetch(url.href, { ...init, method: "POST", redirect: "manual", signal });
+      const body = text(await readBody(response, { limit: LIMIT, what: "answer", id: ID }));
+      const json: unknown = response.headers.get("content-type")?.includes("json")
+        ? JSON.parse(body)
+        : undefined;
+      if (!isObject(json)) throw new Error(`HTTP ${response.status} without JSON`);
+      return { status: response.status, json };
+    };
+    try {
+      return await untilAborted(untilAborted(request(), signal), closing);
+    } catch (error) {
+      over.abort(error);
+      throw error;
+    } finally {
+      timer.cancel();
+    }
+  }
+}
+
+function urlOf(address: string): URL {
+  const whole = /^https?:\/\//.test(address) ? address : /:\d+$/.test(address) ? `http://${address}` : "";
+  if (URL.canParse(whole) && new URL(whole).href === `${new URL(whole).origin}/`) return new URL(whole);
+  throw new TypeError(
+    `The muon registry needs the address of muon os, as --registry_address host:port or https://host:port: current value is ${
+      JSON.stringify(address.replace(/.*@/s, "…@"))
+    }`,
+  );
+}

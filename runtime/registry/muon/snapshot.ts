@@ -1,0 +1,31 @@
+/**
+ * The messages of `Registry.Snapshot`, with which the registry `muon` reads the service `muon.discovery`.
+ *
+ * @module
+ */
+
+import type { ServiceRecord } from "../../model/record.ts";
+
+/** Name of the service. */
+export const DISCOVERY = "muon.discovery";
+
+/** Most names in a request. A client that needs more asks for all. */
+export const MOST_NAMES = 256;
+
+/** Asks for the current records. */
+export interface SnapshotRequest {
+  /** Names of the services. @default {all} */
+  readonly services?: readonly string[] | undefined;
+  /** The `tag` of the previous response. @default {none} */
+  readonly tag?: string | undefined;
+}
+
+/** The current records. */
+export interface Snapshot {
+  /** Identifies the process that responds. After a restart it may not know all nodes yet. */
+  readonly instance: string;
+  /** Changes when the records change, like an ETag. */
+  readonly tag: string;
+  /** Missing if the request had the same `tag`. */
+  readonly records?: readonly ServiceRecord[];
+}

@@ -1,0 +1,79 @@
+/**
+ * The conformance suite for readers of logs.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import type { LogBatch, LogQuery, Logs } from "../../os/mod.ts";
+import { collect, eventually, inTrace, type PartSuite, registerDead, serving, testsOf } from "./part.ts";
+
+export type { PartHarness, PartSuite } from "./part.ts";
+
+const logging = (name: string) =>
+  serving(name, (messages: readonly string[], ctx) => {
+    for (const message of messages) {
+      ctx.log[message.endsWith("!") ? "error" : "info"](message, { password: "hunter2" });
+    }
+  });
+const linesOf = (batches: readonly LogBatch[]) =>
+  batches.flatMap(({ lines }) => lines).filter(({ method }) => method === "Test.Run");
+const messagesOf = (batches: readonly LogBatch[]) => linesOf(batches).map(({ message }) => message);
+
+/** Runs the suite. The services of the harness must log from the level `info`. */
+export function testLogs(suite: PartSuite<Logs>): void {
+  const run = testsOf("log", suite);
+
+  run(
+    "lines of all nodes come in one order, without secrets, and can be filtered",
+    async ({ part, start, advance }) => {
+      const shop = await start(logging("shop"), { id: "1" });
+      await start(logging("stock"), { id: "2" });
+      for (const [service, message] of [["shop", "a"], ["stock", "b!"], ["shop", "c"]] as const) {
+        await shop.call(service, "Test.Run", [message], inTrace(message[0]!));
+        await advance(20);
+      }
+      const lines = linesOf(await Array.fromAsync(part.read()));
+      assert.deepEqual(lines.map(({ message, recordedBy }) => `${message} ${recordedBy.node}`), [
+        "a shop-1",
+        "b! stock-2",
+        "c shop-1",
+      ]);
+      assert.equal(lines[0]!.password, "[redacted]");
+      const found = async (query: LogQuery) => messagesOf(await Array.fromAsync(part.read(query)));
+      assert.deepEqual(await found({ service: "shop" }), ["a", "c"]);
+      assert.deepEqual(await found({ level: "warn" }), ["b!"]);
+      assert.deepEqual(await found({ trace: "c".repeat(32) }), ["c"]);
+      assert.deepEqual(await found({ since: Date.parse(lines[1]!.time) }), ["b!", "c"]);
+      await assert.rejects(found({ level: "loud" as never }), { status: "invalid_argument" });
+    },
+  );
+
+  run(
+    "many lines come in batches, and a node that does not respond is named once",
+    async ({ part, start }) => {
+      const shop = await start(logging("shop"));
+      const messages = Array.from({ length: 250 }, (_, at) => String(at));
+      await shop.call("shop", "Test.Run", messages);
+      await registerDead(shop, "shop");
+      const batches = await Array.fromAsync(part.read({ service: "shop" }));
+      assert.deepEqual(messagesOf(batches), messages);
+      assert.ok(batches.every(({ lines }) => lines.length <= 100));
+      assert.deepEqual(batches.flatMap(({ unread }) => unread.map(({ node }) => node)), ["shop-dead"]);
+      assert.deepEqual(await Array.fromAsync(part.read({ service: "nobody" })), [{ lines: [], unread: [] }]);
+    },
+  );
+
+  run("follow continues with new lines and new nodes", async (harness) => {
+    const shop = await harness.start(logging("shop"));
+    await shop.call("shop", "Test.Run", ["old"]);
+    await using batches = collect((signal) => harness.part.read({ follow: true }, { signal }));
+    await eventually(harness, () => messagesOf(batches.items).length === 1);
+    await shop.call("shop", "Test.Run", ["new"]);
+    await eventually(harness, () => messagesOf(batches.items).length === 2);
+    await harness.start(logging("stock"));
+    await shop.call("stock", "Test.Run", ["other node"]);
+    await eventually(harness, () => messagesOf(batches.items).length >= 3);
+    assert.deepEqual(messagesOf(batches.items), ["old", "new", "other node"]);
+  });
+}

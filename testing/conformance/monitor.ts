@@ -1,0 +1,88 @@
+/**
+ * The conformance suite for monitors.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import type { Monitor, ServiceHealth } from "../../os/mod.ts";
+import { collect, eventually, type PartSuite, registerDead, serving, testsOf } from "./part.ts";
+
+export type { PartHarness, PartSuite } from "./part.ts";
+
+const shop = serving("shop", (fail: boolean) => assert.ok(!fail));
+const states = (
+  { state, nodes }: ServiceHealth,
+) => [state, ...nodes.map(({ node, state }) => `${node} ${state}`)];
+
+/** Runs the suite. It lets minutes pass, so give the harness a virtual clock. */
+export function testMonitor(suite: PartSuite<Monitor>): void {
+  const run = testsOf("monitor", suite);
+
+  run("nodes are up, not ready or silent, with the check that says so", async ({ part, start, advance }) => {
+    const first = await start(shop, { id: "a" });
+    await start(shop, { id: "b", checks: { db: () => assert.fail("pg://u:hunter2@db is down") } });
+    await registerDead(first, "shop");
+    // Another service has taken over the port of a dead node.
+    await registerDead(first, "stock", first.address);
+    await advance(1_000);
+    const all = (await part.services()).filter(({ service }) => !service.startsWith("muon."));
+    assert.deepEqual(all.map(states), [["degraded", "shop-a up", "shop-b not ready", "shop-dead silent"], [
+      "down",
+      "stock-dead silent",
+    ]]);
+    assert.deepEqual(all[0]!.nodes[1]!.failing, { db: "pg://u:[redacted]@db is down" });
+    assert.deepEqual(await part.status("shop"), all[0]);
+    assert.deepEqual(states(await part.status("nobody")), ["down"]);
+  });
+
+  run("a watch begins with the current state, and reports each change once", async (harness) => {
+    const { part, start, advance } = harness;
+    let failures: number | undefined;
+    const service = await start(shop, {
+      id: "a",
+      checks: { db: () => failures === undefined || assert.fail(`${++failures} failures`) },
+    });
+    await start(serving("stock", () => {}));
+    const { since } = (await part.check("shop")).nodes[0]!;
+    await using changes = collect((signal) => part.watch({ service: "shop", signal }));
+    await eventually(harness, () => changes.items.length === 1);
+    await advance(30_000);
+    assert.equal((await part.status("shop")).nodes[0]!.since, since);
+    failures = 0;
+    await advance(10_000);
+    assert.equal(changes.items.length, 2);
+    await advance(30_000);
+    failures = undefined;
+    assert.deepEqual(states(await part.check("shop")), ["up", "shop-a up"]);
+    await service.stop();
+    await eventually(harness, () => changes.items.length >= 4);
+    assert.deepEqual(changes.items.map(({ previous, state }) => `${previous} > ${state}`), [
+      "unknown > up",
+      "up > not ready",
+      "not ready > up",
+      "up > gone",
+    ]);
+    assert.deepEqual(states(await part.status("shop")), ["down", "shop-a gone"]);
+    await advance(300_000);
+    assert.deepEqual(states(await part.status("shop")), ["down"]);
+  });
+
+  run("a node whose check hangs is not ready, and not silent", async (harness) => {
+    await harness.part.services();
+    await harness.start(shop, { checks: { db: () => new Promise(() => {}) } });
+    await harness.advance(15_000);
+    const [{ state, failing } = assert.fail()] = (await harness.part.status("shop")).nodes;
+    assert.deepEqual([state, failing], ["not ready", { db: "not done after 1000 ms" }]);
+  });
+
+  run("stats has the counters of each node, without the monitor's own calls", async ({ part, start }) => {
+    const service = await start(shop, { id: "a" });
+    for (const fail of [false, false, true]) await service.call("shop", "Test.Run", fail).catch(() => {});
+    await registerDead(service, "shop");
+    await part.check("shop");
+    const nodes = new Map((await part.stats("shop")).map((each) => [each.node, each]));
+    assert.deepEqual([nodes.get("shop-a")!.stats!.requests, nodes.get("shop-a")!.stats!.errors], [3, 1]);
+    assert.match(nodes.get("shop-dead")!.error!, /127\.0\.0\.1:1/);
+  });
+}
