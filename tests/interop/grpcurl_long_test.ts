@@ -76,10 +76,11 @@ describe("grpcurl", { skip: withoutGo }, () => {
   });
 
   test("grpcurl calls a zod service by reflection, with the file of muon proto, and with its own export", async () => {
-    await grpcurl(["-proto-out-dir", folder], "describe", "acme.user_ledger.UserLedger");
+    const exported = join(folder, "exported");
+    await grpcurl(["-proto-out-dir", exported], "describe", "acme.user_ledger.UserLedger");
     const entry = { id: "7", count: 2, "2nd-note": "a", taxRates: { de: 0.19 }, account: { name: "a" } };
     const printed = ["-import-path", join(ROOT, "tests", "fixtures"), "-proto", "ledger.proto"];
-    for (const flags of [[], printed, ["-import-path", folder, "-proto", "muon/acme.user_ledger.proto"]]) {
+    for (const flags of [[], printed, ["-import-path", exported, "-proto", "muon/acme.user_ledger.proto"]]) {
       const ledger = (method: string, input: unknown) =>
         call(`acme.user_ledger.UserLedger/${method}`, [input], flags);
       assert.deepEqual(await ledger("Book", entry), [entry]);
