@@ -20,6 +20,7 @@ export const BUILT_IN: BuiltIn = {
       file: () => import("./runtime/registry/file/file.ts"),
       denokv: () => import("./runtime/registry/denokv/denokv.ts"),
       etcd: () => import("./runtime/registry/etcd/etcd.ts"),
+      gossip: () => import("./runtime/registry/gossip/gossip.ts"),
       mdns: () => import("./runtime/registry/mdns/mdns.ts"),
       muon: () => import("./runtime/registry/muon/muon.ts"),
       nats: () => import("./runtime/registry/nats/nats.ts"),

@@ -20,6 +20,7 @@
 // muon loads implementations when they are chosen. That takes real time, which a virtual clock does not wait for: so they
 // are loaded with this module.
 import "./runtime/registry/file/file.ts";
+import "./runtime/registry/gossip/gossip.ts";
 import "./runtime/registry/memory.ts";
 import "./runtime/registry/mdns/mdns.ts";
 import "./runtime/broker/http/http.ts";

@@ -12,6 +12,7 @@ import { type NetworkConditions, NetworkFaults } from "./network_faults.ts";
 import { SimulatedDisk } from "./simulated_disk.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 import { VirtualNetwork } from "./virtual_network.ts";
+import { VirtualPeers } from "./virtual_peers.ts";
 import { createVirtualSystem, type VirtualSystem } from "./virtual_platform.ts";
 
 /** Options of {@link Simulation.spawn}. */
@@ -73,6 +74,7 @@ export class Simulation {
   readonly #real: System;
   readonly #faults: NetworkFaults;
   readonly #network: VirtualNetwork;
+  readonly #peers: VirtualPeers;
   readonly #disks = new Map<string, SimulatedDisk>();
   readonly #names = new Set<string>();
   readonly #loops: EventLoop[] = [];
@@ -92,6 +94,7 @@ export class Simulation {
       arrived: (from, to, data) => this.#record(from.name, to.name, data),
     });
     this.#network = new VirtualNetwork(this.#faults);
+    this.#peers = new VirtualPeers(this.#network.link);
   }
 
   /** The world's clock. Code in a process uses the clock of its `system`, which stops when the process does. */
@@ -273,6 +276,7 @@ export class Simulation {
     Object.assign(
       system.platform,
       {
+        peers: async () => this.#peers.of(loop, (await this.outside(this.#real.platform.peers!())).cipher),
         ownAddress: () => address,
         openDatabase: (path) => disk.openDatabase(loop, path),
         processes: { own: `${pid}`, hasEnded: (id) => this.#loops[Number(id) - 1]?.crashed === true },

@@ -120,6 +120,7 @@ function machinePlatform(
     openDatabase: async (path) => (await import("./sqlite.ts")).openSqlite(path),
     processes: machineProcesses(procFiles),
     datagrams,
+    peers: async () => (await import("./peers.ts")).machinePeers,
     env,
     envNames: own.envNames ?? (() => Object.keys(process.env)),
     parseArgs,

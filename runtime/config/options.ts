@@ -62,7 +62,7 @@ export interface MeshOptions {
    */
   readonly plugins?: readonly PluginDefinition[];
   /**
-   * `file`, `denokv`, `etcd`, `mdns`, `memory`, a plugin, or an implementation. A plugin is given by name, path or package, or
+   * `file`, `denokv`, `etcd`, `gossip`, `mdns`, `memory`, a plugin, or an implementation. A plugin is given by name, path or package, or
    * with its options: `consul({ address })`. A name can be a URL with the address: `consul://10.0.0.2:8500`.
    *
    * A flag always overrides this option. Variables and the config file override it only if it is a name.

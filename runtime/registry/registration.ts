@@ -64,3 +64,13 @@ export function checkDeregistration(service: ServiceRecord): ServiceRecord {
   }
   return record;
 }
+
+/** Returns one record for each node. */
+export function byNode(record: ServiceRecord): ServiceRecord[] {
+  return record.nodes.length === 1 ? [record] : record.nodes.map((node) => ({ ...record, nodes: [node] }));
+}
+
+/** Returns the key of a record that has one node: its service, version and node id. */
+export function keyOf({ name, version, nodes }: ServiceRecord): string {
+  return JSON.stringify([name, version, nodes[0]!.id]);
+}

@@ -72,6 +72,8 @@ export interface Registry extends AsyncDisposable {
   listServices(
     options?: { readonly signal?: AbortSignal | undefined },
   ): Promise<{ readonly name: string; readonly version: string }[]>;
+  /** Returns its own metrics for `/metrics`, in Prometheus' text format. @default {it has none} */
+  metrics?(): string;
   /** Watches for changes. The first event is `sync`, and so is the first after every reconnect. */
   watch(options?: WatchOptions): AsyncIterable<RegistryEvent>;
 }

@@ -231,7 +231,7 @@ export class MeshCore implements Mesh, Outgoing {
   /** The metrics, without a promise. */
   get counted(): string {
     return clientMetrics(this.#client.stats, this.#components.selector) +
-      publicationMetrics([...this.#publisher.stats]);
+      publicationMetrics([...this.#publisher.stats]) + (this.#components.registry.metrics?.() ?? "");
   }
 
   /** The calls and events that were made, for `Debug.Stats`. */

@@ -10,6 +10,7 @@ import type { SqlDatabase } from "./database.ts";
 import type { Entropy } from "./entropy.ts";
 import type { ByteSocket, Host, HostOptions, MessageSocket } from "./host.ts";
 import type { DenoKvStore } from "./kv_store.ts";
+import type { Peers } from "./peers.ts";
 import type { Random } from "./random.ts";
 
 /** Signals that stop a service. The system sends SIGHUP when the terminal is closed. */
@@ -229,6 +230,8 @@ export interface Platform {
   readonly processes?: Processes | undefined;
   /** Datagram operations; `undefined` on the edge. */
   readonly datagrams?: Datagrams | undefined;
+  /** Loads the sockets and the cipher for gossip. @default {there are none} */
+  peers?(): Promise<Peers>;
   /** Returns an environment variable. */
   env(name: string): string | undefined;
   /** Returns the names of all environment variables; none without the permission to read them all. @default {none} */

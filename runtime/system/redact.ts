@@ -9,7 +9,7 @@ import type { LogFields } from "./logger.ts";
 
 /** A key that contains one of these is a secret: `db_password`, `refreshToken`. */
 const SECRET =
-  /password|passwd|passphrase|secret|token|authorization|cookie|jwt|credentials?|bearer|signature|(?:api|private|access)[-_]?key|connection[-_]?string/i;
+  /password|passwd|passphrase|secret|token|authorization|cookie|jwt|credentials?|bearer|signature|(?:api|private|access|gossip)[-_]?key|connection[-_]?string/i;
 /** These mean a secret only as a separate word at the end: `db_pass` and `sessionId`, but not `compass` or `passed`. */
 const SECRET_END = /(?:^|[^a-z])(?:pwd|pass|auth|otp|pin|session(?:[-_]?id)?)$/i;
 const SECRET_END_CAMEL = /[a-z\d](?:Pwd|Pass|Auth|O(?:tp|TP)|P(?:in|IN)|Session(?:I[dD])?)$/;

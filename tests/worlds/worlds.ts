@@ -8,6 +8,7 @@ import { createHash } from "node:crypto";
 import { simulate, type SimulateOptions, type SimulationResult, type World } from "../../testing.ts";
 import { calls, drain } from "./calls.ts";
 import { fileRegistry } from "./file_registry.ts";
+import { gossip } from "./gossip.ts";
 import { httpQueue, queueDrain, sqliteQueue } from "./queues.ts";
 
 /** The worlds by name. */
@@ -18,6 +19,7 @@ export const WORLDS: Readonly<Record<string, World>> = {
   http_queue: httpQueue,
   queue_drain: queueDrain,
   file_registry: fileRegistry,
+  gossip,
 };
 
 /** Runs a world. A failure names the command that repeats it. */

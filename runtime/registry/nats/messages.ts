@@ -39,16 +39,6 @@ export function decodeResult(data: Uint8Array): Result {
   };
 }
 
-/** Returns one record for each node. */
-export function byNode(record: ServiceRecord): ServiceRecord[] {
-  return record.nodes.length === 1 ? [record] : record.nodes.map((node) => ({ ...record, nodes: [node] }));
-}
-
-/** Returns the key of a record with one node. */
-export function keyOf({ name, version, nodes }: ServiceRecord): string {
-  return JSON.stringify([name, version, nodes[0]!.id]);
-}
-
 /** Returns the records sorted by key, so that equal lists are in the same order. */
 export function inOrder(records: ReadonlyMap<string, ServiceRecord>): ServiceRecord[] {
   return [...records].sort(([a], [b]) => compare(a, b)).map(([, record]) => record);

@@ -14,7 +14,8 @@ import { text } from "../../util/bytes.ts";
 import { connectNats, type Nats } from "../../util/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
-import { byNode, CHANGES, decodeResult, encodeResult, inOrder, keyOf, QUERY } from "./messages.ts";
+import { byNode, keyOf } from "../registration.ts";
+import { CHANGES, decodeResult, encodeResult, inOrder, QUERY } from "./messages.ts";
 import { Responder } from "./responder.ts";
 
 /** How long a query waits for responses, in ms. */

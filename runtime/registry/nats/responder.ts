@@ -10,7 +10,8 @@ import { mergeRecords } from "../../model/record_set.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
 import type { Nats } from "../../util/nats.ts";
 import { utf8 } from "../../util/bytes.ts";
-import { byNode, CHANGES, decodeResult, encodeResult, keyOf, QUERY } from "./messages.ts";
+import { byNode, keyOf } from "../registration.ts";
+import { CHANGES, decodeResult, encodeResult, QUERY } from "./messages.ts";
 
 interface Own {
   readonly record: ServiceRecord;

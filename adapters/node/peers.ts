@@ -1,0 +1,131 @@
+/**
+ * UDP, TCP, DNS and AES-GCM through `node:*` modules, which Node, Deno and Bun have.
+ *
+ * @module
+ */
+
+import { type CipherGCMTypes, createCipheriv, createDecipheriv } from "node:crypto";
+import { createSocket } from "node:dgram";
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import process from "node:process";
+import { isLoopback } from "../../runtime/system/host_port.ts";
+import type {
+  PeerConnection,
+  PeerConnectionEvents,
+  PeerPort,
+  PeerPortOptions,
+  Peers,
+} from "../../runtime/system/peers.ts";
+import { concat, plainBytes } from "../../runtime/util/bytes.ts";
+
+const TAG = 16;
+/** How often to ask for a free TCP port whose number is also free for UDP. */
+const ATTEMPTS = 10;
+
+/** The sockets and the cipher of this machine. */
+export const machinePeers: Peers = {
+  async bind(options) {
+    for (let attempt = 1;; attempt++) {
+      try {
+        return await bind(options);
+      } catch (error) {
+        if (options.port !== 0 || attempt === ATTEMPTS) throw error;
+      }
+    }
+  },
+  lookup: async (hostname) => (await lookup(hostname, { all: true })).map(({ address }) => address),
+  cipher: {
+    encrypt(data, { key, nonce, associated }) {
+      const cipher = createCipheriv(algorithmOf(key), key, nonce).setAAD(associated);
+      return concat([cipher.update(data), cipher.final(), cipher.getAuthTag()]);
+    },
+    decrypt(data, { key, nonce, associated }) {
+      if (data.length < TAG) return undefined;
+      const cipher = createDecipheriv(algorithmOf(key), key, nonce).setAAD(associated);
+      cipher.setAuthTag(data.subarray(-TAG));
+      const plain = cipher.update(data.subarray(0, -TAG));
+      try {
+        return concat([plain, cipher.final()]);
+      } catch {
+        return undefined;
+      }
+    },
+  },
+};
+
+function algorithmOf(key: Uint8Array): CipherGCMTypes {
+  return `aes-${key.length * 8}-gcm` as CipherGCMTypes;
+}
+
+async function bind(options: PeerPortOptions): Promise<PeerPort> {
+  const { ip } = options;
+  const server = createServer((socket) => {
+    const from = { ip: socket.remoteAddress ?? "", port: socket.remotePort ?? 0 };
+    wrap(socket, (connection) => options.accept(connection, from));
+  });
+  await once(server.listen({ host: ip, port: options.port, exclusive: true }), "listening");
+  const { port } = server.address() as AddressInfo;
+  const udp = createSocket(ip.includes(":") ? "udp6" : "udp4");
+  const close = () => {
+    server.close();
+    udp.close();
+  };
+  try {
+    await new Promise<void>((resolve, reject) =>
+      udp.on("error", reject).bind({ address: ip, port, exclusive: true }, resolve)
+    );
+  } catch (error) {
+    close();
+    throw error;
+  }
+  // A connection that cannot be accepted looks like packet loss to the peer, which tries again.
+  server.on("error", () => {}).unref();
+  udp.on("message", (data, from) => options.datagram(plainBytes(data), { ip: from.address, port: from.port }))
+    .unref();
+  return {
+    port,
+    send(data, to) {
+      try {
+        udp.send(data, to.port, to.ip, () => {});
+      } catch {
+        // The address is invalid, such as port 0 in a forged packet.
+      }
+    },
+    connect(to, events) {
+      // Bun also reports ECONNREFUSED if the network is down.
+      const certain = process.versions.bun === undefined || isLoopback(to.ip);
+      return wrap(connect({ host: to.ip, port: to.port }), () => ({
+        data: (chunk) => events.data(chunk),
+        closed: (refused) => events.closed(refused && certain),
+      }));
+    },
+    close,
+  };
+}
+
+function wrap(
+  socket: Socket,
+  eventsOf: (connection: PeerConnection) => PeerConnectionEvents,
+): PeerConnection {
+  let open = true;
+  const connection: PeerConnection = {
+    write: (data) => void socket.write(data),
+    close() {
+      open = false;
+      socket.destroy();
+    },
+  };
+  const events = eventsOf(connection);
+  const closed = (refused: boolean) => {
+    if (!open) return;
+    connection.close();
+    events.closed(refused);
+  };
+  socket.on("data", (chunk: Uint8Array) => open && events.data(plainBytes(chunk)));
+  socket.on("error", ({ code }: NodeJS.ErrnoException) => closed(code === "ECONNREFUSED"));
+  socket.on("close", () => closed(false));
+  socket.unref();
+  return connection;
+}

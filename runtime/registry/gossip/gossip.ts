@@ -1,0 +1,197 @@
+/**
+ * The `gossip` registry: processes on several hosts find each other without a server. It speaks the protocol of
+ * {@link https://github.com/hashicorp/memberlist | memberlist}.
+ *
+ * - `wire/`: messages, encryption and the port
+ * - `swim/`: which members are alive
+ * - `replicator.ts`, `catalogue.ts`: their service records
+ * - `seeds.ts`, `local_ring.ts`: how a process finds its first member
+ *
+ * @module
+ */
+
+import { messageOf, MuonError } from "../../model/errors.ts";
+import { definePlugin } from "../../plugin/plugin.ts";
+import { type HostPort, isLoopback, LOOPBACK, parseAddress } from "../../system/host_port.ts";
+import { type Logger, SILENT } from "../../system/log.ts";
+import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
+import type { Platform, System } from "../../system/platform.ts";
+import { StartError } from "../../system/start_error.ts";
+import { fromBase64, utf8 } from "../../util/bytes.ts";
+import { LocalRing } from "./local_ring.ts";
+import { type GossipRegistry, RingRegistry } from "./registry.ts";
+import { Envelope } from "./wire/envelope.ts";
+import { ipBytes, ipText, isIp } from "./wire/ip.ts";
+import { GossipPort } from "./wire/port.ts";
+
+export type { GossipMember, GossipRegistry } from "./registry.ts";
+
+/** Options of {@link createGossipRegistry}. */
+export interface GossipRegistryOptions {
+  /** Clock, random numbers and the machine. */
+  readonly system: System;
+  /**
+   * Members to join, as `host` or `host:port`. A name stands for all its IP addresses.
+   *
+   * @default {none; without `address`, the processes of this user on this host}
+   */
+  readonly seeds?: readonly string[] | undefined;
+  /**
+   * `host` or `host:port` to listen on, for UDP and TCP. Without a port: 7946, or any if that is in use.
+   *
+   * @default {every address if a seed is not on loopback, else loopback}
+   */
+  readonly address?: string | undefined;
+  /** `host` or `host:port` at which others reach this member. @default {where it listens, or the machine's address} */
+  readonly advertise?: string | undefined;
+  /** Keys of 16, 24 or 32 bytes, in base64. The first one encrypts, and all decrypt. @default {none} */
+  readonly keys?: readonly string[] | undefined;
+  /** Name of the ring, up to 255 bytes. Messages with another label are rejected. @default {none} */
+  readonly label?: string | undefined;
+  /** Allows a ring without a key beyond loopback. Anyone on the network can then register services. @default {false} */
+  readonly insecure?: boolean | undefined;
+  /** Logs seeds that do not respond, and messages that are rejected. @default {SILENT} */
+  readonly log?: Logger;
+}
+
+/** memberlist's default port. */
+const PORT = 7946;
+const MAKE_KEY = "create one with: openssl rand -base64 32";
+
+/**
+ * Joins a ring. Resolves when it has the ring's records, when all seeds have failed, or after 3 seconds. It keeps trying
+ * seeds that do not respond.
+ *
+ * @throws {StartError} If a key is missing or invalid, or the port cannot be opened.
+ * @throws {TypeError} If an address is invalid.
+ * @throws {MuonError} `unimplemented`, if the runtime has no sockets.
+ *
+ * @example
+ * ```ts
+ * await using registry = await createGossipRegistry({ system, seeds: ["10.0.0.1", "10.0.0.2"], keys: [key] });
+ * console.log(registry.members().length, await registry.listServices());
+ * ```
+ */
+export async function createGossipRegistry(options: GossipRegistryOptions): Promise<GossipRegistry> {
+  const { system, label = "", log = SILENT } = options;
+  const { platform, clock, entropy } = system;
+  const peers = await platform.peers?.();
+  if (peers === undefined) {
+    throw new MuonError(
+      "unimplemented",
+      `The gossip registry needs UDP and TCP, and ${platform.runtime} has none: choose another with --registry`,
+      { id: "muon.registry" },
+    );
+  }
+  if (utf8(label).length > 255) throw new StartError("--gossip_label must have at most 255 bytes");
+  const seeds = (options.seeds ?? []).map((seed) => parseAddress(seed, "Each seed in --registry_address"))
+    .map(({ hostname, port }) => ({ hostname, port: port || PORT }));
+  const local = seeds.length === 0 && options.address === undefined ? new LocalRing(system, log) : undefined;
+  const listen = await resolve(options.address ?? defaultHost(seeds), { peers, flag: "--gossip_address" });
+  const advertise = options.advertise === undefined
+    ? { ip: ownIp(listen.ip, platform), port: 0 }
+    : await resolve(options.advertise, { peers, flag: "--gossip_advertise" });
+
+  const keys = (options.keys ?? []).map(parseKey);
+  if (keys.length === 0 && local !== undefined) keys.push(await local.key());
+  if (keys.length === 0 && options.insecure !== true) {
+    if (![listen.ip, ...seeds.map(({ hostname }) => hostname)].every(isLoopback)) {
+      throw new StartError(
+        `Gossip beyond loopback needs a key, or anyone on the network could register services. Set --gossip_key or ` +
+          `MUON_GOSSIP_KEY (${MAKE_KEY}), or allow that with --gossip_insecure`,
+      );
+    }
+    log.warn("the gossip ring has no key: every user of this host can join it. Set --gossip_key");
+  }
+
+  const envelope = new Envelope({ keys, label, cipher: peers.cipher, entropy });
+  const port = new GossipPort({ peers, envelope, clock, log });
+  const anyPort = local !== undefined || options.address?.endsWith(":0");
+  const number = await open(port, { ...listen, preferred: anyPort ? 0 : listen.port || PORT });
+  const address = { ip: advertise.ip, port: advertise.port || number };
+  const source = local ?? { list: () => Promise.resolve(seeds) };
+  const registry = new RingRegistry({ system, peers, port, address, source, log });
+  await registry.start();
+  log.debug("gossip started", { address: registry.address, members: registry.members().length });
+  return registry;
+}
+
+function defaultHost(seeds: readonly HostPort[]): string {
+  const ip6 = seeds.some(({ hostname }) => hostname.includes(":"));
+  if (seeds.every(({ hostname }) => isLoopback(hostname))) return ip6 ? "[::1]" : LOOPBACK;
+  return ip6 ? "[::]" : "0.0.0.0";
+}
+
+/** Returns the IP address of `host:port`, IPv4 if there is one. */
+async function resolve(
+  address: string,
+  { peers, flag }: { readonly peers: Peers; readonly flag: string },
+): Promise<PeerAddress> {
+  const { hostname, port } = parseAddress(address, flag);
+  try {
+    const ips = isIp(hostname) ? [hostname] : await peers.lookup(hostname);
+    return { ip: ipText(ipBytes(ips.find((ip) => !ip.includes(":")) ?? ips[0]!)), port };
+  } catch (cause) {
+    throw new StartError(`Cannot resolve ${flag} ${address}: ${messageOf(cause)}`, { cause });
+  }
+}
+
+function ownIp(listens: string, platform: Platform): string {
+  const own = listens === "0.0.0.0" || listens === "::" ? platform.ownAddress?.(listens) : listens;
+  if (own !== undefined && own.includes(":") === listens.includes(":")) return own;
+  throw new StartError("Cannot find an address at which other hosts reach this one: set --gossip_advertise");
+}
+
+/** The error does not show the key. */
+function parseKey(encoded: string, index: number): Uint8Array {
+  if (/^(?:[a-z\d+/]{22}(?:==)?|[a-z\d+/]{32}|[a-z\d+/]{43}=?)$/i.test(encoded)) return fromBase64(encoded);
+  throw new StartError(`Key ${index + 1} of --gossip_key must be 16, 24 or 32 bytes in base64; ${MAKE_KEY}`);
+}
+
+async function open(
+  gossip: GossipPort,
+  { ip, port, preferred }: PeerAddress & { readonly preferred: number },
+): Promise<number> {
+  try {
+    return await gossip.open({ ip, port: preferred });
+  } catch (cause) {
+    const inUse = (cause as { readonly code?: unknown }).code === "EADDRINUSE";
+    if (inUse && port !== preferred) return await open(gossip, { ip, port, preferred: port });
+    throw new StartError(
+      `Cannot listen for gossip on ${formatPeer({ ip, port: preferred })}: ` +
+        `${inUse ? "the address is in use" : messageOf(cause)}; choose another with --gossip_address`,
+      { cause },
+    );
+  }
+}
+
+function list(text: string | undefined): string[] | undefined {
+  return text?.split(",").map((item) => item.trim()).filter((item) => item !== "");
+}
+
+/** The plugin for `--registry gossip`. The address lists the seeds, with commas between them. */
+export default definePlugin({
+  kind: "registry",
+  name: "gossip",
+  flags: {
+    gossip_key: {
+      type: "string",
+      help: "Key of the ring, in base64; several with commas, the first one encrypts",
+    },
+    gossip_address: { type: "string", help: "host:port to listen on for gossip, UDP and TCP" },
+    gossip_advertise: { type: "string", help: "host:port at which other members reach this one" },
+    gossip_label: { type: "string", help: "Name of the ring; messages with another label are rejected" },
+    gossip_insecure: { type: "boolean", help: "Allow gossip beyond loopback without a key" },
+  },
+  create: ({ address, options, system, log }) =>
+    createGossipRegistry({
+      system,
+      log,
+      seeds: list(address),
+      keys: list(options.gossip_key),
+      address: options.gossip_address,
+      advertise: options.gossip_advertise,
+      label: options.gossip_label,
+      insecure: options.gossip_insecure,
+    }),
+});

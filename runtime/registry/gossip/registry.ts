@@ -1,0 +1,275 @@
+/**
+ * A member of a ring as a {@link Registry}.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import { sameRecord, type ServiceRecord } from "../../model/record.ts";
+import { mergeRecords } from "../../model/record_set.ts";
+import type { Timer } from "../../system/clock.ts";
+import { isLoopback } from "../../system/host_port.ts";
+import type { Logger } from "../../system/log.ts";
+import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
+import type { System } from "../../system/platform.ts";
+import { untilAborted } from "../../util/async.ts";
+import { toHex } from "../../util/bytes.ts";
+import { counter, gauge } from "../../util/metrics_text.ts";
+import { RecordHub } from "../hub.ts";
+import { byNode, checkDeregistration, checkRegistration, keyOf } from "../registration.ts";
+import type { Registry, RegistryEvent, WatchOptions } from "../registry.ts";
+import { Catalogue } from "./catalogue.ts";
+import { metaOf, revisionOf } from "./record_messages.ts";
+import { Replicator } from "./replicator.ts";
+import { Seeds, type SeedSource } from "./seeds.ts";
+import { isLive } from "./swim/members.ts";
+import { type MemberChange, Swim } from "./swim/swim.ts";
+import { Timers } from "./timers.ts";
+import { MAX_MEMBERS, type MemberInfo } from "./wire/messages.ts";
+import type { GossipPort } from "./wire/port.ts";
+
+/** A live member of a ring. */
+export interface GossipMember {
+  /** Its name. Those of muon begin with `muon-`. */
+  readonly name: string;
+  /** `ip:port` of its gossip. */
+  readonly address: string;
+}
+
+/** The `gossip` registry. Disposing it leaves the ring. */
+export interface GossipRegistry extends Registry {
+  /** `ip:port` at which other members reach this one. */
+  readonly address: string;
+  /** Returns the live members, this one first. */
+  members(): GossipMember[];
+}
+
+/** Options of {@link RingRegistry}. */
+export interface RingRegistryOptions {
+  /** Clock and random numbers. */
+  readonly system: System;
+  /** Resolves names. */
+  readonly peers: Peers;
+  /** An open port. The registry closes it. */
+  readonly port: GossipPort;
+  /** Where other members reach that port. */
+  readonly address: PeerAddress;
+  /** The seeds. */
+  readonly source: SeedSource;
+  /** Logger. */
+  readonly log: Logger;
+}
+
+/** Longest wait for other members, in ms: at the start, and for each later operation. */
+const WAIT = { start: 3_000, operation: 1_000 };
+const MAX_TIMER = 2 ** 31 - 1;
+
+type Lookup = { readonly signal?: AbortSignal | undefined };
+
+/** Connects membership, records and watches. */
+export class RingRegistry implements GossipRegistry {
+  readonly name = "gossip";
+  readonly address: string;
+  readonly #options: RingRegistryOptions;
+  readonly #timers: Timers;
+  readonly #swim: Swim;
+  readonly #catalogue: Catalogue;
+  readonly #replicator: Replicator;
+  readonly #seeds: Seeds;
+  readonly #hub = new RecordHub();
+  /** Services whose changes the hub does not have yet. */
+  readonly #changed = new Set<string>();
+  /** The records of this process. Their time to live is only checked here, so a renewal sends nothing. */
+  readonly #own = new Map<string, { readonly record: ServiceRecord; readonly expiry: Timer }>();
+  #warnedOfLoopback = false;
+  #closing: Promise<void> | undefined;
+
+  constructor(options: RingRegistryOptions) {
+    const { system: { random, entropy }, port, address } = this.#options = options;
+    const clock = this.#timers = new Timers(options.system.clock);
+    // Names sort by start time. If two processes register one node id, the later one wins everywhere.
+    const name = `muon-${Math.floor(clock.wall()).toString(36)}-${toHex(entropy.fill(new Uint8Array(6)))}`;
+    this.address = formatPeer(address);
+    const catalogue = this.#catalogue = new Catalogue(name, (service) => this.#markChanged(service));
+    const swim = this.#swim = new Swim({
+      self: { ...address, name, meta: metaOf(0) },
+      clock,
+      random,
+      network: port,
+      takesUserMessages: (member) => revisionOf(member) !== undefined,
+      changed: (change, member) => this.#memberChanged(change, member),
+      full: (member) => port.reject(`the ring is full: it has ${MAX_MEMBERS} members`, member),
+    });
+    const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
+    this.#seeds = new Seeds({ ...options, swim, clock, random });
+    port.handler = {
+      receive: (message, from) =>
+        message.type === "user" ? replicator.receive(message.data, from) : swim.receive(message, from),
+      respond(request) {
+        if (request.type !== "user") return swim.respond(request);
+        const data = replicator.respond(request.data);
+        return data && { type: "user", data };
+      },
+    };
+  }
+
+  /** Joins the ring and fetches its records. If that takes long, it continues in the background. */
+  start(): Promise<void> {
+    const joined = this.#seeds.start().then((seed) => {
+      const info = seed &&
+        this.#swim.members.ring.find(({ info }) => formatPeer(info) === formatPeer(seed))?.info;
+      return this.#replicator.repair(info && revisionOf(info) !== undefined ? info : undefined);
+    });
+    return this.#waitFor([joined], WAIT.start);
+  }
+
+  get away(): number {
+    return this.#seeds.away;
+  }
+
+  members(): GossipMember[] {
+    return [this.#swim.self, ...this.#swim.members.ring.filter(isLive).map(({ info }) => info)]
+      .map((info) => ({ name: info.name, address: formatPeer(info) }));
+  }
+
+  async register(service: ServiceRecord, { ttl }: { readonly ttl: number }): Promise<void> {
+    this.#mustBeOpen("register");
+    const sent = [];
+    for (const record of byNode(checkRegistration(service, ttl))) {
+      const key = keyOf(record);
+      const old = this.#own.get(key);
+      if (old === undefined || !sameRecord(old.record, record)) {
+        sent.push(this.#replicator.publish(key, record));
+      }
+      old?.expiry.cancel();
+      this.#own.set(key, {
+        record,
+        expiry: this.#timers.after(Math.min(ttl, MAX_TIMER), () => void this.#withdraw(key)),
+      });
+      if (this.#warnedOfLoopback || !isOnLoopback(record) || isLoopback(this.#swim.self.ip)) continue;
+      this.#warnedOfLoopback = true;
+      this.#options.log.warn(
+        "other hosts do not see this service, because it listens on loopback: set --server_address",
+        {
+          address: record.nodes[0]!.address,
+        },
+      );
+    }
+    await this.#waitFor(sent);
+  }
+
+  async deregister(service: ServiceRecord): Promise<void> {
+    this.#mustBeOpen("deregister");
+    await this.#waitFor(byNode(checkDeregistration(service)).map((record) => this.#withdraw(keyOf(record))));
+  }
+
+  async getService(name: string, options: Lookup = {}): Promise<ServiceRecord[]> {
+    await this.#refresh("getService", options);
+    return this.#hub.get(name);
+  }
+
+  async listServices(options: Lookup = {}): Promise<{ name: string; version: string }[]> {
+    await this.#refresh("listServices", options);
+    return this.#hub.list();
+  }
+
+  watch(options: WatchOptions = {}): AsyncIterable<RegistryEvent> {
+    return this.#hub.watch(options, () => this.#refresh("watch", {}));
+  }
+
+  metrics(): string {
+    const { rejected, ...bytes } = this.#options.port.counts;
+    const by = (label: string, counts: Readonly<Record<string, number>>) =>
+      Object.entries(counts).map(([name, value]) => ({ labels: { [label]: name }, value }));
+    return [
+      gauge({ name: "muon_gossip_members", help: "Live members of the ring." }, [{
+        labels: {},
+        value: this.#swim.size,
+      }]),
+      counter(
+        { name: "muon_gossip_events_total", help: "Suspicions, deaths and own refutations." },
+        by("event", this.#swim.counts),
+      ),
+      counter({ name: "muon_gossip_bytes_total", help: "Bytes of gossip." }, by("direction", bytes)),
+      counter({ name: "muon_gossip_rejected_total", help: "Messages that were rejected." }, [{
+        labels: {},
+        value: rejected,
+      }]),
+    ].join("");
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#closing ??= this.#close();
+  }
+
+  async #close(): Promise<void> {
+    const { port, source, address } = this.#options;
+    this.#hub.close();
+    this.#seeds.stop();
+    for (const { expiry } of this.#own.values()) expiry.cancel();
+    await this.#waitFor([this.#swim.leave()]);
+    this.#timers.stop();
+    port.close();
+    await source.remove?.(address);
+  }
+
+  async #withdraw(key: string): Promise<void> {
+    this.#own.get(key)?.expiry.cancel();
+    if (this.#own.delete(key)) await this.#replicator.publish(key, undefined);
+  }
+
+  #memberChanged(change: MemberChange, member: MemberInfo): void {
+    if (change === "removed") return this.#catalogue.delete(member.name);
+    if (change === "joined" || change === "updated") this.#replicator.check();
+    if (change === "updated") return;
+    for (const { name } of this.#catalogue.get(member.name).records) this.#markChanged(name);
+    this.#options.log.debug(`gossip member ${change}`, { member: member.name, address: formatPeer(member) });
+  }
+
+  #markChanged(service: string): void {
+    if (this.#changed.size === 0) this.#timers.after(0, () => this.#flush());
+    this.#changed.add(service);
+  }
+
+  /** Merges the records of each changed service once, however many of them have changed. */
+  #flush(): void {
+    const visible = [...this.#changed].flatMap((service) => this.#catalogue.recordsOf(service))
+      .filter(([record, owner]) => this.#isVisible(record, owner)).map(([record]) => record);
+    this.#hub.replace(mergeRecords(visible), { services: this.#changed });
+    this.#changed.clear();
+  }
+
+  /** A loopback address of another host would lead to the wrong process. */
+  #isVisible(record: ServiceRecord, owner: string): boolean {
+    const { self, members } = this.#swim;
+    if (owner === self.name) return true;
+    const member = members.get(owner);
+    return member !== undefined && isLive(member) && (member.info.ip === self.ip || !isOnLoopback(record));
+  }
+
+  /** Waits for changes that were announced, but have not arrived yet. */
+  async #refresh(operation: string, { signal }: Lookup): Promise<void> {
+    this.#mustBeOpen(operation);
+    await untilAborted(this.#waitFor(this.#replicator.fetches), signal);
+    this.#flush();
+  }
+
+  /** Waits for at most `ms`, and keeps the process alive meanwhile. The ring's own sockets and timers do not. */
+  async #waitFor(work: readonly unknown[], ms = WAIT.operation): Promise<void> {
+    if (work.length === 0) return;
+    const timeout = Promise.withResolvers<void>();
+    const timer = this.#options.system.clock.after(ms, timeout.resolve, { background: false });
+    await Promise.race([Promise.all(work), timeout.promise]).finally(() => timer.cancel());
+  }
+
+  #mustBeOpen(operation: string): void {
+    if (this.#closing === undefined) return;
+    throw new MuonError("failed_precondition", `The gossip registry is closed: ${operation} cannot be done`, {
+      id: "muon.registry",
+    });
+  }
+}
+
+function isOnLoopback({ nodes }: ServiceRecord): boolean {
+  return isLoopback(nodes[0]!.address.replaceAll(/^\[|\]?:\d+$/g, ""));
+}

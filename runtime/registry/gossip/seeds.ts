@@ -1,0 +1,118 @@
+/**
+ * Joins a ring through seeds: addresses at which members may run.
+ *
+ * @module
+ */
+
+import { messageOf } from "../../model/errors.ts";
+import type { Clock } from "../../system/clock.ts";
+import type { HostPort } from "../../system/host_port.ts";
+import type { Logger } from "../../system/log.ts";
+import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
+import { below, type Random } from "../../system/random.ts";
+import { isLive } from "./swim/members.ts";
+import type { Swim } from "./swim/swim.ts";
+import { isIp } from "./wire/ip.ts";
+
+/** Where seeds come from. */
+export interface SeedSource {
+  /** Returns the current seeds for the member at `self`. */
+  list(self: PeerAddress): Promise<readonly HostPort[]>;
+  /** Called for a seed where nothing listens. */
+  remove?(seed: PeerAddress): Promise<void>;
+}
+
+/** Options of {@link Seeds}. */
+export interface SeedsOptions {
+  /** This member. */
+  readonly swim: Swim;
+  /** The seeds. */
+  readonly source: SeedSource;
+  /** Resolves names. */
+  readonly peers: Pick<Peers, "lookup">;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Random numbers. */
+  readonly random: Random;
+  /** Logs when no seed responds, and when one does again. */
+  readonly log: Logger;
+}
+
+/** Time between two rounds for each live member, in ms. So a seed gets one attempt a second, from a ring of any size. */
+const INTERVAL = 1_000;
+/** Most addresses of one DNS name that are tried in a round. */
+const PER_NAME = 8;
+
+/** Keeps trying the seeds that are not members. That also merges rings that have formed separately. */
+export class Seeds {
+  readonly #options: SeedsOptions;
+  #aloneSince: number | undefined;
+  #warned = false;
+  #stopped = false;
+
+  constructor(options: SeedsOptions) {
+    this.#options = options;
+  }
+
+  /** How long this member has been alone while no seed responds, in ms. A member that is a seed itself reports 0. */
+  get away(): number {
+    const { swim, clock } = this.#options;
+    return this.#aloneSince === undefined || swim.size > 1 ? 0 : clock.now() - this.#aloneSince;
+  }
+
+  /** Resolves with the first seed that responds, or with `undefined` when all have failed. */
+  start(): Promise<PeerAddress | undefined> {
+    return new Promise((resolve) => void this.#round(resolve).then(() => resolve(undefined)));
+  }
+
+  /** Starts no further round. */
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  async #round(joined?: (seed: PeerAddress) => void): Promise<void> {
+    if (this.#stopped) return;
+    const { swim, source, clock, random } = this.#options;
+    const members = new Set(swim.members.ring.filter(isLive).map(({ info }) => formatPeer(info)));
+    const errors: string[] = [];
+    const failed = (error: unknown) => void errors.push(messageOf(error));
+    let isSeed = false;
+    const join = async (seed: PeerAddress) => {
+      const address = formatPeer(seed);
+      if (address === formatPeer(swim.self)) return void (isSeed = true);
+      if (members.has(address)) return;
+      const reply = await swim.join(seed);
+      if (reply.type === "pushPull") {
+        // The seed may be this member, under another address.
+        if (reply.members[0]?.info.name === swim.self.name) isSeed = true;
+        else joined?.(seed);
+      } else if (reply.type === "refused" && source.remove !== undefined) await source.remove(seed);
+      else errors.push(`${address}: ${reply.type === "error" ? reply.error : "no member listens there"}`);
+    };
+    const seeds = await source.list(swim.self).catch(failed) ?? [];
+    await Promise.all(
+      seeds.map((seed) => this.#resolve(seed).then((all) => Promise.all(all.map(join))).catch(failed)),
+    );
+    if (this.#stopped) return;
+    this.#report(errors, isSeed);
+    clock.after(INTERVAL * swim.size * (0.5 + random.next()), () => void this.#round());
+  }
+
+  async #resolve({ hostname, port }: HostPort): Promise<PeerAddress[]> {
+    const { peers, random } = this.#options;
+    const ips = isIp(hostname) ? [hostname] : [...await peers.lookup(hostname)];
+    while (ips.length > PER_NAME) ips.splice(below(random, ips.length), 1);
+    return ips.map((ip) => ({ ip, port }));
+  }
+
+  #report(errors: readonly string[], isSeed: boolean): void {
+    const { swim, clock, log } = this.#options;
+    const alone = swim.size === 1 && errors.length > 0;
+    this.#aloneSince = alone && !isSeed ? this.#aloneSince ?? clock.now() : undefined;
+    if (alone && !this.#warned) {
+      log.warn("cannot join the gossip ring, still trying", { errors: errors.join("; ") });
+    }
+    if (swim.size > 1 && this.#warned) log.info("joined the gossip ring", { members: swim.size });
+    this.#warned = alone;
+  }
+}

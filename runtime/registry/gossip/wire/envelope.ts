@@ -1,0 +1,266 @@
+/**
+ * The layers around memberlist's messages: label, encryption, checksum, compression, and several messages in one
+ * datagram. Source: `net.go`, `label.go`, `security.go` and `util.go` of memberlist v0.5.4.
+ *
+ * @module
+ */
+
+import type { Entropy } from "../../../system/entropy.ts";
+import type { Cipher } from "../../../system/peers.ts";
+import { concat, EMPTY, hasAt, utf8 } from "../../../util/bytes.ts";
+import { decompress } from "./lzw.ts";
+import {
+  decode,
+  encodeForStream,
+  fieldsOf,
+  MAX_MEMBERS,
+  memberStateOf,
+  type Message,
+  messageOfFields,
+  TYPE,
+} from "./messages.ts";
+import { type Fields, readStruct } from "./msgpack.ts";
+
+/** Largest message on a stream, compressed or not, in bytes. */
+export const MAX_STREAM = 8 * 1024 * 1024;
+/** Most bytes that one datagram may expand to. */
+const MAX_DATAGRAM = 65_536;
+const MAX_NESTING = 4;
+const NONCE = 12;
+/** Bytes that encryption adds: version, nonce and tag. */
+const ENCRYPTION = 1 + NONCE + 16;
+
+/** Options of {@link Envelope}. */
+export interface EnvelopeOptions {
+  /** AES keys. The first one encrypts, and all decrypt. Without keys, messages are plain text. */
+  readonly keys: readonly Uint8Array[];
+  /** Label of the ring, or the empty string. */
+  readonly label: string;
+  /** AES-GCM. */
+  readonly cipher: Cipher;
+  /** Source of nonces. */
+  readonly entropy: Entropy;
+}
+
+/** Which way a message travels on a stream. Only requests begin with the label. */
+export type Direction = "request" | "response";
+
+/** Takes the chunks of a stream, and returns its message when it is complete. Throws a `RangeError` if it is invalid. */
+export type StreamReader = (chunk: Uint8Array) => Message | undefined;
+
+/** Wraps and unwraps the messages of one ring. */
+export class Envelope {
+  readonly #options: EnvelopeOptions;
+  readonly #label: Uint8Array;
+  readonly #header: Uint8Array;
+
+  constructor(options: EnvelopeOptions) {
+    this.#options = options;
+    const label = this.#label = utf8(options.label);
+    this.#header = label.length === 0 ? EMPTY : concat([Uint8Array.of(TYPE.label, label.length), label]);
+  }
+
+  /** Most bytes that a datagram needs besides its messages and the 2 bytes of each one's length. */
+  get overhead(): number {
+    return this.#header.length + ENCRYPTION + 2;
+  }
+
+  /** Returns a datagram with up to 255 encoded messages. */
+  datagram(messages: readonly Uint8Array[]): Uint8Array {
+    const body = messages.length === 1 ? messages[0]! : concat([
+      Uint8Array.of(
+        TYPE.compound,
+        messages.length,
+        ...messages.flatMap(({ length }) => [length >> 8, length]),
+      ),
+      ...messages,
+    ]);
+    return concat([this.#header, ...this.#encrypted ? this.#encrypt(body, this.#label) : [body]]);
+  }
+
+  /** Returns the messages of a datagram. @throws {RangeError} If it is invalid, or belongs to another ring. */
+  readDatagram(datagram: Uint8Array): Message[] {
+    checkLabel(datagram, this.#header);
+    let body = datagram.subarray(this.#header.length);
+    if (this.#encrypted) body = this.#decrypt(body, this.#label);
+    if (body[0] === TYPE.checksum) {
+      if (crc32(body.subarray(5)) !== uint32(body, 1)) throw new RangeError("the checksum is wrong");
+      body = body.subarray(5);
+    }
+    return unwrap(body, { depth: 0, budget: { bytes: MAX_DATAGRAM } });
+  }
+
+  /** Returns the bytes of a message on a stream. */
+  stream(message: Message, direction: Direction): Uint8Array {
+    const header = direction === "request" ? this.#header : EMPTY;
+    const body = encodeForStream(message);
+    if (!this.#encrypted) return concat([header, body]);
+    const length = body.length + ENCRYPTION;
+    const head = Uint8Array.of(TYPE.encrypted, length >> 24, length >> 16, length >> 8, length);
+    return concat([header, head, ...this.#encrypt(body, concat([head, this.#label]))]);
+  }
+
+  /** Returns a reader for one stream. It continues where it stopped, so many small chunks cost no more than one. */
+  streamReader(direction: Direction): StreamReader {
+    const input = new Input(EMPTY);
+    const parser = this.#parse(input, direction === "request" ? this.#header : EMPTY);
+    return (chunk) => {
+      input.append(chunk);
+      return parser.next().value;
+    };
+  }
+
+  get #encrypted(): boolean {
+    return this.#options.keys.length > 0;
+  }
+
+  *#parse(input: Input, header: Uint8Array): Parser<Message> {
+    const start = yield* input.bytes(header.length + 1);
+    checkLabel(start, header);
+    const type = start.at(-1)!;
+    if (type !== TYPE.encrypted) {
+      if (this.#encrypted) throw new RangeError("the message is not encrypted: the peer has no --gossip_key");
+      return yield* parseMessage(type, input);
+    }
+    if (!this.#encrypted) throw new RangeError("the message is encrypted: set --gossip_key");
+    const length = yield* input.bytes(4);
+    const associated = concat([Uint8Array.of(type), length, this.#label]);
+    return parseComplete(this.#decrypt(yield* input.bytes(uint32(length, 0)), associated));
+  }
+
+  #encrypt(body: Uint8Array, associated: Uint8Array): Uint8Array[] {
+    const { keys, cipher, entropy } = this.#options;
+    const nonce = entropy.fill(new Uint8Array(NONCE));
+    return [Uint8Array.of(1), nonce, cipher.encrypt(body, { key: keys[0]!, nonce, associated })];
+  }
+
+  /** Accepts version 1 of the encryption. Version 0 belongs to memberlist's protocol 1, which is not supported. */
+  #decrypt(body: Uint8Array, associated: Uint8Array): Uint8Array {
+    const { keys, cipher } = this.#options;
+    for (const key of body[0] === 1 && body.length > ENCRYPTION ? keys : []) {
+      const plain = cipher.decrypt(body.subarray(1 + NONCE), {
+        key,
+        nonce: body.subarray(1, 1 + NONCE),
+        associated,
+      });
+      if (plain !== undefined) return plain;
+    }
+    throw new RangeError(
+      "the message cannot be decrypted: all members need the same --gossip_key and --gossip_label",
+    );
+  }
+}
+
+function checkLabel(data: Uint8Array, header: Uint8Array): void {
+  if (header.length === 0 ? data[0] !== TYPE.label : hasAt(data, 0, header, header.length)) return;
+  throw new RangeError("the message has another label: all members need the same --gossip_label");
+}
+
+/** Decompresses and splits. All compressed parts of a datagram share one budget. */
+function unwrap(
+  body: Uint8Array,
+  { depth, budget }: { depth: number; budget: { bytes: number } },
+): Message[] {
+  if (depth > MAX_NESTING) throw new RangeError("the messages are nested too deeply");
+  const inner = { depth: depth + 1, budget };
+  if (body[0] === TYPE.compressed) {
+    const plain = expand(fieldsOf(body), budget.bytes);
+    budget.bytes -= plain.length;
+    return unwrap(plain, inner);
+  }
+  if (body[0] !== TYPE.compound) return [decode(body)];
+  const messages: Message[] = [];
+  const count = body[1] ?? 0;
+  for (let index = 0, at = 2 + 2 * count; index < count; index++) {
+    const part = body.subarray(at, at += body[2 + 2 * index]! << 8 | body[3 + 2 * index]!);
+    if (at > body.length) throw new RangeError("a message is incomplete");
+    for (const message of unwrap(part, inner)) messages.push(message);
+  }
+  return messages;
+}
+
+function expand(fields: Fields, limit: number): Uint8Array {
+  if (fields.integer("Algo") !== 0) throw new RangeError("the compression is unknown");
+  return decompress(fields.bytes("Buf", MAX_STREAM), limit);
+}
+
+/** Yields while it needs more bytes. */
+type Parser<T> = Generator<undefined, T>;
+
+function* parseMessage(type: number, input: Input): Parser<Message> {
+  const fields = yield* input.struct();
+  if (type === TYPE.compressed) {
+    const plain = expand(fields, MAX_STREAM);
+    if (plain[0] === TYPE.compressed) throw new RangeError("the messages are nested too deeply");
+    return parseComplete(plain);
+  }
+  if (type === TYPE.user) return { type: "user", data: yield* input.bytes(fields.integer("UserMsgLen")) };
+  if (type !== TYPE.pushPull) return messageOfFields(type, fields);
+  const members = [];
+  for (let left = fields.integer("Nodes", MAX_MEMBERS); left > 0; left--) {
+    members.push(memberStateOf(yield* input.struct()));
+  }
+  yield* input.bytes(fields.integer("UserStateLen"));
+  return { type: "pushPull", join: fields.flag("Join"), members };
+}
+
+function parseComplete(data: Uint8Array): Message {
+  const message = parseMessage(data[0]!, new Input(data.subarray(1))).next().value;
+  if (message === undefined) throw new RangeError("a message is incomplete");
+  return message;
+}
+
+/** The bytes of a stream that have arrived. */
+class Input {
+  #buffer: Uint8Array;
+  #length: number;
+  #at = 0;
+
+  constructor(data: Uint8Array) {
+    this.#buffer = data;
+    this.#length = data.length;
+  }
+
+  append(chunk: Uint8Array): void {
+    const length = checkSize(this.#length + chunk.length);
+    if (length > this.#buffer.length) {
+      const larger = new Uint8Array(Math.max(length, 2 * this.#length));
+      larger.set(this.#buffer);
+      this.#buffer = larger;
+    }
+    this.#buffer.set(chunk, this.#length);
+    this.#length = length;
+  }
+
+  *bytes(count: number): Parser<Uint8Array> {
+    const end = checkSize(this.#at + count);
+    while (this.#length < end) yield;
+    return this.#buffer.subarray(this.#at, this.#at = end);
+  }
+
+  *struct(): Parser<Fields> {
+    let fields;
+    while ((fields = readStruct(this.#buffer.subarray(0, this.#length), this.#at)) === undefined) yield;
+    this.#at = fields.end;
+    return fields;
+  }
+}
+
+function checkSize(size: number): number {
+  if (size > MAX_STREAM) throw new RangeError(`the message is larger than ${MAX_STREAM} bytes`);
+  return size;
+}
+
+function uint32(data: Uint8Array, at: number): number {
+  return (data[at]! << 24 | data[at + 1]! << 16 | data[at + 2]! << 8 | data[at + 3]!) >>> 0;
+}
+
+/** CRC-32 (IEEE), bit by bit. Only Go members send checksums, on small datagrams. */
+function crc32(data: Uint8Array): number {
+  let crc = -1;
+  for (const byte of data) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) crc = crc >>> 1 ^ -(crc & 1) & 0xedb88320;
+  }
+  return ~crc >>> 0;
+}

@@ -1,0 +1,229 @@
+/**
+ * The messages of {@link https://github.com/hashicorp/memberlist | memberlist} v0.5.4 (`net.go`): a byte for the type,
+ * then a MessagePack map.
+ *
+ * @module
+ */
+
+import type { PeerAddress } from "../../../system/peers.ts";
+import { concat } from "../../../util/bytes.ts";
+import { ipBytes, ipText } from "./ip.ts";
+import { type Fields, readStruct, type Struct, writeStruct } from "./msgpack.ts";
+
+/** The first byte of each message. */
+export const TYPE = {
+  ping: 0,
+  indirectPing: 1,
+  ack: 2,
+  suspect: 3,
+  alive: 4,
+  dead: 5,
+  pushPull: 6,
+  compound: 7,
+  user: 8,
+  compressed: 9,
+  encrypted: 10,
+  nack: 11,
+  checksum: 12,
+  error: 13,
+  label: 244,
+} as const;
+
+/** Most members in a ring. */
+export const MAX_MEMBERS = 10_000;
+
+const STATES = ["alive", "suspect", "dead", "left"] as const;
+
+/** What a member says about itself. */
+export interface MemberInfo extends PeerAddress {
+  /** Unique name. */
+  readonly name: string;
+  /** Only the member itself increases it. A higher one overrides what was said before. */
+  readonly incarnation: number;
+  /** Up to 512 bytes for the application. */
+  readonly meta: Uint8Array;
+  /** Lowest, highest and current version of memberlist's protocol, then of the application's. */
+  readonly versions: Uint8Array;
+  /** Its address, if it wrote that in 16 bytes. Go compares the bytes, so they are forwarded unchanged. */
+  readonly longIp?: Uint8Array | undefined;
+}
+
+/** A member, and what another one thinks of it. */
+export interface MemberState {
+  /** What it has last said about itself. */
+  readonly info: MemberInfo;
+  /** Its state. */
+  readonly state: typeof STATES[number];
+}
+
+/** Asks the member `name` for an ack. The ack goes to `source`, or else to the sender of the datagram. */
+export type Ping = Readonly<{ type: "ping"; sequence: number; name: string; source?: Source | undefined }>;
+type Source = PeerAddress & { readonly name: string };
+/** Asks another member to ping `target`. With `nack`, it also reports a failure. */
+export type IndirectPing =
+  & Omit<Ping, "type">
+  & Readonly<{ type: "indirectPing"; target: PeerAddress; nack: boolean }>;
+/** The member `from` says that `name` is suspect or dead. A member that declares itself dead has left. */
+export type Accusation = Readonly<
+  { type: "suspect" | "dead"; name: string; incarnation: number; from: string }
+>;
+
+/** A message. `pushPull` and `error` only travel on streams. */
+export type Message =
+  | Ping
+  | IndirectPing
+  | Accusation
+  | Readonly<{ type: "ack" | "nack"; sequence: number }>
+  | Readonly<{ type: "alive"; info: MemberInfo }>
+  | Readonly<{ type: "user"; data: Uint8Array }>
+  | Readonly<{ type: "pushPull"; join: boolean; members: readonly MemberState[] }>
+  | Readonly<{ type: "error"; error: string }>;
+
+/** Encodes a message for a datagram. */
+export function encode(message: Message): Uint8Array {
+  return message.type === "user"
+    ? concat([Uint8Array.of(TYPE.user), message.data])
+    : encodeForStream(message);
+}
+
+/** Encodes a message for a stream, where a user message has a header with its length. */
+export function encodeForStream(message: Message): Uint8Array {
+  const out = writeStruct([TYPE[message.type]], structOf(message));
+  for (const { info, state } of message.type === "pushPull" ? message.members : []) {
+    writeStruct(out, {
+      ...headOf(info),
+      Name: info.name,
+      Port: info.port,
+      State: STATES.indexOf(state),
+      Vsn: info.versions,
+    });
+  }
+  return message.type === "user" ? concat([new Uint8Array(out), message.data]) : new Uint8Array(out);
+}
+
+function structOf(message: Message): Struct {
+  switch (message.type) {
+    case "ping":
+      return { Node: message.name, SeqNo: message.sequence, ...sourceStruct(message.source) };
+    case "indirectPing": {
+      const { nack, name, target, sequence, source } = message;
+      return {
+        Nack: nack,
+        Node: name,
+        Port: target.port,
+        SeqNo: sequence,
+        ...sourceStruct(source),
+        Target: ipBytes(target.ip),
+      };
+    }
+    case "ack":
+      return { Payload: null, SeqNo: message.sequence };
+    case "nack":
+      return { SeqNo: message.sequence };
+    case "suspect":
+    case "dead":
+      return { From: message.from, Incarnation: message.incarnation, Node: message.name };
+    case "alive": {
+      const { info } = message;
+      return { ...headOf(info), Node: info.name, Port: info.port, Vsn: info.versions };
+    }
+    case "user":
+      return { UserMsgLen: message.data.length };
+    case "pushPull":
+      return { Join: message.join, Nodes: message.members.length, UserStateLen: 0 };
+    case "error":
+      return { Error: message.error };
+  }
+}
+
+function headOf({ ip, longIp, incarnation, meta }: MemberInfo): Struct {
+  return { Addr: longIp ?? ipBytes(ip), Incarnation: incarnation, Meta: meta.length === 0 ? null : meta };
+}
+
+function sourceStruct(source: Source | undefined): Struct {
+  return source === undefined
+    ? {}
+    : { SourceAddr: ipBytes(source.ip), SourceNode: source.name, SourcePort: source.port };
+}
+
+/** Decodes a message of a datagram. @throws {RangeError} If it is invalid. */
+export function decode(data: Uint8Array): Message {
+  return data[0] === TYPE.user
+    ? { type: "user", data: data.slice(1) }
+    : messageOfFields(data[0]!, fieldsOf(data));
+}
+
+/** Returns the map of a complete message. @throws {RangeError} If it is invalid. */
+export function fieldsOf(data: Uint8Array): Fields {
+  const fields = readStruct(data, 1);
+  if (fields === undefined) throw new RangeError("a message is incomplete");
+  return fields;
+}
+
+/** Returns a message that consists of one map. @throws {RangeError} If it is invalid. */
+export function messageOfFields(type: number, fields: Fields): Message {
+  switch (type) {
+    case TYPE.ping:
+      return pingOf(fields);
+    case TYPE.indirectPing:
+      return {
+        ...pingOf(fields),
+        type: "indirectPing",
+        target: addressOf(fields, "Target", "Port"),
+        nack: fields.flag("Nack"),
+      };
+    case TYPE.ack:
+    case TYPE.nack:
+      return { type: type === TYPE.ack ? "ack" : "nack", sequence: fields.integer("SeqNo") };
+    case TYPE.suspect:
+    case TYPE.dead:
+      return {
+        type: type === TYPE.dead ? "dead" : "suspect",
+        name: fields.text("Node"),
+        incarnation: fields.integer("Incarnation"),
+        from: fields.text("From"),
+      };
+    case TYPE.alive:
+      return { type: "alive", info: infoOf(fields, fields.text("Node")) };
+    case TYPE.error:
+      return { type: "error", error: fields.text("Error") };
+    default:
+      throw new RangeError(`a message has the unexpected type ${type}`);
+  }
+}
+
+/** Returns one member of a push/pull. @throws {RangeError} If it is invalid. */
+export function memberStateOf(fields: Fields): MemberState {
+  return {
+    info: infoOf(fields, fields.text("Name")),
+    state: STATES[fields.integer("State", STATES.length - 1)]!,
+  };
+}
+
+function pingOf(fields: Fields): Ping {
+  const source = fields.integer("SourcePort") === 0
+    ? undefined
+    : { ...addressOf(fields, "SourceAddr", "SourcePort"), name: fields.text("SourceNode") };
+  return { type: "ping", sequence: fields.integer("SeqNo"), name: fields.text("Node"), source };
+}
+
+function infoOf(fields: Fields, name: string): MemberInfo {
+  if (name === "") throw new RangeError("a member has no name");
+  const { ip, port } = addressOf(fields, "Addr", "Port");
+  const bytes = fields.bytes("Addr", 16);
+  // Copies: a view would keep the whole packet in memory.
+  return {
+    name,
+    ip,
+    port,
+    incarnation: fields.integer("Incarnation"),
+    meta: fields.bytes("Meta", 512).slice(),
+    versions: fields.bytes("Vsn", 16).slice(),
+    longIp: bytes.length === 16 ? bytes.slice() : undefined,
+  };
+}
+
+function addressOf(fields: Fields, ip: string, port: string): PeerAddress {
+  if (fields.integer(port) === 0) throw new RangeError(`${port} is 0`);
+  return { ip: ipText(fields.bytes(ip, 16)), port: fields.integer(port, 65_535) };
+}
