@@ -5,7 +5,9 @@
  */
 
 import { MuonError } from "../runtime/model/errors.ts";
+import { Http2Server, type Http2ServerOptions } from "../runtime/http2/server.ts";
 import type {
+  ByteSocket,
   Host,
   HostOptions,
   MessageSocket,
@@ -14,7 +16,7 @@ import type {
   RequestHead,
 } from "../runtime/system/host.ts";
 import { draining, failed, Mounts, toResponse } from "../runtime/system/protocol_router.ts";
-import type { DialWebSocketOptions } from "../runtime/system/platform.ts";
+import type { DialSocketOptions, DialWebSocketOptions } from "../runtime/system/platform.ts";
 import { LIMITS } from "../runtime/model/policy.ts";
 import { StartError } from "../runtime/system/start_error.ts";
 import { untilAborted } from "../runtime/util/async.ts";
@@ -24,7 +26,7 @@ import { MicrotaskTurns } from "./turns.ts";
 import { fetchDirectly, fetchOver } from "./virtual_fetch.ts";
 import { VirtualLink } from "./virtual_link.ts";
 import { type Route, VirtualPorts } from "./virtual_ports.ts";
-import { Link } from "./virtual_socket.ts";
+import { byteSocket, Link } from "./virtual_socket.ts";
 
 /**
  * A network in memory. All processes of a test share one.
@@ -55,8 +57,11 @@ export class VirtualNetwork {
     this.#hosts = new VirtualPorts(this.link);
   }
 
-  /** Starts a host. Rejects if the port is taken, like a real machine. */
-  serve(options: HostOptions = {}, loop?: EventLoop): Promise<Host> {
+  /** Starts a host. Rejects if the port is taken, like a real machine. It needs `system` for HTTP/2. */
+  serve(
+    options: HostOptions & { readonly system?: Pick<Http2ServerOptions, "clock" | "platform"> } = {},
+    loop?: EventLoop,
+  ): Promise<Host> {
     const { hostname = "127.0.0.1", tls } = options;
     if (tls?.clientCa !== undefined) {
       return Promise.reject(
@@ -71,6 +76,16 @@ export class VirtualNetwork {
       closed: () => close?.(),
       onUnserved: options.onUnserved,
     });
+    const { system, limits, report = () => {} } = options;
+    host.http2 = system &&
+      new Http2Server({
+        ...system,
+        limits,
+        report,
+        mounts: host.mounts,
+        secure: tls !== undefined,
+        draining: () => host.draining,
+      });
     const close = this.#hosts.open(address, { listener: host, loop });
     if (close === undefined) {
       return Promise.reject(
@@ -88,15 +103,7 @@ export class VirtualNetwork {
     const asked = new URL(url);
     const { pathname, search } = asked;
     const address = addressOf(asked);
-    const { listener: host, route } = await this.#connect(address, { loop, signal }) ?? {};
-    if (route !== undefined) await untilAborted(upgrade(route, url), signal);
-    if (host === undefined || host.draining || route?.server.crashed) {
-      throw new MuonError("unavailable", `cannot connect to ${url}: connection refused`, {
-        id: "muon.platform",
-        where: { address },
-        notProcessed: true,
-      });
-    }
+    const { host, route } = await this.#reach(url, { loop, signal });
     const sent = new Map([["upgrade", "websocket"], ["sec-websocket-protocol", protocol]]);
     for (const [name, value] of Object.entries(headers)) sent.set(name.toLowerCase(), value);
     const found = host.mounts.socket({
@@ -114,6 +121,46 @@ export class VirtualNetwork {
     const link = new Link(route ?? this.#turns, protocol);
     link.dialler.maxMessage = options.maxMessage ?? LIMITS.maxMessage;
     link.listener.maxMessage = host.maxMessage;
+    this.#open(link, { address, host, route }, (peer) => found.protocol.socket(link.listener, peer));
+    return link.dialler;
+  }
+
+  /** Opens a connection for HTTP/2 to a host on this network. */
+  async dialSocket(address: string, { signal }: DialSocketOptions, loop?: EventLoop): Promise<ByteSocket> {
+    const { host, route } = await this.#reach(`tcp://${address}`, { loop, signal });
+    const link = new Link(route ?? this.#turns, "");
+    this.#open(link, { address, host, route }, (peer) => {
+      if (host.http2 === undefined) link.listener.close();
+      else host.http2.accept(byteSocket(link.listener), peer);
+    });
+    return byteSocket(link.dialler);
+  }
+
+  /** Waits until a host has accepted a connection. */
+  async #reach(
+    url: string,
+    options: { readonly loop: EventLoop | undefined; readonly signal: AbortSignal | undefined },
+  ): Promise<{ readonly host: VirtualHost; readonly route: Route | undefined }> {
+    const address = addressOf(new URL(url));
+    const { listener: host, route } = await this.#connect(address, options) ?? {};
+    if (route !== undefined) await untilAborted(upgrade(route, url), options.signal);
+    if (host !== undefined && !host.draining && !route?.server.crashed) return { host, route };
+    throw new MuonError("unavailable", `cannot connect to ${url}: connection refused`, {
+      id: "muon.platform",
+      where: { address },
+      notProcessed: true,
+    });
+  }
+
+  #open(
+    link: Link,
+    { address, host, route }: {
+      readonly address: string;
+      readonly host: VirtualHost;
+      readonly route: Route | undefined;
+    },
+    accept: (peer: Peer) => void,
+  ): void {
     link.address = address;
     this.#links.add(link);
     link.over = () => {
@@ -121,10 +168,8 @@ export class VirtualNetwork {
       host.forget(link);
     };
     host.keep(link);
-    const accept = () => found.protocol.socket(link.listener, this.#peer(route));
-    if (route === undefined) accept();
-    else route.server.handle(accept);
-    return link.dialler;
+    if (route === undefined) accept(this.#peer(route));
+    else route.server.handle(() => accept(this.#peer(route)));
   }
 
   /**
@@ -194,6 +239,7 @@ class VirtualHost implements Host {
   readonly maxMessage: number;
   readonly mounts: Mounts;
   draining = false;
+  http2: Http2Server | undefined;
   readonly #closed: () => void;
   readonly #links = new Set<Link>();
   readonly #gone = new AbortController();
@@ -260,8 +306,13 @@ class VirtualHost implements Host {
     if (this.#requests.size === 0 && this.#links.size === 0) this.#idle?.();
   }
 
+  async goAway(): Promise<void> {
+    await this.http2?.goAway();
+  }
+
   async drain(signal: AbortSignal): Promise<void> {
     this.draining = true;
+    void this.goAway();
     await new Promise<void>((resolve) => {
       this.#idle = resolve;
       signal.addEventListener("abort", () => resolve(), { once: true });

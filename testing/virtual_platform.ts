@@ -6,9 +6,10 @@
 
 import type { Clock } from "../runtime/system/clock.ts";
 import type { Entropy } from "../runtime/system/entropy.ts";
-import type { Host, HostOptions, MessageSocket } from "../runtime/system/host.ts";
+import type { ByteSocket, Host, HostOptions, MessageSocket } from "../runtime/system/host.ts";
 import type {
   Datagrams,
+  DialSocketOptions,
   DialWebSocketOptions,
   FileInfo,
   Files,
@@ -115,6 +116,7 @@ export class VirtualPlatform implements Platform {
   stderr = "";
   /** The exit code. `undefined` if the process did not ask to exit. */
   exitCode: number | undefined;
+  readonly #clock: Clock;
   readonly #env: Readonly<Record<string, string>>;
   /** The event loop, if this process is part of a simulation. */
   readonly #loop: EventLoop | undefined;
@@ -127,6 +129,7 @@ export class VirtualPlatform implements Platform {
    * @param options The options of {@link createVirtualSystem}.
    */
   constructor(options: VirtualSystemOptions & { readonly clock: Clock }) {
+    this.#clock = options.clock;
     this.#loop = options.clock instanceof EventLoop ? options.clock : undefined;
     this.hostname = options.hostname ?? "virtual";
     this.pid = options.pid ?? 1;
@@ -196,7 +199,12 @@ export class VirtualPlatform implements Platform {
 
   /** Starts a host on the virtual network. */
   serve(options: HostOptions): Promise<Host> {
-    return this.network.serve(options, this.#loop);
+    return this.network.serve({ ...options, system: { clock: this.#clock, platform: this } }, this.#loop);
+  }
+
+  /** Opens a connection for HTTP/2 over the virtual network. */
+  dialSocket(address: string, options: DialSocketOptions): Promise<ByteSocket> {
+    return this.network.dialSocket(address, options, this.#loop);
   }
 
   /** Opens a WebSocket over the virtual network. */

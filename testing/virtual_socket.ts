@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { MessageSocket, MessageSocketEvents } from "../runtime/system/host.ts";
+import type { ByteSocket, MessageSocket, MessageSocketEvents } from "../runtime/system/host.ts";
 import type { Channel } from "./network_faults.ts";
 import type { Turns } from "./turns.ts";
 import type { Route } from "./virtual_ports.ts";
@@ -50,6 +50,26 @@ export class Link {
     this.dialler.end(1006, "");
     this.listener.end(1006, "");
   }
+}
+
+/** Returns one end of a link as a TCP connection. */
+export function byteSocket(socket: MessageSocket): ByteSocket {
+  // A message socket calls its listener from within `listen` and `terminate`, which a byte socket must not.
+  const later = (work: () => void) => void Promise.resolve().then(work);
+  return {
+    get buffered() {
+      return socket.buffered;
+    },
+    listen: (events) =>
+      socket.listen({
+        message: (bytes) => later(() => events.data(bytes)),
+        drain: () => events.drain(),
+        close: () => later(() => events.close("the peer has closed the connection")),
+      }),
+    send: (bytes) => socket.send(bytes),
+    close: () => socket.close(),
+    terminate: () => socket.terminate(),
+  };
 }
 
 class VirtualSocket implements MessageSocket {

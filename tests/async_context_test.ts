@@ -80,7 +80,7 @@ async function* mapped(items: AsyncIterable<string>) {
   for await (const item of items) yield `${item} by ${current()}`;
 }
 
-const TRANSPORTS = ["ws", "http", "mucp", "memory"];
+const TRANSPORTS = ["ws", "http", "mucp", "grpc", "memory"];
 
 for (const transport of TRANSPORTS) {
   describe(`over ${transport}`, () => {

@@ -70,7 +70,7 @@ async function serving(options: ServiceOptions = {}, prepare: (service: RunningS
   return { service, lines, line };
 }
 
-for (const transport of ["ws", "http", "mucp"]) {
+for (const transport of ["ws", "http", "mucp", "grpc"]) {
   test(`each call that fails leaves one line, also one that never ends, over ${transport}`, async () => {
     const { service, lines, line } = await serving();
     await using _ = { [Symbol.asyncDispose]: () => service.stop() };

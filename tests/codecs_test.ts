@@ -35,7 +35,7 @@ class Teller {
 }
 
 describe("a codec of one's own", () => {
-  for (const transport of ["ws", "http", "mucp", "memory"]) {
+  for (const transport of ["ws", "http", "mucp", "grpc", "memory"]) {
     test(`writes calls and streams over ${transport}`, async () => {
       const options = { registry: "memory", broker: "memory", transport, log: SILENT };
       await using service = createService({ ...options, codecs: [scrambled] }).handle(new Teller());

@@ -49,7 +49,7 @@ test("maxConcurrentCalls limits all transports together, and refused calls go to
     (await mesh.call<{ inflight: number }>("door", "Debug.Stats", undefined)).inflight;
   while (await running() < 2) await new Promise((resolve) => setTimeout(resolve, 1));
 
-  for (const transport of ["ws", "http", "mucp"]) {
+  for (const transport of ["ws", "http", "mucp", "grpc"]) {
     await assert.rejects(
       Promise.resolve(door.who(undefined, { transport })),
       { status: "resource_exhausted", detail: /as many calls in progress as it accepts: 2/ },

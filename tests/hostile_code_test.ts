@@ -106,7 +106,7 @@ describe("a service whose code misbehaves", () => {
 
   before(async () => {
     await service.start();
-    for (const transport of ["ws", "http", "mucp"]) {
+    for (const transport of ["ws", "http", "mucp", "grpc"]) {
       meshes.push(await connect({ ...options, log: SILENT, transport }));
     }
   });

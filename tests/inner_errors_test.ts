@@ -55,7 +55,7 @@ class Shop {
   }
 }
 
-for (const transport of ["memory", "ws", "http", "mucp"]) {
+for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
   test(`a failed call of a handler's own tells its caller no internal names, over ${transport}`, async () => {
     const lines: string[] = [];
     const log = lineLogger((line) => lines.push(line), { time: false });

@@ -19,7 +19,7 @@ async function loadedWith(files: readonly string[]): Promise<ReadonlySet<string>
   return loaded;
 }
 
-test("a service that uses the defaults loads no code of other registries and brokers, nor Go Micro's protocol", async () => {
+test("a service that uses the defaults loads no code of other registries and brokers, of Go Micro's protocol, or of HTTP/2", async () => {
   const loaded = await loadedWith([
     "mod.ts",
     "runtime/registry/file/file.ts",
@@ -27,10 +27,12 @@ test("a service that uses the defaults loads no code of other registries and bro
     "runtime/transport/ws/ws.ts",
     "runtime/transport/http/http.ts",
     "runtime/transport/mucp/mucp.ts",
+    "runtime/transport/grpc/grpc.ts",
+    "adapters/node/mod.ts",
   ]);
   assert.ok(loaded.has("runtime/transport/http/server.ts"));
   const others = [...loaded].filter((file) =>
-    /^toolkit|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|mucp\/(server|connection)/
+    /^toolkit|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|runtime\/http2|(mucp|grpc)\/(server|connection)/
       .test(
         file,
       )

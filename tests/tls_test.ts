@@ -78,7 +78,7 @@ test("the error for a server that speaks neither HTTP nor TLS does not suggest T
   }
 });
 
-for (const transport of ["http", "mucp"]) {
+for (const transport of ["http", "mucp", "grpc"]) {
   test(`over ${transport}, a client sends its certificate to a service that asks for it`, async () => {
     const service = createService({
       ...memory,
@@ -108,7 +108,7 @@ test("responses of a service that asks for certificates arrive byte for byte", a
     .app(new Hono().get("/bytes", () => new Response(bytes)));
   await service.start();
   const known = { ca: CA_CERT, cert: CLIENT_CERT, key: CLIENT_KEY };
-  for (const transport of ["ws", "http", "mucp"]) {
+  for (const transport of ["ws", "http", "mucp", "grpc"]) {
     await using mesh = await connect({ ...memory, transport, tls: known });
     const call = () =>
       mesh.call<{ bytes: Uint8Array }>("test.secure", "Secure.Hello", undefined, {
@@ -198,7 +198,7 @@ test("a process that only calls uses the certificates that renewTls reads", asyn
   await service.stop();
 });
 
-for (const transport of ["http", "mucp"]) {
+for (const transport of ["http", "mucp", "grpc"]) {
   for (const tls of [undefined, { cert: SERVER_CERT, key: SERVER_KEY, clientCa: CA_CERT }]) {
     const how = tls === undefined ? "without TLS" : "with client certificates";
     test(`metadata that is not ASCII arrives and comes back over ${transport} ${how}`, async () => {

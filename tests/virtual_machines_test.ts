@@ -90,7 +90,7 @@ describe("machines in memory", () => {
     assert.equal(real, 0);
   });
 
-  for (const transport of ["ws", "http", "mucp"]) {
+  for (const transport of ["ws", "http", "mucp", "grpc"]) {
     test(`call each other by ${transport}`, async () => {
       const { clock, here, there } = machines();
       const counter = new Counter();

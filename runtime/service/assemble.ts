@@ -100,7 +100,7 @@ async function createTransports(
   if (!sharedPort.includes(name)) return [await first];
   const others = sharedPort.filter((other) => other !== name).map(async (other) => {
     const plugin = await loadPlugin(plugins.transport[other]!);
-    return await parts.create("transport", { plugin, settings: {} });
+    return await parts.create("transport", { plugin, settings: {} }, { chosen: false });
   });
   return await Promise.all([first, ...others]);
 }

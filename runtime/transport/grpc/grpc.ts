@@ -22,6 +22,12 @@ import type { GrpcServer } from "./server.ts";
 const NAME = "grpc";
 const CONTENT_TYPE = /^application\/grpc(?:$|[+; ])/i;
 
+// Kept, because a repeated `import()` takes real time, which a simulation does not wait for.
+let clientModule: Promise<typeof import("./dial.ts")> | undefined;
+let serverModule: Promise<typeof import("./server.ts")> | undefined;
+const loadClient = () => clientModule ??= import("./dial.ts");
+const loadServer = () => serverModule ??= import("./server.ts");
+
 /** Options of {@link createGrpcTransport}. */
 export interface GrpcOptions {
   /** Clock, sockets, and random source for ids. */
@@ -52,9 +58,9 @@ export function createGrpcTransport({ system, limits: given, tls }: GrpcOptions)
   return {
     name: NAME,
     speaks,
-    dial: async (node, { signal } = {}) => (await import("./dial.ts")).dialGrpc(node, context(), signal),
+    dial: async (node, { signal } = {}) => (await loadClient()).dialGrpc(node, context(), signal),
     protocol: (accept) =>
-      new GrpcProtocol(async () => new (await import("./server.ts")).GrpcServer(context(), accept)),
+      new GrpcProtocol(async () => new (await loadServer()).GrpcServer(context(), accept)),
   };
 }
 
@@ -113,5 +119,8 @@ export default definePlugin({
   kind: "transport",
   name: NAME,
   takesAddress: false,
-  create: ({ system, limits, tls }) => createGrpcTransport({ system, limits, tls }),
+  async create({ system, limits, tls, chosen }) {
+    if (chosen) await Promise.all([loadClient(), loadServer()]);
+    return createGrpcTransport({ system, limits, tls });
+  },
 });

@@ -1,0 +1,115 @@
+/** How the server treats clients of other libraries, frame by frame. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
+import { frame, headers, REQUEST, ScriptedPeer } from "../../../tests/support/http2.ts";
+import { ErrorCode } from "../../http2/errors.ts";
+import { Flag, Frame, PREFACE } from "../../http2/frames.ts";
+import { HpackDecoder } from "../../http2/hpack.ts";
+import { Http2Server } from "../../http2/server.ts";
+import { LIMITS } from "../../model/policy.ts";
+import { Mounts } from "../../system/protocol_router.ts";
+import { TimerWheel } from "../../util/timer_wheel.ts";
+import type { IncomingCall } from "../transport.ts";
+import { GrpcServer } from "./server.ts";
+
+const MESSAGE = [0, 0, 0, 0, 1, 7];
+
+function serve({ leaving = false } = {}) {
+  const peer = new ScriptedPeer();
+  const { clock, platform } = peer.options();
+  const calls: IncomingCall[] = [];
+  const accept = Object.assign((call: IncomingCall) => calls.push(call), { takesStream: () => false });
+  const context = {
+    ...createVirtualSystem(),
+    clock,
+    limits: LIMITS,
+    wheel: new TimerWheel(clock),
+    tls: undefined,
+  };
+  const server = new GrpcServer(context, accept);
+  const mounts = new Mounts({});
+  mounts.mount({
+    name: "grpc",
+    matches: () => true,
+    fetch: () => assert.fail(),
+    stream: (one, from) => server.serve(one, from),
+  });
+  const http2 = new Http2Server({
+    clock,
+    platform,
+    mounts,
+    limits: LIMITS,
+    secure: false,
+    draining: () => false,
+    report: (_, error) => assert.ifError(error),
+  });
+  if (leaving) void http2.goAway();
+  http2.accept(peer, { address: "client" });
+  peer.write(PREFACE, frame(Frame.SETTINGS, 0, 0));
+  return {
+    peer,
+    server,
+    calls,
+    call(fields: Record<string, string> = {}, body = MESSAGE, id = 1) {
+      const head = headers(id, { ...REQUEST, "content-type": "application/grpc", ...fields });
+      peer.write(head, frame(Frame.DATA, Flag.END_STREAM, id, Uint8Array.from(body)));
+    },
+    /** All headers and trailers of the response. */
+    response() {
+      const decoder = new HpackDecoder(1e5);
+      const fields = peer.of(Frame.HEADERS).flatMap(({ payload }) =>
+        decoder.decode(payload, 0, payload.length)!
+      );
+      return fields.map(({ name, value }) => `${name}: ${value}`).join("; ");
+    },
+  };
+}
+
+test("an invalid request gets an error that says why, and no handler runs", () => {
+  const cases: [Record<string, string>, number[], RegExp][] = [
+    [{ ":method": "PUT" }, MESSAGE, /:status: 405/],
+    [{ "grpc-timeout": "soon" }, MESSAGE, /grpc-status: 3;.*"soon"/],
+    [{ "grpc-encoding": "zstd" }, MESSAGE, /grpc-accept-encoding: gzip; grpc-status: 12;.*"zstd"/],
+    [{ much: "ü".repeat(9_000) }, MESSAGE, /grpc-status: 8;.*maxMetadata/],
+    [{}, [0, 255, 255, 255, 255], /grpc-status: 8;.*4294967295 bytes/],
+    [{}, [], /grpc-status: 12;.*sent none/],
+    [{}, [...MESSAGE, ...MESSAGE], /grpc-status: 12;.*sent several/],
+    [{}, MESSAGE.slice(0, -1), /grpc-status: 13;.*ends within a message/],
+    [{}, MESSAGE.with(0, 1), /grpc-status: 13;.*no grpc-encoding/],
+    [{}, MESSAGE.with(0, 128), /grpc-status: 13;.*unknown flag/],
+  ];
+  for (const [fields, body, expected] of cases) {
+    const { call, calls, response } = serve();
+    call(fields, body);
+    assert.match(response(), expected);
+    assert.equal(calls.length, 0);
+  }
+});
+
+test("grpc-timeout limits a whole stream", async () => {
+  const { peer, call, calls, response } = serve();
+  call({ "grpc-timeout": "2S" });
+  await calls[0]!.send(Uint8Array.of(1));
+  await peer.clock.advance(2_000);
+  assert.match(response(), /grpc-status: 4;/);
+  assert.equal(calls[0]!.signal.reason.status, "deadline_exceeded");
+});
+
+test("a drain refuses new calls, and at its signal ends open streams with unavailable", async () => {
+  const { peer, server, call, calls, response } = serve();
+  call();
+  calls[0]!.begin!();
+  await server.drain(AbortSignal.abort());
+  call({}, MESSAGE, 3);
+  assert.match(response(), /grpc-status: 14;/);
+  assert.deepEqual(peer.resets, [[3, ErrorCode.REFUSED_STREAM]]);
+});
+
+test("after GOAWAY, a new connection gets no settings unless it sends a request", async () => {
+  const [waits, sends] = [serve({ leaving: true }), serve({ leaving: true })];
+  sends.call();
+  for (const { peer } of [waits, sends]) await peer.clock.advance(500);
+  assert.deepEqual([waits.peer.sent, waits.peer.state], [[], "terminated"]);
+  assert.deepEqual([sends.calls.length, sends.peer.goAways.length, sends.peer.state], [1, 1, "open"]);
+});
