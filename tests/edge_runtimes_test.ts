@@ -19,12 +19,14 @@ import { currentRuntime, ROOT } from "../tools/runtimes.ts";
 import { ownSystem } from "../testing/conformance/own_adapter.ts";
 import { type Clock, type Environment, type Greeter, serve } from "./fixtures/edge/greeter.ts";
 import { registryServer } from "./fixtures/edge/remote_registry.ts";
+import { ShopService } from "./fixtures/proto_shop.ts";
+import { GOOD_VISIT, visitShop } from "./fixtures/shop_page.ts";
 import { spawnProgram } from "./processes.ts";
 
 const FIXTURES = join(ROOT, "tests", "fixtures", "edge");
 
 /** What the smallest service weighs, minified, in bytes, as measured; it may become a tenth more before somebody looks. */
-const MEASURED = 302_464;
+const MEASURED = 317_555;
 
 /** Serves the fixture on a port. */
 type Serve = (port: number, environment: Environment) => Promise<AsyncDisposable>;
@@ -230,6 +232,18 @@ describe(`the edge on ${place.name}`, () => {
     const seen: number[] = [];
     for await (const { n } of mesh.client<Greeter>("greeter").count({ to: 5 })) seen.push(n);
     assert.deepEqual(seen, [1, 2, 3, 4, 5]);
+  });
+
+  test("connect-web calls a .proto service over Connect and gRPC-Web", async () => {
+    assert.deepEqual(await visitShop(url, "omit"), GOOD_VISIT);
+  });
+
+  test("calls and streams work with gzip", async () => {
+    for (const address of [url, url.replace("http", "grpc-web")]) {
+      const shop = mesh.client(ShopService, { address, compression: "gzip" });
+      assert.equal((await shop.getItem({ id: 1n })).image.length, 5_000);
+      assert.deepEqual(await Array.fromAsync(shop.watch({}), ({ image }) => image.length), [5_000, 0]);
+    }
   });
 
   test("a handler on the edge can make many calls to other services at once", async () => {

@@ -1,11 +1,19 @@
 /**
- * What the errors of Connect and gRPC have in common.
+ * Parts of errors that several protocols write in the same way.
  *
  * @module
  */
 
-import { codeOf, type MuonError, type MuonErrorOptions, type Status, textOf } from "../model/errors.ts";
+import {
+  codeOf,
+  type ErrorDetail,
+  type MuonError,
+  type MuonErrorOptions,
+  type Status,
+  textOf,
+} from "../model/errors.ts";
 import { LIMITS } from "../model/policy.ts";
+import { fromBase64, isBytes, toBase64 } from "../util/bytes.ts";
 import { writeJson } from "../util/json.ts";
 
 /** Name of the metadata for the fields of an error that Connect and gRPC do not have. */
@@ -58,4 +66,24 @@ export function detailJson(value: unknown): string {
   } catch {
     return JSON.stringify(textOf(value));
   }
+}
+
+/** Prepares details for JSON. A value of bytes becomes base64, and its detail gets `binary: true`. */
+export function detailsToJson(details: readonly ErrorDetail[]): unknown[] {
+  return details.map((detail) =>
+    isBytes(detail?.value) ? { type: detail.type, value: toBase64(detail.value), binary: true } : detail
+  );
+}
+
+/** Reads what {@link detailsToJson} returns. Leaves out entries that have no type. */
+export function detailsFromJson(details: readonly unknown[]): ErrorDetail[] {
+  return details.flatMap((detail) => {
+    const { type, value, binary }: Record<string, unknown> = Object(detail);
+    if (typeof type !== "string") return [];
+    try {
+      return { type, value: binary === true && typeof value === "string" ? fromBase64(value) : value };
+    } catch {
+      return { type, value };
+    }
+  });
 }

@@ -31,6 +31,8 @@ export class HttpStream extends Outbound implements ClientStream {
   #endInHeaders: StreamEnd | undefined;
   /** How many messages have arrived. */
   #count = 0;
+  /** The first message, until it is read. */
+  #first: ReturnType<Answers["next"]> | undefined;
   #error: MuonError | undefined;
   #signal: AbortSignal | undefined;
   readonly #abandoned = () =>
@@ -65,10 +67,9 @@ export class HttpStream extends Outbound implements ClientStream {
     void this.#run(writer);
   }
 
-  /** Takes over the response to a unary call that turned out to be a stream. */
-  answered(response: Response): void {
-    this.timer?.cancel();
-    this.#begin(response, true);
+  /** Takes over a response in envelopes from a unary call. Resolves when the first envelope has arrived. */
+  answered(response: Response): Promise<void> {
+    return this.#begin(response, true);
   }
 
   send(body: Uint8Array): Promise<void> | undefined {
@@ -117,32 +118,34 @@ export class HttpStream extends Outbound implements ClientStream {
       const response = await this.connection.send(this.head, request, this.abort.signal);
       const form = await this.formOf(response);
       if (this.over) return;
-      this.timer?.cancel();
-      this.#begin(response, form === "enveloped");
+      await this.#begin(response, form === "enveloped");
     } catch (thrown) {
       if (!this.over) this.stop(this.errorOf(thrown));
     }
   }
 
-  #begin(response: Response, enveloped: boolean): void {
+  async #begin(response: Response, enveloped: boolean): Promise<void> {
     const { connection, head } = this;
     const { protocol, limits: { maxMessage } } = connection;
     const { headers } = response;
     const { header, trailer } = answerMetadata(headers);
     this.#header.resolve(this.#received = header);
+    let answers: Answers;
     if (enveloped) {
       const gzip = isGzip(headers.get(protocol.encodingHeader), "output");
       const body = response.body ?? new Blob().stream();
-      this.#answer.resolve(
-        new EnvelopeReader(body, { maxMessage, what: "output", endFlag: protocol.endFlag, gzip }),
-      );
+      answers = new EnvelopeReader(body, { maxMessage, what: "output", endFlag: protocol.endFlag, gzip });
       if (protocol === GRPC_WEB) {
         this.#endInHeaders = endOfTrailers([...headers].flat(), connection.where(head));
       }
     } else {
-      this.#answer.resolve(new WholeBody(response, maxMessage));
+      answers = new WholeBody(response, maxMessage);
       this.#endInHeaders = { error: undefined, trailer };
     }
+    // Servers may send their headers early, but the timeout runs until the first message. The reader gets any error.
+    await (this.#first = answers.next()).catch(() => {});
+    this.timer?.cancel();
+    this.#answer.resolve(answers);
     this.#streaming.resolve(enveloped && !hasOneOutput(head, connection));
   }
 
@@ -171,7 +174,8 @@ export class HttpStream extends Outbound implements ClientStream {
   async #next(answers: Answers): Promise<Uint8Array | undefined> {
     if (this.#error !== undefined) throw this.#error;
     try {
-      const item = await answers.next();
+      const item = await (this.#first ?? answers.next());
+      this.#first = undefined;
       if (this.#error !== undefined) throw this.#error;
       if (item?.end === false) {
         if (++this.#count > 1 && hasOneOutput(this.head, this.connection)) throw notOne("several");

@@ -44,10 +44,10 @@ export class UnaryCall extends Outbound implements CallHandle {
     try {
       const response = await this.#post(body);
       if (await this.formOf(response) === "enveloped") {
+        const stream = new HttpStream(this.connection, this.head, this.abort);
+        await stream.answered(response);
         if (this.over) return;
-        return hasOneOutput(this.head, this.connection)
-          ? await this.#readOne(response)
-          : this.#upgrade(response);
+        return hasOneOutput(this.head, this.connection) ? await this.#readOne(stream) : this.#upgrade(stream);
       }
       const { limits } = this.connection;
       const answer = await readBody(response, { limit: limits.maxMessage, what: "output", id: "muon.http" });
@@ -82,9 +82,7 @@ export class UnaryCall extends Outbound implements CallHandle {
   }
 
   /** Reads a single value that comes in an envelope. */
-  async #readOne(response: Response): Promise<void> {
-    const stream = new HttpStream(this.connection, this.head, this.abort);
-    stream.answered(response);
+  async #readOne(stream: HttpStream): Promise<void> {
     const [output] = await Array.fromAsync(stream.messages);
     this.#reply(output!, { header: await stream.header, trailer: await stream.trailer });
   }
@@ -97,9 +95,7 @@ export class UnaryCall extends Outbound implements CallHandle {
   }
 
   /** Continues the call as a stream, because the response is one. */
-  #upgrade(response: Response): void {
-    const call = new HttpStream(this.connection, this.head, this.abort);
-    call.answered(response);
+  #upgrade(call: HttpStream): void {
     this.over = true;
     this.timer?.cancel();
     this.connection.replace(this, call);

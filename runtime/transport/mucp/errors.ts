@@ -5,15 +5,9 @@
  * @module
  */
 
-import {
-  type ErrorDetail,
-  MuonError,
-  type MuonErrorOptions,
-  type Status,
-  STATUSES,
-  statusOf,
-} from "../../model/errors.ts";
+import { MuonError, type MuonErrorOptions, type Status, STATUSES, statusOf } from "../../model/errors.ts";
 import { readJson, writeJson } from "../../util/json.ts";
+import { detailsFromJson, detailsToJson } from "../error_fields.ts";
 import { LIMITS } from "../../model/policy.ts";
 
 /**
@@ -32,7 +26,7 @@ export function writeError(error: MuonError): string {
   let { detail } = error;
   let written: string | undefined;
   try {
-    written = ascii(error);
+    written = ascii({ ...error.toJSON(), details: error.details && detailsToJson(error.details) });
   } catch {
     // A detail that JSON cannot write.
   }
@@ -81,7 +75,7 @@ export function readError(written: string, options: MuonErrorOptions): MuonError
     ...(notProcessed ? { notProcessed } : {}),
     ...(code === undefined ? {} : { code }),
     ...(typeof id === "string" && id !== "" ? { id } : {}),
-    ...(Array.isArray(details) ? { details: details.filter(isDetail) } : {}),
+    ...(Array.isArray(details) ? { details: detailsFromJson(details) } : {}),
   });
 }
 
@@ -105,8 +99,4 @@ function isObject(value: unknown): value is Record<string, unknown> {
 function codeIn(value: Record<string, unknown> | undefined): number | undefined {
   const code = value?.code;
   return typeof code === "number" && Number.isInteger(code) && code > 0 ? code : undefined;
-}
-
-function isDetail(value: unknown): value is ErrorDetail {
-  return isObject(value) && typeof value.type === "string";
 }

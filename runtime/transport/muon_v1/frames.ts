@@ -14,6 +14,7 @@ import {
   type Where,
 } from "../../model/errors.ts";
 import { readJson, writeJson } from "../../util/json.ts";
+import { detailsFromJson, detailsToJson } from "../error_fields.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { FLOOR, type WireOptions } from "./limits.ts";
 import { ProtocolError, Reader } from "./reader.ts";
@@ -238,7 +239,7 @@ export function errorTexts(error: MuonError, limit: number): ErrorTexts {
   let details = EMPTY;
   if (error.details !== undefined) {
     try {
-      details = utf8(writeJson(error.details, LIMITS.maxDepth)!);
+      details = utf8(writeJson(detailsToJson(error.details), LIMITS.maxDepth)!);
       if (details.length > limit) {
         detail += ` (its details were left out: they have ${details.length} bytes, more than ${limit})`;
         details = EMPTY;
@@ -308,10 +309,8 @@ function parseDetails(json: string): readonly ErrorDetail[] | undefined {
   try {
     const value = readJson(json);
     if (!Array.isArray(value)) return undefined;
-    const whole = value.every((one) =>
-      typeof one === "object" && one !== null && typeof one.type === "string"
-    );
-    return whole ? value : undefined;
+    const details = detailsFromJson(value);
+    return details.length === value.length ? details : undefined;
   } catch {
     return undefined;
   }

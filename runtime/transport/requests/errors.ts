@@ -4,10 +4,11 @@
  * @module
  */
 
-import { type ErrorDetail, MuonError, type Status, STATUSES, withMetadata } from "../../model/errors.ts";
+import { MuonError, type Status, STATUSES, withMetadata } from "../../model/errors.ts";
 import { Metadata, type MetadataInit } from "../../model/metadata.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { readJson, writeJson } from "../../util/json.ts";
+import { detailsFromJson, detailsToJson } from "../error_fields.ts";
 
 /** Longest text of an error that is sent, in characters. */
 const MAX_TEXT = 65_536;
@@ -38,7 +39,7 @@ export function stringifyError(thrown: unknown): string {
   if (details === undefined) return JSON.stringify(fields);
   let why = `they are longer than ${MAX_DETAILS} characters`;
   try {
-    const written = writeJson(details, LIMITS.maxDepth)!;
+    const written = writeJson(detailsToJson(details), LIMITS.maxDepth)!;
     if (written.length <= MAX_DETAILS) return `${JSON.stringify(fields).slice(0, -1)},"details":${written}}`;
   } catch {
     why = "JSON cannot carry them";
@@ -70,7 +71,7 @@ export function parseError(text: string): MuonError {
     notProcessed: notProcessed === true,
     ...(typeof id === "string" ? { id } : {}),
     ...(Number.isSafeInteger(code) ? { code: code as number } : {}),
-    ...(Array.isArray(details) ? { details: details.filter(isDetail) } : {}),
+    ...(Array.isArray(details) ? { details: detailsFromJson(details) } : {}),
   });
   return withMetadata(error, { header: metadataOf(fields.header), trailer: metadataOf(fields.trailer) });
 }
@@ -82,8 +83,4 @@ function metadataOf(field: unknown): Metadata {
   } catch {
     return Metadata.EMPTY;
   }
-}
-
-function isDetail(detail: unknown): detail is ErrorDetail {
-  return typeof (detail as Partial<ErrorDetail> | null)?.type === "string";
 }
