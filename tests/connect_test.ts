@@ -29,7 +29,10 @@ import {
 } from "@bufbuild/protobuf/wkt";
 import { type Client, Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import { connectNodeAdapter, createConnectTransport as createNodeTransport } from "@connectrpc/connect-node";
-import { createConnectTransport as createWebTransport } from "@connectrpc/connect-web";
+import {
+  createConnectTransport as createWebTransport,
+  createGrpcWebTransport,
+} from "@connectrpc/connect-web";
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -216,6 +219,7 @@ async function failure(call: Promise<unknown>): Promise<ConnectError> {
 
 const LIBRARIES: Readonly<Record<string, (baseUrl: string) => Transport>> = {
   "connect-web": (baseUrl) => createWebTransport({ baseUrl, useBinaryFormat: false }),
+  "gRPC-Web": (baseUrl) => createGrpcWebTransport({ baseUrl, useBinaryFormat: false }),
   "connect-node": (baseUrl) => createNodeTransport({ baseUrl, httpVersion: "1.1", useBinaryFormat: false }),
 };
 
@@ -254,7 +258,10 @@ for (const [library, createTransport] of Object.entries(LIBRARIES)) {
       assert.equal(missing?.id, "42");
       assert.deepEqual(
         error.details.map((detail) => "type" in detail ? [detail.type, detail.debug] : []),
-        [["acme.greeter.Missing", undefined], ["acme.Hint", { try: "again" }]],
+        [["acme.greeter.Missing", undefined], [
+          "acme.Hint",
+          library === "gRPC-Web" ? undefined : { try: "again" },
+        ]],
       );
       const unknown = await failure(client.nowhere({}));
       assert.equal(unknown.code, Code.Unimplemented);

@@ -27,14 +27,14 @@ function setBoth(ctx: Context): void {
 
 @Service("meta")
 class Meta {
-  @Method({ input: z.boolean(), output: z.number(), kind: "unary" })
+  @Method({ input: z.boolean(), output: z.number() })
   one(fails: boolean, ctx: Context) {
     setBoth(ctx);
     if (fails) throw new MuonError("aborted", "no", { details: DETAILS });
     return 1;
   }
 
-  @Method({ input: z.string(), output: z.number(), kind: "server", idempotent: true })
+  @Method({ input: z.string(), output: z.number(), idempotent: true })
   async *many(then: string, ctx: Context) {
     setBoth(ctx);
     if (then === "set after await") ctx.setHeader(await Promise.resolve({ "x-late": "1" }));
@@ -44,7 +44,7 @@ class Meta {
     assert.throws(() => ctx.setHeader({ "x-late": "1" }), /have been sent/);
   }
 
-  @Method({ input: z.record(z.string(), z.string()), kind: "unary" })
+  @Method({ input: z.record(z.string(), z.string()) })
   set(header: Record<string, string>, ctx: Context) {
     ctx.setHeader(header);
   }

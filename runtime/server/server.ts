@@ -25,7 +25,7 @@ import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint } from "./endpoint_lookup.ts";
 import { asReply, isOfInnerCall } from "./reply_error.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
-import { decodedStream, onlyItem, singleInput } from "./stream_input.ts";
+import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
 
@@ -146,10 +146,7 @@ export function createServer(options: ServerOptions): Server {
     stats.inflight++;
     const started = call.arrived ?? clock.now();
     const { body } = call;
-    const { kind } = entry.definition;
-    // A generator method without a declared kind counts as `server`, but may take a stream. If the caller's protocol
-    // always sends a stream, a single value is most likely meant.
-    if (body === undefined && (kind === "unary" || (kind === "server" && call.alwaysStream === true))) {
+    if (body === undefined && meansOneInput(call, entry.definition.kind)) {
       onlyItem(call, entry.definition.name).then(
         (item) => run(call, entry, { marshal, started, body: item }),
         (error) => fail(call, entry, { error, started, context: undefined }),

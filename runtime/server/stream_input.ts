@@ -45,6 +45,15 @@ export function streamInput(items: Stream, endpoint: string): AsyncIterable<unkn
   });
 }
 
+/**
+ * Whether an input stream stands for a single value. A method without a declared kind may take a stream; a generator then
+ * counts as `server`. But if the caller's protocol has no other way to call it, a single value is most likely meant.
+ */
+export function meansOneInput(call: IncomingCall, kind: Kind | undefined): boolean {
+  if (kind === undefined) return call.unaryAsStream === true;
+  return kind === "unary" || (kind === "server" && call.alwaysStream === true);
+}
+
 /** Returns the only item of an input stream, for a method that takes a single value. */
 export async function onlyItem(call: IncomingCall, endpoint: string): Promise<Uint8Array> {
   let only: Uint8Array | undefined;

@@ -133,6 +133,8 @@ export interface IncomingCall {
   readonly body: Uint8Array | undefined;
   /** Whether a single value also arrives as a stream, as in Connect's streams. @default {false} */
   readonly alwaysStream?: boolean;
+  /** Whether the protocol sends even unary calls as streams, as gRPC-Web does. @default {false} */
+  readonly unaryAsStream?: boolean;
   /** The messages of an input stream. Reading lets the caller send more. */
   readonly messages: AsyncIterable<Uint8Array>;
   /** Whether to hide the text of errors that are not a `MuonError`, because anyone may call. @default {false} */

@@ -18,7 +18,7 @@ import { errorJson, httpStatus } from "./errors.ts";
 import { envelopedType, type MediaType } from "./media_type.ts";
 import type { AnswerForm } from "./response_form.ts";
 import { errorResponse, type HeaderRecord, responseHeaders } from "./responses.ts";
-import { CONNECT_STREAM } from "./stream_protocol.ts";
+import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
 
 const JSON_TYPE = "application/json";
 const NO_VALUE = utf8("{}");
@@ -123,6 +123,10 @@ export class HttpCall implements IncomingCall {
   get alwaysStream(): boolean {
     const { type, form } = this.#options;
     return type.protocol !== undefined && form.plain === undefined;
+  }
+
+  get unaryAsStream(): boolean {
+    return this.#options.type.protocol === GRPC_WEB;
   }
 
   get over(): boolean {
