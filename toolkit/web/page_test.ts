@@ -1,29 +1,17 @@
 /** The page of `muon web` in a real browser, with five services behind it. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { type Browser, launch, type Page } from "puppeteer-core";
+import type { Browser, Page } from "puppeteer-core";
+import { launchChromium, withoutChromium as skip } from "../../tests/support/chromium.ts";
 import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
 import { bundlePage } from "../../tools/build_page.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
 const PHONE = { width: 390, height: 844 };
 const DESKTOP = { width: 1280, height: 900 };
-
-const chromium = findChromium();
-const skip = chromium === undefined && process.env.CI === undefined ? "chromium is not installed" : false;
-
-function findChromium(): string | undefined {
-  try {
-    return execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
-  } catch {
-    return undefined;
-  }
-}
 
 describe("the page of muon web", { skip }, () => {
   let shop: Shop;
@@ -36,7 +24,7 @@ describe("the page of muon web", { skip }, () => {
   before(async () => {
     [shop, browser] = await Promise.all([
       startShop(),
-      launch({ executablePath: chromium!, args: ["--no-sandbox", "--disable-gpu"] }),
+      launchChromium(),
     ]);
     web = await startWeb(shop.options);
     page = await browser.newPage();

@@ -1,26 +1,13 @@
 /** The page `/docs` of `muon api` in a real browser. */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import process from "node:process";
 import { test } from "node:test";
-import { launch } from "puppeteer-core";
+import { launchChromium, withoutChromium as skip } from "../../../tests/support/chromium.ts";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../../mod.ts";
 import { serveGuarded } from "../../guard.ts";
 import { createGateway } from "../gateway.ts";
 import { docsPage } from "./docs_page.ts";
 import { openApiDocument } from "./openapi.ts";
-
-function findChromium(): string | undefined {
-  try {
-    return execFileSync("sh", ["-c", "command -v chromium"], { encoding: "utf8" }).trim();
-  } catch {
-    return undefined;
-  }
-}
-
-const chromium = findChromium();
-const skip = chromium === undefined && process.env.CI === undefined ? "chromium is not installed" : false;
 
 const User = z.object({ id: z.string(), age: z.int().min(0) });
 
@@ -54,7 +41,7 @@ test("people read the API on its page, and call it by forms", { skip }, async ()
     fetch: (request, peer) => gateway.fetch(request, { peer }),
     answer: (request, peer) => gateway.answer(request, peer),
   });
-  const browser = await launch({ executablePath: chromium!, args: ["--no-sandbox", "--disable-gpu"] });
+  const browser = await launchChromium();
   try {
     const page = await browser.newPage();
     page.setDefaultTimeout(20_000);
