@@ -26,6 +26,7 @@ import {
   Shop,
 } from "../tests/fixtures/proto/shop_pb.ts";
 import { ProtoShop, ShopService } from "../tests/fixtures/proto_shop.ts";
+import { findMethod } from "../toolkit/cli/services.ts";
 import { message, proto } from "./mod.ts";
 
 const Cart = proto(CartService);
@@ -116,6 +117,7 @@ test("two services of one package have one record, and each keeps its own interc
     record?.endpoints.map(({ metadata }) => metadata.member),
     ["shopGetItem", "watch", "upload", "haggle", "cartServiceGetItem"],
   );
+  assert.throws(() => findMethod([record!], "getItem"), /it has shopGetItem/);
 });
 
 test("two classes of one name are refused if clients could confuse their members", () => {

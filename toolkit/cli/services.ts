@@ -113,8 +113,10 @@ export function memberOf({ name, metadata }: EndpointRecord): string {
 export function findMethod(records: readonly ServiceRecord[], word: string): EndpointRecord | undefined {
   const methods = methodsOf(records);
   const lower = word.toLowerCase();
+  const byLastPart = methods.filter(({ name }) => name.slice(name.indexOf(".") + 1).toLowerCase() === lower);
+  // Two handlers of a service may have a method of the same name.
   const found = methods.find((method) => memberOf(method) === word || method.name === word) ??
-    methods.find(({ name }) => name.slice(name.indexOf(".") + 1).toLowerCase() === lower);
+    (byLastPart.length === 1 ? byLastPart[0] : undefined);
   if (found !== undefined) return found;
   const unlisted = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
   if (unlisted !== undefined) return unlisted;
