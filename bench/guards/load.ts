@@ -4,7 +4,7 @@ import { allow, auth } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { cpu, loop, measure, percentiles, settings } from "../load.ts";
 
-const TURNS = 40;
+const TURNS = 90;
 
 @Service("bench")
 class Bench {
@@ -44,9 +44,13 @@ async function cost(method: keyof Bench): Promise<number> {
 
 await measure(async () => {
   const turns: Record<keyof Bench, number>[] = [];
+  const order: (keyof Bench)[] = ["open", "scope", "rules"];
   while (turns.length < TURNS) {
-    const open = await cost("open");
-    turns.push({ open, scope: await cost("scope") - open, rules: await cost("rules") - open });
+    const turn = { open: 0, scope: 0, rules: 0 };
+    // The order rotates, so that the garbage collector does not always interrupt the same method.
+    order.push(order.shift()!);
+    for (const method of order) turn[method] = await cost(method);
+    turns.push({ open: turn.open, scope: turn.scope - turn.open, rules: turn.rules - turn.open });
   }
   const median = (key: keyof Bench) => percentiles(Float64Array.from(turns, (turn) => turn[key])).p50;
   return { open: median("open"), scope: median("scope"), rules: median("rules") };

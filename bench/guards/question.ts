@@ -9,7 +9,7 @@ const question: Question = {
   name: "guards",
   asks: "How much CPU does `allow` add to a call with a known token?",
   order: 96,
-  calls: 120_000,
+  calls: 180_000,
   inflight: 64,
   variants: [{ name: "muon", kind: "muon", load: { script: "guards/load.ts" } }],
   measures: [

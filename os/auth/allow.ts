@@ -7,7 +7,8 @@
 import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
-import { isPromise } from "../../runtime/util/async.ts";
+import { isPromise, isStream } from "../../runtime/util/async.ts";
+import { Items } from "../../runtime/util/map_stream.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
 import { authenticator, withRules } from "./authenticator.ts";
 import { OWNER, OWNER_PROOF } from "./owner.ts";
@@ -61,9 +62,17 @@ type Authorize = (account: Account | undefined, call: Invocation, next: Handler)
 /** Creates a guard. A call with a known token passes it without a promise. */
 function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
   const interceptor: Interceptor = (next) => {
+    // A watch of the store has no end. Without a check of each item, it would outlast its token and its rule.
+    const stream: Handler = async (call) => {
+      const output = await next(call);
+      return isStream(output)
+        ? new Items(output, async (item) => authorize(await byToken(call), call, () => item))
+        : output;
+    };
     const enter = (account: Account | undefined, call: Invocation) => {
       call.values.set(ACCOUNT, account);
-      return account === OWNER ? next(call) : authorize(account, call, next);
+      if (account === OWNER) return next(call);
+      return authorize(account, call, call.kind === "server" && isOsService(call.service) ? stream : next);
     };
     return (call) => {
       const proof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
@@ -88,16 +97,17 @@ async function byProof(call: Invocation, proof: string): Promise<Account | undef
 }
 
 function byRules(account: Account | undefined, call: Invocation, next: Handler): unknown {
-  const follow = (rule: Rule | undefined) => {
-    if (rule?.access === "granted") return next(call);
-    throw refusal(
-      account,
-      call,
-      rule === undefined ? "no rule grants it" : `the rule "${rule.id}" denies it`,
-    );
-  };
   const rule = call.use(authenticator).decide(account, call);
-  return isPromise(rule) ? rule.then(follow) : follow(rule);
+  return isPromise(rule) ? rule.then((found) => follow(found, call, next)) : follow(rule, call, next);
+}
+
+function follow(rule: Rule | undefined, call: Invocation, next: Handler): unknown {
+  if (rule?.access === "granted") return next(call);
+  throw refusal(
+    accountOf(call),
+    call,
+    rule === undefined ? "no rule grants it" : `the rule "${rule.id}" denies it`,
+  );
 }
 
 function refusal(account: Account | undefined, { endpoint, values }: Invocation, why: string): MuonError {

@@ -5,9 +5,10 @@
  */
 
 import type { Context } from "../../runtime/model/context.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { BOOLEAN, endpoint, integer, listOf, matching, READS, shape, textUpTo } from "../shape.ts";
+import { BOOLEAN, fields, integer, listOf, matching, oneOf, optional, textUpTo } from "../service/fields.ts";
+import { defineService } from "../service/service.ts";
 import {
   accounts,
   type Introspection,
@@ -62,51 +63,58 @@ export interface AuthMethods {
 }
 
 const id = matching(ID, "1 to 128 letters, digits or ._@-");
-const scopes = listOf(matching(SCOPE, "a scope without spaces"), 32);
+const scopes = optional(listOf(matching(SCOPE, "a scope without spaces"), 32));
 const token = textUpTo(16_384);
 const word = textUpTo(257);
-const page = shape({}, { after: id, limit: integer(1, 1_000) });
-const WHO = { scope: word, service: word };
-const HOW = { endpoint: word, access: word, priority: integer(-1e9, 1e9) };
-
-function method(
-  name: string,
-  member: keyof AuthMethods,
-  options: Partial<EndpointDefinition>,
-): EndpointDefinition {
-  return endpoint("Auth", member, { name, interceptors: [allow()], ...options });
-}
+const page = fields({ after: optional(id), limit: optional(integer(1, 1_000)) });
+const rule = {
+  id,
+  scope: optional(word),
+  service: optional(word),
+  endpoint: optional(word),
+  access: optional(oneOf(["granted", "denied"])),
+  priority: optional(integer(-1e9, 1e9)),
+};
+const reads = { interceptors: [allow()] };
+const writes = { ...reads, readOnly: false };
 
 /** Definition of the service `muon.auth`. */
 export const authDefinition: ServiceDefinition<AuthMethods> = {
-  name: "muon.auth",
-  version: "1.0.0",
-  handler: "Oauth2",
-  metadata: {},
-  forward: [],
-  endpoints: [
-    method("Oauth2.Token", "token", {
-      interceptors: [allowAnyone],
-      input: shape({ grant_type: word, client_id: word, client_secret: word }, {
-        scope: token,
-        refresh_token: word,
-      }),
-    }),
-    method("Oauth2.Introspect", "introspect", { ...READS, input: shape({ token }) }),
-    method("Oauth2.Revoke", "revoke", { idempotent: true, input: shape({ token }) }),
-    method("Account.Create", "createAccount", { input: shape({ id }, { scopes }) }),
-    method("Account.Read", "readAccount", { ...READS, input: shape({ id }) }),
-    method("Account.Update", "updateAccount", { input: shape({ id }, { scopes, newSecret: BOOLEAN }) }),
-    method("Account.Delete", "deleteAccount", { input: shape({ id }) }),
-    method("Account.Search", "searchAccounts", { ...READS, input: page }),
-    method("Rule.Create", "createRule", { input: shape({ id, ...WHO }, HOW) }),
-    method("Rule.Read", "readRule", { ...READS, input: shape({ id }) }),
-    method("Rule.Update", "updateRule", { input: shape({ id }, { ...WHO, ...HOW }) }),
-    method("Rule.Delete", "deleteRule", { input: shape({ id }) }),
-    method("Rule.Search", "searchRules", { ...READS, input: page }),
-    method("Key.Rotate", "rotateKey", { input: shape({}, { grace: integer(0, 2 ** 35) }) }),
-  ],
-  subscriptions: [],
+  ...defineService<AuthMethods>("muon.auth", {
+    handler: "Oauth2",
+    endpoints: {
+      token: {
+        readOnly: false,
+        interceptors: [allowAnyone],
+        input: fields({
+          grant_type: word,
+          client_id: word,
+          client_secret: word,
+          scope: optional(token),
+          refresh_token: optional(word),
+        }),
+      },
+      introspect: { ...reads, input: fields({ token }) },
+      revoke: { ...writes, input: fields({ token }) },
+      createAccount: { ...writes, name: "Account.Create", input: fields({ id, scopes }) },
+      readAccount: { ...reads, name: "Account.Read", input: fields({ id }) },
+      updateAccount: {
+        ...writes,
+        name: "Account.Update",
+        input: fields({ id, scopes, newSecret: optional(BOOLEAN) }),
+      },
+      deleteAccount: { ...writes, name: "Account.Delete", input: fields({ id }) },
+      searchAccounts: { ...reads, name: "Account.Search", input: page },
+      createRule: { ...writes, name: "Rule.Create", input: fields({ ...rule, scope: word, service: word }) },
+      readRule: { ...reads, name: "Rule.Read", input: fields({ id }) },
+      updateRule: { ...writes, name: "Rule.Update", input: fields(rule) },
+      deleteRule: { ...writes, name: "Rule.Delete", input: fields({ id }) },
+      searchRules: { ...reads, name: "Rule.Search", input: page },
+      rotateKey: { ...writes, name: "Key.Rotate", input: fields({ grace: optional(integer(0, 2 ** 35)) }) },
+    },
+  }),
+  // Each endpoint has its own guard, because one of them is public.
+  interceptors: [],
 };
 
 /** Implements the service `muon.auth`. */

@@ -6,7 +6,7 @@ import { UserKey } from "../../runtime/system/user_key.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { kvDefinition } from "../kv/service.ts";
-import { auth, osCredentials } from "../mod.ts";
+import { auth, configStore, osCredentials } from "../mod.ts";
 import { authDefinition, OS_PARTS, remoteConfigStore, serveOs } from "../services.ts";
 import { OWNER_PROOF } from "./owner.ts";
 
@@ -19,7 +19,7 @@ async function start(world: AuthWorld, granted: readonly string[] = []) {
   for (const service of granted) await admin.createRule({ id: service, scope: "app", service });
   const env = { MUON_AUTH_ID: "eve", MUON_AUTH_SECRET: secret, MUON_KV: "muon:" };
   const eve = await world.mesh({ files: new VirtualFiles(world.clock), env });
-  return { os, eve, asEve: { credentials: eve.use(osCredentials) } };
+  return { os, admin, eve, asEve: { credentials: eve.use(osCredentials) } };
 }
 
 test("every endpoint but Oauth2.Token refuses callers that no rule names", async () => {
@@ -67,7 +67,7 @@ test("the owner's proof works for one service at one address, for a minute", asy
 
 test("a rule for muon.kv is enough to verify tokens, but not to sign them or to write rules", async () => {
   await using world = new AuthWorld();
-  const { os, eve, asEve } = await start(world, ["muon.kv"]);
+  const { os, admin, eve, asEve } = await start(world, ["muon.kv"]);
   assert.equal((await eve.use(auth).verify(await os.use(auth).issue({ id: "ada" }))).id, "ada");
   assert.equal(await statusOf(eve.use(auth).issue({ id: "root" })), "permission_denied");
   const kv = eve.client(kvDefinition, asEve);
@@ -96,7 +96,7 @@ test("a rule for muon.kv is enough to verify tokens, but not to sign them or to 
     seen.push(change);
     if (change.type === "set" && change.entry.key === "orders/1") break;
     if (change.type !== "sync") continue;
-    await os.client(authDefinition, { credentials: os.use(osCredentials) }).rotateKey({});
+    await admin.rotateKey({});
     await kv.put({ key: "orders/1", value });
   }
   assert.match(JSON.stringify(seen), /muon.auth\/keys/);
@@ -109,3 +109,22 @@ test("a caller cannot put another name into the audit log", async () => {
   const { authors } = await eve.use(remoteConfigStore).update("shop", { discount: 1 }, { author: "ada" });
   assert.deepEqual(authors, { discount: "eve" });
 });
+
+for (
+  const [withdraw, id, status] of [["deleteAccount", "eve", "unauthenticated"], [
+    "deleteRule",
+    "muon.config",
+    "permission_denied",
+  ]] as const
+) {
+  test(`an open watch delivers nothing after ${withdraw}`, async () => {
+    await using world = new AuthWorld();
+    const { os, admin, eve } = await start(world, ["muon.config"]);
+    const changes = eve.use(remoteConfigStore).watch("shop")[Symbol.asyncIterator]();
+    await changes.next();
+    await admin[withdraw]({ id });
+    await world.clock.advance(50);
+    await os.use(configStore).update("shop", { discount: 1 }, { author: "ada" });
+    assert.equal(await statusOf(changes.next()), status);
+  });
+}

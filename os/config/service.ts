@@ -6,11 +6,11 @@
 
 import type { Context, Resource } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { accountOf, allow } from "../auth/allow.ts";
-import { osCredentials } from "../auth/credentials.ts";
+import { accountOf } from "../auth/allow.ts";
 import { OWNER } from "../auth/owner.ts";
 import { isName } from "../kv/names.ts";
-import { endpoint, type Field, integer, OBJECT, READS, shape, textUpTo } from "../shape.ts";
+import { type Field, fields, integer, OBJECT, optional, textUpTo } from "../service/fields.ts";
+import { clientOf, defineService, untilCanceled, untilStopped } from "../service/service.ts";
 import {
   type AuditEntry,
   type ChangeOptions,
@@ -49,37 +49,36 @@ export interface ConfigMethods {
   watch(input: { readonly name: string }, ctx: Context): AsyncIterable<StoredConfig>;
 }
 
-const name: Field = { expected: "1 to 128 letters, digits or ._-", json: { type: "string" }, fits: isName };
-const limit = integer(1, 100);
-const CHANGE = { author: textUpTo(128), comment: textUpTo(1_000), version: integer(0) };
+const name: Field = {
+  expected: "1 to 128 letters, digits or ._-",
+  json: { type: "string" },
+  accepts: isName,
+};
+const limit = optional(integer(1, 100));
+const change = {
+  name,
+  author: optional(textUpTo(128)),
+  comment: optional(textUpTo(1_000)),
+  version: optional(integer(0)),
+};
 
 /** Definition of the service `muon.config`. */
-export const configDefinition: ServiceDefinition<ConfigMethods> = {
-  name: "muon.config",
-  version: "1.0.0",
-  handler: "Config",
-  metadata: {},
-  forward: [],
-  uses: [configStore],
-  interceptors: [allow()],
-  endpoints: [
-    endpoint("Config", "read", { ...READS, input: shape({ name }) }),
-    endpoint("Config", "create", { input: shape({ name, values: OBJECT }, CHANGE) }),
-    endpoint("Config", "update", { input: shape({ name, values: OBJECT }, CHANGE) }),
-    endpoint("Config", "delete", { input: shape({ name }, CHANGE) }),
-    endpoint("Config", "rollback", { input: shape({ name, to: integer(0) }, CHANGE) }),
-    endpoint("Config", "search", {
-      ...READS,
-      input: shape({}, { prefix: textUpTo(128), after: name, limit }),
-    }),
-    endpoint("Config", "auditLog", {
-      ...READS,
-      input: shape({ name }, { before: integer(1, 2 ** 48), limit }),
-    }),
-    endpoint("Config", "watch", { ...READS, kind: "server", input: shape({ name }) }),
-  ],
-  subscriptions: [],
-};
+export const configDefinition: ServiceDefinition<ConfigMethods> = defineService<ConfigMethods>(
+  "muon.config",
+  {
+    uses: [configStore],
+    endpoints: {
+      read: { input: fields({ name }) },
+      create: { readOnly: false, input: fields({ ...change, values: OBJECT }) },
+      update: { readOnly: false, input: fields({ ...change, values: OBJECT }) },
+      delete: { readOnly: false, input: fields(change) },
+      rollback: { readOnly: false, input: fields({ ...change, to: integer(0) }) },
+      search: { input: fields({ prefix: optional(textUpTo(128)), after: optional(name), limit }) },
+      auditLog: { input: fields({ name, before: optional(integer(1, 2 ** 48)), limit }) },
+      watch: { kind: "server", input: fields({ name }) },
+    },
+  },
+);
 
 /** Implements the service `muon.config`. */
 export const configService: ConfigMethods = {
@@ -90,8 +89,7 @@ export const configService: ConfigMethods = {
   rollback: (input, ctx) => ctx.use(configStore).rollback(input.name, input.to, optionsOf(input, ctx)),
   search: async (input, ctx) => ({ configs: await ctx.use(configStore).search(input) }),
   auditLog: async ({ name, ...page }, ctx) => ({ changes: await ctx.use(configStore).auditLog(name, page) }),
-  watch: ({ name }, ctx) =>
-    ctx.use(configStore).watch(name, { signal: AbortSignal.any([ctx.signal, ctx.stopping]) }),
+  watch: ({ name }, ctx) => untilStopped(ctx, (signal) => ctx.use(configStore).watch(name, { signal })),
 };
 
 function optionsOf({ author, comment, version }: ChangeInput, ctx: Context): ChangeOptions {
@@ -102,8 +100,8 @@ function optionsOf({ author, comment, version }: ChangeInput, ctx: Context): Cha
 /** A {@link ConfigStore} that calls the service `muon.config`, for a process that may not write to the store itself. */
 export const remoteConfigStore: Resource<ConfigStore> = {
   name: "muon.config",
-  open({ caller, use }) {
-    const client = caller.client(configDefinition, { credentials: use(osCredentials) });
+  open(context) {
+    const client = clientOf(context, configDefinition);
     return {
       read: (name) => client.read({ name }),
       create: (name, values, options) => client.create({ name, values, ...options }),
@@ -112,13 +110,7 @@ export const remoteConfigStore: Resource<ConfigStore> = {
       rollback: (name, to, options) => client.rollback({ name, to, ...options }),
       search: async (options = {}) => (await client.search(options)).configs,
       auditLog: async (name, options) => (await client.auditLog({ name, ...options })).changes,
-      async *watch(name, options = {}) {
-        try {
-          yield* client.watch({ name }, options);
-        } catch (error) {
-          if (!options.signal?.aborted) throw error;
-        }
-      },
+      watch: (name, { signal } = {}) => untilCanceled(signal, (options) => client.watch({ name }, options)),
     };
   },
 };

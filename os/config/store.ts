@@ -14,7 +14,7 @@ import { isPlainObject } from "../freeze.ts";
 import { Documents } from "../kv/documents.ts";
 import { checkName } from "../kv/names.ts";
 import { type Store, stores } from "../kv/stores.ts";
-import { integer, listOf, matching, shape, textUpTo } from "../shape.ts";
+import { fields, integer, listOf, matching, textUpTo } from "../service/fields.ts";
 import { isEqual, leaves, merge, type Tree } from "./tree.ts";
 
 /** Name of the bucket, as in `--kv muon.config=URL`. */
@@ -96,7 +96,7 @@ const PAGE = 20;
 /** Published for each change of settings in the store. It has no values, because anyone may subscribe. */
 export const configChanged: Topic<StandardSchemaV1<ConfigChange>> = {
   name: "muon.config.changed",
-  schema: shape({
+  schema: fields<ConfigChange>({
     name: textUpTo(128),
     version: integer(1),
     time: integer(0),

@@ -85,6 +85,44 @@ export function textFor(check: (text: string) => unknown, expected: string): Fie
   return { ...TEXT, expected, accepts };
 }
 
+/** A string that matches a pattern. */
+export function matching(form: RegExp, expected: string): Field {
+  return {
+    expected,
+    json: { type: "string" },
+    accepts: (value) => typeof value === "string" && form.test(value),
+  };
+}
+
+/** A string of limited length, without control characters. */
+export function textUpTo(length: number): Field {
+  return matching(
+    new RegExp(`^[^\\p{Cc}\\p{Cs}]{0,${length}}$`, "u"),
+    `one line of at most ${length} characters`,
+  );
+}
+
+/** An integer in a range. */
+export function integer(minimum: number, maximum: number = Number.MAX_SAFE_INTEGER): Field {
+  return {
+    expected: `an integer from ${minimum} to ${maximum}`,
+    json: { type: "integer", minimum, maximum },
+    accepts: (value) => Number.isInteger(value) && Number(value) >= minimum && Number(value) <= maximum,
+  };
+}
+
+/** An array of limited length. */
+export function listOf(item: Field, maxItems: number): Field {
+  return {
+    expected: `an array of at most ${maxItems} items, each ${item.expected}`,
+    json: { type: "array", items: item.json, maxItems },
+    accepts: (value) => Array.isArray(value) && value.length <= maxItems && value.every(item.accepts),
+  };
+}
+
+/** Any object. */
+export const OBJECT: Field = { expected: "an object", json: { type: "object" }, accepts: isObject };
+
 /** A field that may be left out. */
 export function optional(field: Field): Field {
   return { ...field, optional: true };
