@@ -13,21 +13,6 @@ import { TokenSource } from "../../runtime/system/token_source.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
 import { provider, unsupported } from "./provider.ts";
 
-/** Returns credentials that send a token, if there is one, and the owner's proof to services named `muon.*`. */
-export function credentialsOf({ system, log, token }: Pick<ResourceContext, "system" | "log"> & {
-  readonly token?: () => string | undefined | Promise<string>;
-}): Credentials {
-  const proofFor = ownerProofs({ system, log });
-  return async ({ service, address }) => {
-    const proof = isOsService(service) ? await proofFor(service, address) : undefined;
-    const bearer = await token?.();
-    return {
-      ...(proof === undefined ? {} : { [OWNER_PROOF]: proof }),
-      ...(bearer === undefined ? {} : { authorization: `Bearer ${bearer}` }),
-    };
-  };
-}
-
 /**
  * The credentials of this process for the services of `muon os`: the user's key file, and the token that
  * `MUON_AUTH_TOKEN`, or `--auth_id` and `MUON_AUTH_SECRET`, provide. Never use them for a call whose target a stranger
@@ -43,7 +28,16 @@ export const osCredentials: Resource<Credentials> = {
   open(context) {
     const request = configuredToken(context, []);
     const source = request && new TokenSource(context, request);
-    return credentialsOf({ ...context, token: () => source?.get() });
+    const proofFor = ownerProofs(context);
+    const credentials: Credentials = async ({ service, address }) => {
+      const proof = isOsService(service) ? await proofFor(service, address) : undefined;
+      return {
+        ...(proof === undefined ? {} : { [OWNER_PROOF]: proof }),
+        ...(source === undefined ? {} : { authorization: `Bearer ${await source.get()}` }),
+      };
+    };
+    credentials.refused = () => source?.refused();
+    return credentials;
   },
 };
 

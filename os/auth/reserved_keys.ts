@@ -1,6 +1,7 @@
 /**
  * Limits what callers of `muon.kv` can do with muon's own keys. Otherwise a rule for the store would also let them sign
- * tokens, write rules, and change settings without a trace in the audit log.
+ * tokens, write rules, and change settings without a trace in the audit log. The names of muon's services and
+ * topics are reserved in the same way.
  *
  * @module
  */
@@ -9,6 +10,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { KvChange } from "../kv/kv.ts";
 import { accountOf } from "./allow.ts";
+import { isOsService } from "./auth.ts";
 import { SECRETS } from "./layout.ts";
 import { OWNER } from "./owner.ts";
 
@@ -42,4 +44,19 @@ export function readableChange(call: Call, change: KvChange): KvChange | undefin
     };
   }
   return mayRead(call, change.type === "set" ? change.entry.key : change.key) ? change : undefined;
+}
+
+/**
+ * Checks the name of a service or topic that a caller writes to. A false `muon.auth` would receive the secrets of others.
+ *
+ * @throws {MuonError} `permission_denied` if it begins with `muon.`, and the caller is not the owner.
+ */
+export function checkNotReserved(call: Call, name: unknown): void {
+  // Some registries ignore case.
+  if (typeof name !== "string" || !isOsService(name.toLowerCase()) || accountOf(call) === OWNER) return;
+  throw new MuonError(
+    "permission_denied",
+    `Only the user who runs this node may use names that begin with "muon."`,
+    { id: "muon.auth" },
+  );
 }

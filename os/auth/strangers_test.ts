@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { UserKey } from "../../runtime/system/user_key.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
-import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
 import { kvDefinition } from "../kv/service.ts";
 import { auth, configStore, osCredentials } from "../mod.ts";
 import { authDefinition, OS_PARTS, remoteConfigStore, serveOs } from "../services.ts";
@@ -128,3 +128,45 @@ for (
     assert.equal(await statusOf(changes.next()), status);
   });
 }
+
+test("a caller who may register services and publish events cannot pose as muon's own", async () => {
+  await using world = new AuthWorld();
+  const { eve, asEve } = await start(world, ["muon.discovery", "muon.event"]);
+  const [record] = await eve.registry.getService("muon.auth");
+  for (
+    const [name, expected] of [["shop", "ok"], ["muon.auth", "permission_denied"], [
+      "MUON.kv",
+      "permission_denied",
+    ]]
+  ) {
+    for (const method of ["Register", "Renew", "Deregister"]) {
+      const call = eve.call("muon.discovery", `Registry.${method}`, { service: { ...record, name } }, asEve);
+      assert.equal(await statusOf(call), expected, `${method} ${name}`);
+    }
+    assert.equal(
+      await statusOf(eve.call("muon.event", "Event.Create", { topic: name, event: {} }, asEve)),
+      expected,
+    );
+  }
+});
+
+test("the public endpoint does not repeat a large input in its error", async () => {
+  await using world = new AuthWorld();
+  const { eve } = await start(world);
+  const input = Object.fromEntries(Array.from({ length: 100 }, (_, n) => [`${n}`.padEnd(1_000, "x"), 0]));
+  await assert.rejects(eve.call("muon.auth", "Oauth2.Token", input), {
+    status: "invalid_argument",
+    detail: /^.{1,1000}$/,
+  });
+});
+
+test("a process logs in again after a change of its account has revoked its token", async () => {
+  await using world = new AuthWorld();
+  const { admin, eve } = await start(world, ["muon.config"]);
+  const read = () => statusOf(eve.use(remoteConfigStore).read("shop"));
+  assert.equal(await read(), "ok");
+  await admin.updateAccount({ id: "eve", scopes: ["app", "more"] });
+  await world.clock.advance(2_000);
+  assert.equal(await read(), "unauthenticated");
+  await eventually(async () => await read() === "ok");
+});

@@ -16,6 +16,7 @@ import {
   type Snapshot,
   type SnapshotRequest,
 } from "../../runtime/registry/muon/snapshot.ts";
+import { checkNotReserved } from "../auth/reserved_keys.ts";
 import { checkDeregistration, checkRegistration } from "../../runtime/registry/registration.ts";
 import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
 import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
@@ -92,6 +93,7 @@ export function discoveryService(host: { readonly registry: Registry }): Discove
     open: ({ system }) => new Snapshots(host.registry, system),
   };
   const register = async ({ service, ttl = SERVICE_DEFAULTS.registerTtl }: Registration, ctx: Context) => {
+    checkNotReserved(ctx, service.name);
     await host.registry.register(checkRegistration(service, ttl), { ttl });
     ctx.use(snapshots).changed(service.name);
   };
@@ -99,12 +101,14 @@ export function discoveryService(host: { readonly registry: Registry }): Discove
     register: (input, ctx) => write(() => register(input, ctx)),
     renew: ({ service, ttl = SERVICE_DEFAULTS.registerTtl }, ctx) =>
       write(async () => {
+        checkNotReserved(ctx, service.name);
         if (!await host.registry.renew?.(checkRegistration(service, ttl), { ttl })) {
           await register({ service, ttl }, ctx);
         }
       }),
     deregister: ({ service }, ctx) =>
       write(async () => {
+        checkNotReserved(ctx, service.name);
         await host.registry.deregister(checkDeregistration(service));
         ctx.use(snapshots).changed(service.name);
       }),

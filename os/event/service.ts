@@ -9,6 +9,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { osCredentials } from "../auth/credentials.ts";
+import { checkNotReserved } from "../auth/reserved_keys.ts";
 import { clientOf, defineService, untilCanceled, untilStopped, usesService } from "../service/service.ts";
 import { BrokerHistory, EVENT_FILTER, EVENT_KEY, EVENT_QUERY, NEW_EVENT } from "./broker_history.ts";
 import type { EventFilter, EventHistory, EventKey, EventQuery, EventRecord, NewEvent } from "./event.ts";
@@ -37,7 +38,10 @@ export const eventDefinition: ServiceDefinition<EventMethods> = defineService<Ev
 
 /** Implements the service `muon.event` with the broker of its process. */
 export const eventService: EventMethods = {
-  create: (event, ctx) => new BrokerHistory(ctx).create(event),
+  create(event, ctx) {
+    checkNotReserved(ctx, event.topic);
+    return new BrokerHistory(ctx).create(event);
+  },
   read: async (key, ctx) => ({ record: await new BrokerHistory(ctx).read(key, ctx) }),
   search: (query, ctx) => untilStopped(ctx, (signal) => new BrokerHistory(ctx).search(query, { signal })),
   stream: (filter, ctx) => untilStopped(ctx, (signal) => new BrokerHistory(ctx).stream(filter, { signal })),

@@ -145,8 +145,12 @@ export function fields<T>(all: { readonly [K in keyof T]-?: Field }): StandardSc
       validate(input) {
         const given = input ?? {};
         if (!isObject(given)) return { issues: [{ message: "must be an object" }] };
-        const issues = Object.keys(given).filter((name) => !Object.hasOwn(all, name))
-          .map((name) => ({ path: [name], message: `is unknown; there is ${Object.keys(all).join(", ")}` }));
+        // A stranger chooses how many unknown fields there are, and how long their names are.
+        const issues = Object.keys(given).filter((name) => !Object.hasOwn(all, name)).slice(0, 5)
+          .map((name) => ({
+            path: [name.slice(0, 64)],
+            message: `is unknown; there is ${Object.keys(all).join(", ")}`,
+          }));
         const value: Record<string, unknown> = {};
         for (const [name, field] of entries) {
           if (field.accepts(given[name])) value[name] = given[name];

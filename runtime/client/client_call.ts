@@ -248,6 +248,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     const { client: { calls, policy, selector, system }, options, target } = this.#plan;
     const attempt = this.#current;
     attempt?.end(error);
+    if (error.status === "unauthenticated") await options?.credentials?.refused?.();
     const direct = options?.address !== undefined;
     if (
       // Without a node, a retry does not help, unless an earlier attempt had one: its replacement may still register.

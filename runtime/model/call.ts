@@ -207,7 +207,10 @@ export interface Receipt {
   readonly accepted: number;
 }
 
-/** Returns the metadata that authenticates one attempt of a call. `address` is that of the node, `host:port`. */
-export type Credentials = (
-  to: { readonly service: string; readonly address: string },
-) => MetadataInit | Promise<MetadataInit>;
+/** Authenticates calls. */
+export interface Credentials {
+  /** Returns the metadata for one attempt. `address` is that of the node, `host:port`. */
+  (to: { readonly service: string; readonly address: string }): MetadataInit | Promise<MetadataInit>;
+  /** Called when a node responds with `unauthenticated`, so that a cached token can be renewed. @default {nothing} */
+  refused?(): void;
+}
