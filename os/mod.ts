@@ -5,12 +5,14 @@
  */
 
 export { type Bucket, type Change, type Entry, kv, type WriteOptions } from "./kv/bucket.ts";
+export type { Db, DbCondition, DbFilter, DbQuery, DbValue } from "./db/db.ts";
+export type { Condition, Field, Query } from "./db/query.ts";
+export { type Row, type Table, table, type TableOptions } from "./db/table.ts";
 export type { Fence } from "./kv/fence.ts";
 export { lock, type LockOptions } from "./sync/lock.ts";
-export { syncDefinition, type SyncMethods, syncService } from "./sync/service.ts";
 export type { Lease, Lock, LockHolder, WaitOptions } from "./sync/sync.ts";
 export { kvDefinition, type KvMethods, kvService } from "./kv/service.ts";
-export type { Kv, KvAbilities, KvChange, KvEntry, KvOptions, KvStep } from "./kv/kv.ts";
+export type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "./kv/kv.ts";
 export { event, type EventToPublish } from "./event/waiting_event.ts";
 export {
   type Outbox,

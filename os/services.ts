@@ -8,6 +8,7 @@ import type { Service } from "../runtime/service/service.ts";
 import { oauthRoutes } from "./auth/oauth_routes.ts";
 import { authDefinition, authService } from "./auth/service.ts";
 import { configDefinition, configService } from "./config/service.ts";
+import { dbDefinition, dbService } from "./db/service.ts";
 import { kvDefinition, kvService } from "./kv/service.ts";
 import { syncDefinition, syncService } from "./sync/service.ts";
 import { discoveryDefinition, discoveryService } from "./discovery/service.ts";
@@ -21,6 +22,7 @@ import { traceDefinition, traceService } from "./trace/service.ts";
 const SERVICES = {
   auth: (service) => service.handle(authDefinition, authService).app(oauthRoutes(service)),
   config: (service) => service.handle(configDefinition, configService),
+  db: (service) => service.handle(dbDefinition, dbService),
   kv: (service) => service.handle(kvDefinition, kvService),
   sync: (service) => service.handle(syncDefinition, syncService),
   discovery: (service) => service.handle(discoveryDefinition, discoveryService(service)),

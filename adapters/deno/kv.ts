@@ -10,12 +10,13 @@ import { openChecked, openNpmKv } from "../node/kv.ts";
 /**
  * Opens a KV file or a remote KV.
  *
- * @param address Path of the file, or URL of a remote KV.
+ * @param address Path of the file, or URL of a remote KV. Without it, Deno's default database.
  * @throws {MuonError} `failed_precondition`, as {@link openNpmKv} does.
  */
-export async function openDenoKv(address: string): Promise<DenoKvStore> {
+export async function openDenoKv(address?: string): Promise<DenoKvStore> {
   // Missing without the flag, in Deno and in its types.
-  const own = (Deno as { openKv?(path: string): Promise<DenoKvStore> }).openKv;
+  const own = (Deno as { openKv?(path?: string): Promise<DenoKvStore> }).openKv;
   if (own === undefined) return await openNpmKv(address);
+  if (address === undefined) return await own();
   return await openChecked(address, () => own(address));
 }

@@ -7,7 +7,7 @@
 import { resolve } from "node:path";
 import process from "node:process";
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { DenoKvStore } from "../../runtime/system/kv_store.ts";
+import type { DenoKvAtomic, DenoKvStore } from "../../runtime/system/kv_store.ts";
 import { checkDatabase } from "./kv_check.ts";
 import { importOptional } from "./optional.ts";
 
@@ -38,9 +38,12 @@ export interface KvPackage {
  * ```
  */
 export async function openNpmKv(
-  address: string,
+  address: string | undefined,
   load: () => Promise<KvPackage> = () => importOptional<KvPackage>("@deno/kv"),
 ): Promise<DenoKvStore> {
+  if (address === undefined) {
+    throw new TypeError("Only Deno with --unstable-kv has a default database: name a file or a URL, as in deno:./kv.db");
+  }
   let openKv: KvPackage["openKv"];
   try {
     ({ openKv } = await load());
@@ -114,6 +117,10 @@ class CountedKv implements DenoKvStore {
 
   list(...args: Parameters<DenoKvStore["list"]>): ReturnType<DenoKvStore["list"]> {
     return this.#kv.list(...args);
+  }
+
+  atomic(): DenoKvAtomic {
+    return this.#kv.atomic!();
   }
 
   close(): void {

@@ -8,6 +8,7 @@ import { dirname } from "node:path";
 import process from "node:process";
 import type { SqlDatabase } from "../../runtime/system/database.ts";
 import { watchPath } from "./paths.ts";
+import { Checkpoints } from "./sqlite_checkpoints.ts";
 
 const { constants, closeSync, fdatasync, openSync, statSync, writeSync } = process.getBuiltinModule(
   "node:fs",
@@ -54,6 +55,7 @@ export function openSqlite(path: string): SqlDatabase {
   const database = new DatabaseSync(path);
   const inode = () => statSync(path, { throwIfNoEntry: false })?.ino;
   const own = inode();
+  const checkpoints = new Checkpoints(path, own);
   // Written after a commit, to notify watchers. SQLite's own files change before the commit can be read.
   const bell = `${path}-wake`;
   let ringer: number | undefined;
@@ -70,6 +72,7 @@ export function openSqlite(path: string): SqlDatabase {
       }
       await flush(log);
     },
+    checkpoint: () => checkpoints.run(),
     notify: () => void writeSync(ringer ??= open(bell), BYTE, 0, 1, 0),
     watch(changed) {
       ringer ??= open(bell);
@@ -77,6 +80,7 @@ export function openSqlite(path: string): SqlDatabase {
     },
     replaced: () => inode() !== own,
     close() {
+      checkpoints.close();
       database.close();
       for (const file of [ringer, log]) if (file !== undefined) closeSync(file);
       ringer = log = undefined;

@@ -4,19 +4,18 @@
  * @module
  */
 
-import type { Context } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
-import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
+import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
+import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import type { EventToPublish } from "../event/waiting_event.ts";
 import { conditionOf, type Fence, fencesOf, LOCKS } from "./fence.ts";
-import type { KvChange, KvEntry, KvStep } from "./kv.ts";
+import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "./kv.ts";
 import { checkName, keyIn } from "./names.ts";
-import { type Store, stores } from "./stores.ts";
+import { type Store, type StoreCall, stores } from "./stores.ts";
 
 /** An entry of a bucket. */
 export interface Entry<T> {
@@ -105,20 +104,33 @@ export function kv<S extends StandardSchemaV1>(
   schema: S,
 ): Resource<Bucket<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
   checkName("bucket", name);
+  checkSchema(name, schema);
   const resource: Resource<BucketCore> = {
     name: `kv ${name}`,
     open: ({ use }) =>
       new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS) }),
     ready: (bucket) => bucket.ready(),
     bind: (bucket, context) => bucket.within(context),
-    report: (bucket) => [{ name: "store", value: bucket.url }],
+    report: (bucket) => bucket.report(),
   };
   return resource as AnyResource;
 }
 
-interface Options {
+/** @throws {TypeError} If the schema of a bucket or table is invalid. */
+export function checkSchema(name: string, schema: unknown): void {
+  if (isSchema(schema)) return;
+  throw new TypeError(
+    `${name} needs a Standard Schema (zod, valibot, arktype): current value is ${textOf(schema)}`,
+  );
+}
+
+/** Options of {@link BucketCore}. */
+export interface BucketOptions {
+  /** Name of the bucket. */
   readonly name: string;
+  /** Schema of its values. */
   readonly schema: StandardSchemaV1;
+  /** Its store. */
   readonly store: Store;
   /** The store of the locks. */
   readonly locks: Store;
@@ -127,27 +139,28 @@ interface Options {
 /** Id of the detail in the error for a wrong revision, so that `update` can tell it from others. */
 const CHANGED = "muon.kv.Changed";
 
-class BucketCore implements Bucket<unknown> {
-  readonly #options: Options;
-  readonly #call: (Context & Parent) | undefined;
+/** Implements {@link Bucket}. */
+export class BucketCore implements Bucket<unknown> {
+  readonly #options: BucketOptions;
+  readonly #call: StoreCall | undefined;
 
-  constructor(options: Options, call?: Context & Parent) {
+  constructor(options: BucketOptions, call?: StoreCall) {
     this.#options = options;
     this.#call = call;
   }
 
-  /** URL of its store, without the password. */
-  get url(): string {
-    return this.#options.store.url;
-  }
-
-  get #signal(): AbortSignal | undefined {
-    return this.#call?.signal;
+  /** Whether a write failed because the entry has another revision. */
+  static isConflict(error: unknown): error is MuonError {
+    return error instanceof MuonError && error.details?.[0]?.type === CHANGED;
   }
 
   /** Returns the bucket for a handler: its operations end with the call. */
-  within(call: Context): BucketCore {
-    return new BucketCore(this.#options, call as Context & Parent);
+  within(call: StoreCall): BucketCore {
+    return new BucketCore(this.#options, call);
+  }
+
+  report(): ResourceFact[] {
+    return [{ name: "store", value: this.#options.store.url }];
   }
 
   async ready(): Promise<void> {
@@ -160,8 +173,12 @@ class BucketCore implements Bucket<unknown> {
 
   async entry(key: string): Promise<Entry<unknown> | undefined> {
     const full = this.#key(key);
-    const found = await this.#options.store.use((kv, options) => kv.get(full, options), this.#call);
-    return found === undefined ? undefined : await this.#read(found);
+    const found = await this.#options.store.use(
+      (kv, options) => kv.get(full, options),
+      this.#call,
+      `get ${this.#options.name}`,
+    );
+    return found === undefined ? undefined : await this.decode(found);
   }
 
   async set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {
@@ -173,9 +190,9 @@ class BucketCore implements Bucket<unknown> {
     // The value is read back as JSON: a `Date`, for example, would no longer fit.
     await validate(this.#options.schema, JSON.parse(json), `value of ${full}, as it is stored,`);
     const { ttl, revision } = options;
-    if (ttl !== undefined && !(ttl > 0 && ttl < Infinity)) {
+    if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {
       throw new RangeError(
-        `ttl must be above 0 ms and finite: current value is ${ttl}; leave it out for none`,
+        `ttl must be above 0 ms and at most 100 years: current value is ${ttl}; leave it out for none`,
       );
     }
     const step = {
@@ -201,7 +218,7 @@ class BucketCore implements Bucket<unknown> {
         else if (old !== undefined) await this.delete(key, { ...options, revision });
         return value;
       } catch (error) {
-        if (!(error instanceof MuonError && error.details?.[0]?.type === CHANGED)) throw error;
+        if (!BucketCore.isConflict(error)) throw error;
       }
     }
   }
@@ -218,19 +235,18 @@ class BucketCore implements Bucket<unknown> {
     { prefix = "", after }: { readonly prefix?: string; readonly after?: string } = {},
   ): AsyncGenerator<Entry<unknown>, void> {
     const { name, store } = this.#options;
-    const kv = await store.use((kv) => Promise.resolve(kv), this.#call);
-    const options = { signal: this.#signal, ...(after === undefined ? {} : { after: `${name}/${after}` }) };
-    for await (const entry of kv.list(`${name}/${prefix}`, options)) yield await this.#read(entry);
+    const options = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
+    for await (const entry of store.list(this.#prefix(prefix), options)) yield await this.decode(entry);
   }
 
   async *watch(
     which: string | { readonly prefix: string },
     { signal: own }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Change<unknown>, void> {
-    const { name, store } = this.#options;
+    const { store } = this.#options;
     const only = typeof which === "string" ? this.#key(which) : undefined;
-    const prefix = typeof which === "string" ? only! : `${name}/${which.prefix}`;
-    const signals = [own, this.#signal].filter((signal) => signal !== undefined);
+    const prefix = typeof which === "string" ? only! : this.#prefix(which?.prefix);
+    const signals = [own, this.#call?.signal].filter((signal) => signal !== undefined);
     const kv = await store.use((kv) => Promise.resolve(kv), this.#call);
     // Other keys may begin with the whole key.
     const fits = (key: string) => only === undefined || key === only;
@@ -245,17 +261,18 @@ class BucketCore implements Bucket<unknown> {
   async #change(change: KvChange, fits: (key: string) => boolean): Promise<Change<unknown> | undefined> {
     if (change.type === "sync") {
       const entries = change.entries.filter(({ key }) => fits(key));
-      return { type: "sync", entries: await Promise.all(entries.map((entry) => this.#read(entry))) };
+      return { type: "sync", entries: await Promise.all(entries.map((entry) => this.decode(entry))) };
     }
     if (!fits(change.type === "set" ? change.entry.key : change.key)) return undefined;
     return change.type === "set"
-      ? { type: "set", entry: await this.#read(change.entry) }
+      ? { type: "set", entry: await this.decode(change.entry) }
       : { type: "delete", key: change.key.slice(this.#options.name.length + 1) };
   }
 
-  #read({ key, value, revision }: KvEntry): Entry<unknown> | Promise<Entry<unknown>> {
+  /** Parses and checks an entry of the store. */
+  decode({ key, value, revision }: KvEntry): Entry<unknown> | Promise<Entry<unknown>> {
     const { name, schema } = this.#options;
-    const parsed = validate(schema, JSON.parse(text(value)), `value of ${key}`, "internal");
+    const parsed = validate(schema, parse(key, value), `value of ${key}`, "internal");
     const entry = (value: unknown) => ({ key: key.slice(name.length + 1), value, revision });
     return isPromise(parsed) ? parsed.then(entry) : entry(parsed);
   }
@@ -266,51 +283,60 @@ class BucketCore implements Bucket<unknown> {
       checkTopicName(publish.topic?.name);
       await validate(publish.topic.schema, publish.event, `event for ${publish.topic.name}`);
     }
+    if (step.revision !== undefined && !(Number.isSafeInteger(step.revision) && step.revision >= 0)) {
+      throw new TypeError(
+        `revision must be that of an entry, or 0: current value is ${textOf(step.revision)}`,
+      );
+    }
     const fences = this.#fences(lease);
-    return await store.use(async (kv, options) => {
-      if ((step.value?.length ?? 0) > kv.can.maxValue) {
-        throw new MuonError(
-          "resource_exhausted",
-          `The value of ${step.key} has ${
-            step.value!.length
-          } bytes, and ${store.url} takes at most ${kv.can.maxValue}`,
-          { id: "muon.kv", notProcessed: true },
-        );
-      }
-      if (kv.can.steps === 1 && (fences.length > 0 || publish !== undefined)) {
-        throw new MuonError(
-          "unimplemented",
-          `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
-            "Choose sqlite, redis, postgres or etcd with --kv",
-          { id: "muon.kv" },
-        );
-      }
-      const steps = [step, ...fences.map(conditionOf)];
-      if (publish !== undefined) steps.push(store.publication(publish, this.#call));
-      const revision = await kv.commit(steps, options);
-      if (revision !== undefined) {
-        if (publish !== undefined) store.committed();
-        return revision;
-      }
-      for (const fence of fences) {
-        if ((await kv.get(conditionOf(fence).key, options))?.revision === fence.token) continue;
-        const elsewhere = fence === lease
-          ? ""
-          : `, or the caller keeps it in another store than ${store.url}`;
-        throw new MuonError(
-          "aborted",
-          `${step.key} was not written: the lock ${fence.lock} is no longer held${elsewhere}`,
-          { id: "muon.sync" },
-        );
-      }
-      const reason = step.revision === 0
-        ? "it already exists"
-        : `it has another revision than ${step.revision}`;
-      throw new MuonError("aborted", `${step.key} was not written: ${reason}`, {
-        id: "muon.kv",
-        details: [{ type: CHANGED, value: { key: step.key } }],
-      });
-    }, this.#call);
+    return await store.use(
+      async (kv, options) => {
+        if ((step.value?.length ?? 0) > kv.can.maxValue) {
+          throw new MuonError(
+            "resource_exhausted",
+            `The value of ${step.key} has ${
+              step.value!.length
+            } bytes, and ${store.url} takes at most ${kv.can.maxValue}`,
+            { id: "muon.kv", notProcessed: true },
+          );
+        }
+        if (kv.can.steps === 1 && (fences.length > 0 || publish !== undefined)) {
+          throw new MuonError(
+            "unimplemented",
+            `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
+              "Choose sqlite, redis, postgres or etcd with --kv",
+            { id: "muon.kv" },
+          );
+        }
+        const steps = [step, ...fences.map(conditionOf)];
+        if (publish !== undefined) steps.push(store.publication(publish, this.#call as Parent | undefined));
+        const revision = await kv.commit(steps, options);
+        if (revision !== undefined) {
+          if (publish !== undefined) store.committed();
+          return revision;
+        }
+        for (const fence of fences) {
+          if ((await kv.get(conditionOf(fence).key, options))?.revision === fence.token) continue;
+          const elsewhere = fence === lease
+            ? ""
+            : `, or the caller keeps it in another store than ${store.url}`;
+          throw new MuonError(
+            "aborted",
+            `${step.key} was not written: the lock ${fence.lock} is no longer held${elsewhere}`,
+            { id: "muon.sync" },
+          );
+        }
+        const reason = step.revision === 0
+          ? "it already exists"
+          : `it has another revision than ${step.revision}`;
+        throw new MuonError("aborted", `${step.key} was not written: ${reason}`, {
+          id: "muon.kv",
+          details: [{ type: CHANGED, value: { key: step.key } }],
+        });
+      },
+      this.#call,
+      `${step.value === null ? "delete" : "set"} ${this.#options.name}`,
+    );
   }
 
   /** Returns the locks that must be held for a write: those of the call, and the given one. */
@@ -322,7 +348,7 @@ class BucketCore implements Bucket<unknown> {
       );
     }
     const fences = lease === undefined ? fencesOf(this.#call) : [...fencesOf(this.#call), lease];
-    if (fences.length === 0 || store === locks) return fences;
+    if (fences.length === 0 || store.url === locks.url) return fences;
     throw new MuonError(
       "failed_precondition",
       `The lock ${
@@ -333,8 +359,21 @@ class BucketCore implements Bucket<unknown> {
     );
   }
 
+  #prefix(prefix: string): string {
+    return prefix === "" ? `${this.#options.name}/` : this.#key(prefix);
+  }
+
   /** Returns the key in the store. */
   #key(key: string): string {
     return keyIn(this.#options.name, key);
+  }
+}
+
+function parse(key: string, value: Uint8Array): unknown {
+  try {
+    return JSON.parse(text(value));
+  } catch {
+    // The message of a SyntaxError quotes the value, which may be a secret.
+    throw new MuonError("internal", `The value of ${key} is not JSON: set or delete it`, { id: "muon.kv" });
   }
 }

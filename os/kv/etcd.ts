@@ -5,18 +5,26 @@
  * @module
  */
 
+import { MuonError } from "../../runtime/model/errors.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
 import { EtcdClient, type EtcdOptions } from "../../runtime/util/etcd.ts";
-import { type Kv, type KvChange, type KvEntry, type KvOptions, type KvStep, LAST } from "./kv.ts";
+import {
+  byUtf8,
+  type Kv,
+  type KvChange,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+  LAST,
+} from "./kv.ts";
+import { Watches, type WatchSession } from "./watches.ts";
 
 /** Before each key, so that muon's entries are apart from others. */
 const PREFIX = "muon/";
 const PAGE = 256;
-/** Pause before a watch connects again, in ms. */
-const RETRY = 1_000;
 
 /** An entry as etcd sends it. Numbers of 64 bits are texts. */
 interface Pair {
@@ -50,12 +58,11 @@ export class EtcdKv implements Kv {
   // etcd's own limits, unless it is configured otherwise: 128 operations, and 1.5 MiB for all of them.
   readonly can = { steps: 128, durable: true, minTtl: 1_000, maxValue: 1_000_000 };
   readonly #client: EtcdClient;
-  readonly #clock: Clock;
-  readonly #ending = new AbortController();
+  readonly #watches: Watches;
 
   constructor(options: EtcdOptions) {
     this.#client = new EtcdClient(options);
-    this.#clock = options.clock;
+    this.#watches = new Watches(options.clock);
   }
 
   async get(key: string, options: KvOptions = {}): Promise<KvEntry | undefined> {
@@ -78,16 +85,18 @@ export class EtcdKv implements Kv {
     if (succeeded !== true) return undefined;
     // Each entry has a lease of its own, so this extends the life of no other one.
     const leases = responses.flatMap(({ response_range }) => response_range?.kvs?.[0]?.lease ?? []);
-    await Promise.all(leases.map((ID) => this.#ask("lease/keepalive", { ID }, options)));
-    return Number(header.revision);
+    const alive = await Promise.all(leases.map((lease) => this.#client.keepAlive(lease)));
+    // etcd deletes an entry some time after its lease has expired. A holder must not believe that it was renewed.
+    const onlyExtends = steps.every(({ value, revision }) => value === undefined && revision !== undefined);
+    return onlyExtends && alive.includes(false) ? undefined : Number(header.revision);
   }
 
   async *list(
     prefix: string,
-    { after, signal }: KvOptions & { readonly after?: string | undefined } = {},
+    { after, signal }: KvListOptions = {},
   ): AsyncGenerator<KvEntry, void> {
     // The next key after one is that key with a zero byte.
-    let from = after !== undefined && after > prefix ? `${after}\0` : prefix;
+    let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `${after}\0` : prefix;
     for (;;) {
       const range = { key: encode(from), range_end: encode(prefix + LAST), limit: PAGE };
       const { kvs = [], more } = await this.#ask<Range>("kv/range", range, { signal });
@@ -98,34 +107,32 @@ export class EtcdKv implements Kv {
     }
   }
 
-  async *watch(prefix: string, { signal: given }: KvOptions = {}): AsyncGenerator<KvChange, void> {
-    const signal = given === undefined ? this.#ending.signal : AbortSignal.any([given, this.#ending.signal]);
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  }
+
+  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
     const range = { key: encode(prefix), range_end: encode(prefix + LAST) };
-    for (let connected = false; !signal.aborted;) {
-      try {
-        const { kvs = [], header } = await this.#ask<Range>("kv/range", range, { signal });
-        connected = true;
-        yield { type: "sync", entries: kvs.map(entryOf) };
-        const start_revision = String(Number(header.revision) + 1);
-        const watch = { create_request: { ...range, start_revision } };
-        for await (const { events = [], canceled } of this.#client.stream<Watched>("watch", watch, signal)) {
-          for (const { type, kv } of events) {
-            const entry = entryOf(kv);
-            yield type === "DELETE" ? { type: "delete", key: entry.key } : { type: "set", entry };
-          }
-          if (canceled === true) break;
+    const { kvs = [], header } = await this.#ask<Range>("kv/range", range, session);
+    yield { type: "sync", entries: kvs.map(entryOf) };
+    const watch = { create_request: { ...range, start_revision: String(Number(header.revision) + 1) } };
+    try {
+      for await (
+        const { events = [], canceled } of this.#client.stream<Watched>("watch", watch, session.signal)
+      ) {
+        for (const { type, kv } of events) {
+          const entry = entryOf(kv);
+          yield type === "DELETE" ? { type: "delete", key: entry.key } : { type: "set", entry };
         }
-      } catch (error) {
-        if (signal.aborted) return;
-        if (!connected) throw error;
-        // After an interruption, all entries are reported again.
-        await sleep(this.#clock, RETRY, { signal, background: true }).catch(() => {});
+        if (canceled === true) return;
       }
+    } catch (cause) {
+      throw new MuonError("unavailable", "The watch of etcd was interrupted", { id: "muon.kv", cause });
     }
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#ending.abort();
+    this.#watches.close();
     return Promise.resolve();
   }
 

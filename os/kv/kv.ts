@@ -43,7 +43,7 @@ export type KvChange =
 
 /** What a store can do. */
 export interface KvAbilities {
-  /** Maximum number of steps in a commit. */
+  /** Maximum number of steps in a commit. With 1, a write cannot have a lease or an event. */
   readonly steps: number;
   /** Whether entries survive a restart of the store. */
   readonly durable: boolean;
@@ -57,6 +57,12 @@ export interface KvAbilities {
 export interface KvOptions {
   /** Ends the wait for the store. */
   readonly signal?: AbortSignal | undefined;
+}
+
+/** Options of {@link Kv.list}. */
+export interface KvListOptions extends KvOptions {
+  /** Returns only the keys after this one. @default {all} */
+  readonly after?: string | undefined;
 }
 
 /**
@@ -73,12 +79,12 @@ export interface Kv extends AsyncDisposable {
   /**
    * Performs all steps or none.
    *
-   * @returns The revision of the written entries, or `undefined` if an entry does not have the revision that a step asks
+   * @returns The revision of the written entries (any number if there are none), or `undefined` if an entry does not have the revision that a step asks
    * for.
    */
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined>;
   /** Returns the entries whose keys begin with a prefix, in the order of their UTF-8, after the key `after`. */
-  list(prefix: string, options?: KvOptions & { readonly after?: string | undefined }): AsyncIterable<KvEntry>;
+  list(prefix: string, options?: KvListOptions): AsyncIterable<KvEntry>;
   /**
    * Reports the entries whose keys begin with a prefix, and their changes, until the signal is aborted. Of several quick
    * changes of one key, it may report only the last.
@@ -88,6 +94,9 @@ export interface Kv extends AsyncDisposable {
 
 /** The methods that a plugin of the kind `kv` must create. */
 export const KV_METHODS: readonly string[] = ["get", "commit", "list", "watch"];
+
+/** The longest time to live, in ms: 100 years. */
+export const MAX_TTL = 3_155_760_000_000;
 
 /** Follows every prefix in the order of UTF-8. */
 export const LAST = "\u{10ffff}";
@@ -104,4 +113,20 @@ export function nextRevision(last: number, wall: number): number {
 export function isUnavailable(error: unknown): boolean {
   return error instanceof MuonError &&
     (error.status === "unavailable" || error.status === "deadline_exceeded");
+}
+
+/** Returns the bucket of a key or a prefix: what is before its first `/`, or `""` if it has none. */
+export function bucketOf(key: string): string {
+  return key.slice(0, Math.max(0, key.indexOf("/")));
+}
+
+/** Compares keys as their UTF-8 does. JavaScript compares UTF-16, which orders emoji before some other characters. */
+export function byUtf8(a: string, b: string): number {
+  if (a === b) return 0;
+  let at = 0;
+  while (a.charCodeAt(at) === b.charCodeAt(at)) at++;
+  const [one, other] = [a.charCodeAt(at), b.charCodeAt(at)];
+  if (Number.isNaN(one) || Number.isNaN(other)) return a.length - b.length;
+  const isHigh = (unit: number) => unit >= 0xd800 && unit <= 0xdfff;
+  return isHigh(one) === isHigh(other) ? one - other : isHigh(one) ? 1 : -1;
 }

@@ -33,10 +33,9 @@ export class KvOutbox implements OutboxStore {
     this.#clock = clock;
   }
 
-  /** Whether the store has events that nobody has published yet. */
-  static async hasEvents(kv: Kv): Promise<boolean> {
-    for await (const _ of kv.list(EVENTS)) return true;
-    return false;
+  /** Whether the store has events that no process is publishing. */
+  static async hasOrphans(kv: Kv, signal: AbortSignal): Promise<boolean> {
+    return await hasEvents(kv, signal) && await kv.get(RELAY, { signal }) === undefined;
   }
 
   /** Returns the step that writes an event. */
@@ -53,7 +52,7 @@ export class KvOutbox implements OutboxStore {
 
   async relay(publish: PublishAll): Promise<number> {
     const kv = await this.#open();
-    if (!await KvOutbox.hasEvents(kv) || !await this.#hold(kv)) return 0;
+    if (!await hasEvents(kv) || !await this.#hold(kv)) return 0;
     // Read after the lease was taken, so that nobody else publishes the same ones.
     const entries: KvEntry[] = [];
     for await (const entry of kv.list(EVENTS)) entries.push(entry);
@@ -122,6 +121,11 @@ export class KvOutbox implements OutboxStore {
     let timer = this.#clock.after(LEASE / 4, renew);
     return () => timer.cancel();
   }
+}
+
+async function hasEvents(kv: Kv, signal?: AbortSignal): Promise<boolean> {
+  for await (const _ of kv.list(EVENTS, { signal })) return true;
+  return false;
 }
 
 function eventOf({ key: position, value }: KvEntry): WaitingEvent {

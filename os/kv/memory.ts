@@ -11,7 +11,17 @@ import type { System } from "../../runtime/system/platform.ts";
 import { plainBytes } from "../../runtime/util/bytes.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { sharedBy } from "../../runtime/util/shared.ts";
-import { type Kv, type KvChange, type KvEntry, type KvOptions, type KvStep, nextRevision } from "./kv.ts";
+import type { Db, DbFilter, DbQuery } from "../db/db.ts";
+import { search } from "../db/memory_search.ts";
+import {
+  byUtf8,
+  type KvChange,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+  nextRevision,
+} from "./kv.ts";
 
 interface Kept {
   readonly entry: KvEntry;
@@ -52,8 +62,8 @@ export class KvMemory {
       if (value === undefined) {
         if (ttl !== undefined && old !== undefined) this.#keep(old, ttl);
       } else if (value === null) {
+        if (this.#kept.has(key)) changes.push({ type: "delete", key });
         this.#remove(key);
-        if (old !== undefined) changes.push({ type: "delete", key });
       } else {
         const entry = { key, value: plainBytes(value).slice(), revision };
         this.#keep(entry, ttl);
@@ -113,7 +123,7 @@ export class KvMemory {
 }
 
 /** A store in memory. */
-export class MemoryKv implements Kv {
+export class MemoryKv implements Db {
   readonly name = "memory";
   readonly can = { steps: 10_000, durable: false, minTtl: 1, maxValue: 64 * 2 ** 20 };
   readonly #memory: KvMemory;
@@ -138,7 +148,7 @@ export class MemoryKv implements Kv {
 
   async *list(
     prefix: string,
-    { after, signal }: KvOptions & { readonly after?: string | undefined } = {},
+    { after, signal }: KvListOptions = {},
   ): AsyncGenerator<KvEntry, void> {
     for (const entry of this.#memory.list(prefix)) {
       if (after !== undefined && byUtf8(entry.key, after) <= 0) continue;
@@ -163,6 +173,20 @@ export class MemoryKv implements Kv {
     yield* changes;
   }
 
+  async find(query: DbQuery): Promise<KvEntry[]> {
+    await this.#loop.next();
+    return search(this.#memory.list(`${query.table}/`), query);
+  }
+
+  async count({ table, where }: DbFilter): Promise<number> {
+    return (await this.find({ table, where, limit: Infinity })).length;
+  }
+
+  /** A search in memory reads all entries. */
+  index(): Promise<void> {
+    return Promise.resolve();
+  }
+
   [Symbol.asyncDispose](): Promise<void> {
     this.#ending.abort();
     return Promise.resolve();
@@ -172,17 +196,6 @@ export class MemoryKv implements Kv {
 /** Returns the key of a change of one entry. */
 function keyOf(change: KvChange): string {
   return change.type === "set" ? change.entry.key : change.type === "delete" ? change.key : "";
-}
-
-/** Compares keys as their UTF-8 does. JavaScript compares UTF-16, which orders emoji before some other characters. */
-function byUtf8(a: string, b: string): number {
-  if (a === b) return 0;
-  let at = 0;
-  while (a.charCodeAt(at) === b.charCodeAt(at)) at++;
-  const [one, other] = [a.charCodeAt(at), b.charCodeAt(at)];
-  if (Number.isNaN(one) || Number.isNaN(other)) return a.length - b.length;
-  const isHigh = (unit: number) => unit >= 0xd800 && unit <= 0xdfff;
-  return isHigh(one) === isHigh(other) ? one - other : isHigh(one) ? 1 : -1;
 }
 
 export default definePlugin({

@@ -15,9 +15,14 @@ export function isName(name: unknown): name is string {
 /** Whether a value is a valid key. Half a surrogate pair has no UTF-8, so two such keys could collide. */
 export function isKey(key: unknown): key is string {
   // deno-lint-ignore no-control-regex
-  if (typeof key !== "string" || key === "" || /[\0-\x1f\x7f\p{Cs}]/u.test(key)) return false;
+  if (typeof key !== "string" || key === "" || /[\0-\x1f\x7f\p{Cs}\u{10ffff}]/u.test(key)) return false;
   // UTF-8 has at most 3 bytes for each character of JavaScript.
   return key.length <= 170 || utf8(key).length <= 512;
+}
+
+/** Whether a value is the name of a field that a table can search. Such a name is safe in SQL. */
+export function isField(name: unknown): name is string {
+  return typeof name === "string" && /^\w{1,64}$/.test(name);
 }
 
 /** @throws {TypeError} If the name is invalid. */

@@ -8,10 +8,20 @@ import type { Redis } from "ioredis";
 import { isError, MuonError } from "../../runtime/model/errors.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import { plainBytes } from "../../runtime/util/bytes.ts";
+import { plainBytes, utf8 } from "../../runtime/util/bytes.ts";
 import { argumentOf, bufferOf, RedisLink } from "../../runtime/util/redis.ts";
-import type { Kv, KvChange, KvEntry, KvOptions, KvStep } from "./kv.ts";
+import {
+  bucketOf,
+  byUtf8,
+  type Kv,
+  type KvChange,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+} from "./kv.ts";
 import { CHANNEL, KEYS, SCRIPTS, TAG } from "./redis_scripts.ts";
+import { Watches, type WatchSession } from "./watches.ts";
 
 const PAGE = 256;
 /** How often a watch looks for changes if none is announced, in ms. */
@@ -24,6 +34,8 @@ type Client = Redis & {
 
 /** How far a watch has read. A server that lost its data has another first revision. */
 interface Seen {
+  /** After a new connection, the server may be a former replica that lacks the last writes. */
+  readonly connection: number;
   readonly first: number;
   readonly revision: number;
 }
@@ -35,12 +47,11 @@ export class RedisKv implements Kv {
   readonly name = "redis";
   readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20 };
   readonly #link: RedisLink;
-  readonly #clock: Clock;
-  readonly #ending = new AbortController();
+  readonly #watches: Watches;
 
   constructor(link: RedisLink, clock: Clock) {
     this.#link = link;
-    this.#clock = clock;
+    this.#watches = new Watches(clock);
   }
 
   async get(key: string, { signal }: KvOptions = {}): Promise<KvEntry | undefined> {
@@ -73,13 +84,13 @@ export class RedisKv implements Kv {
 
   async *list(
     prefix: string,
-    { after, signal }: KvOptions & { readonly after?: string | undefined } = {},
+    { after, signal }: KvListOptions = {},
   ): AsyncGenerator<KvEntry, void> {
-    let from = after !== undefined && after > prefix ? `(${after}` : `[${prefix}`;
+    let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
     for (;;) {
       const { names, entries } = await this.#link.run(async (client) => {
         // No UTF-8 contains the byte 255.
-        const to = bufferOf(Uint8Array.from([...bytesOf(`(${prefix}`), 255]));
+        const to = bufferOf(Uint8Array.from([...utf8(`(${prefix}`), 255]));
         const names = await client.zrangebylex(INDEX, from, to as never, "LIMIT", 0, PAGE);
         return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
       }, { signal });
@@ -89,49 +100,25 @@ export class RedisKv implements Kv {
     }
   }
 
-  async *watch(prefix: string, { signal: given }: KvOptions = {}): AsyncGenerator<KvChange, void> {
-    const signal = given === undefined ? this.#ending.signal : AbortSignal.any([given, this.#ending.signal]);
-    let news = false;
-    let wake = () => {};
-    const noted = () => {
-      news = true;
-      wake();
-    };
-    using _listening = await this.#link.listen(CHANNEL, noted);
-    signal.addEventListener("abort", noted, { once: true });
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  }
+
+  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
+    const { signal } = session;
+    using _listening = await this.#link.listen(CHANNEL + bucketOf(prefix), session.wake);
     let seen: Seen | undefined;
-    // Only the first connection may fail. After that, the watch waits until the server is back.
-    for (
-      let patience: { readonly patience?: number } = {};
-      !signal.aborted;
-      patience = { patience: Infinity }
-    ) {
-      news = false;
-      try {
-        const next = await this.#link.run((client) => (client as Client).muonKvExpire(...KEYS), {
-          signal,
-          ...patience,
-        });
-        const { now, changes } = await this.#changes(prefix, { seen, signal });
-        seen = now;
-        yield* changes;
-        if (news || signal.aborted) continue;
-        await new Promise<void>((resolve) => {
-          const timer = this.#clock.after(next < 0 ? LOOK : Math.min(LOOK, next + 1), resolve);
-          wake = () => {
-            timer.cancel();
-            resolve();
-          };
-        });
-      } catch (error) {
-        if (signal.aborted) return;
-        if (seen === undefined) throw error;
-      }
+    for (;;) {
+      const next = await this.#link.run((client) => (client as Client).muonKvExpire(...KEYS), { signal });
+      const { now, changes } = await this.#changes(prefix, { seen, signal });
+      seen = now;
+      yield* changes;
+      await session.wait(next < 0 ? LOOK : Math.min(LOOK, next + 1));
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#ending.abort();
+    this.#watches.close();
     await this.#link[Symbol.asyncDispose]();
   }
 
@@ -146,12 +133,17 @@ export class RedisKv implements Kv {
         seen === undefined ? [] : client.zrangebyscore(CHANGES, `(${seen.revision}`, "+inf"),
       ]);
       return {
-        now: { first: Number(first ?? 0), revision: Number(revision ?? 0) },
+        now: {
+          connection: this.#link.connections,
+          first: Number(first ?? 0),
+          revision: Number(revision ?? 0),
+        },
         forgotten: Number(forgotten ?? 0),
         names,
       };
     }, { signal });
-    const lost = seen !== undefined && seen.first !== 0 && seen.first !== now.first;
+    const lost = seen !== undefined &&
+      (seen.connection !== now.connection || seen.first !== 0 && seen.first !== now.first);
     if (seen === undefined || lost || seen.revision < forgotten) {
       const entries: KvEntry[] = [];
       for await (const entry of this.list(prefix, { signal })) entries.push(entry);
@@ -168,10 +160,6 @@ export class RedisKv implements Kv {
 async function read(client: Redis, key: string): Promise<KvEntry | undefined> {
   const [value, revision] = await client.hmgetBuffer(`${TAG}:${key}`, "v", "r");
   return value == null ? undefined : { key, value: plainBytes(value), revision: Number(revision) };
-}
-
-function bytesOf(text: string): Uint8Array {
-  return new TextEncoder().encode(text);
 }
 
 export default definePlugin({

@@ -8,8 +8,8 @@ import type { RedisScript } from "../../runtime/util/redis.ts";
 
 /** All keys have the same hash tag, so that a cluster keeps them on one node. */
 export const TAG = "{muon.kv}";
-/** Channel on which each change is announced. */
-export const CHANNEL: string = `${TAG}!changed`;
+/** Channel on which each change is announced. It is also announced on this name followed by its bucket. */
+export const CHANNEL: string = `${TAG}!changed:`;
 
 /**
  * The keys besides the entries. `head`: a hash with the `first` and the last `revision`, and the last one whose change is `forgotten`.
@@ -34,7 +34,24 @@ local function next_revision()
   redis.call("HSETNX", head, "first", revision)
   return revision
 end
-local function changed(name, revision) redis.call("ZADD", changes, revision, name) end
+local function changed(name, revision)
+  redis.call("ZADD", changes, revision, name)
+  redis.call("PUBLISH", "${CHANNEL}", "")
+  local bucket = string.match(name, "^([^/]+)/")
+  if bucket then redis.call("PUBLISH", "${CHANNEL}" .. bucket, "") end
+end
+local function expire()
+  local due = redis.call("ZRANGEBYSCORE", expires, "-inf", now, "LIMIT", 0, 1000)
+  if #due == 0 then return end
+  -- Deletes come first: then Redis runs the script even if its memory is full.
+  redis.call("ZREM", expires, unpack(due))
+  redis.call("ZREM", index, unpack(due))
+  local revision = next_revision()
+  for _, name in ipairs(due) do
+    redis.call("DEL", entry(name))
+    changed(name, revision)
+  end
+end
 `;
 
 /** ARGV: for each step `set`, `del` or `if`, the name, the revision that it must have, its ttl and its value. */
@@ -68,22 +85,12 @@ if last[2] then
   redis.call("HSET", head, "forgotten", last[2])
   redis.call("ZREMRANGEBYSCORE", changes, "-inf", old)
 end
-redis.call("PUBLISH", "${CHANNEL}", "")
+expire()
 return revision`;
 
 /** Notes that entries have expired. Returns the time until the next one expires, in ms, or -1. */
 const EXPIRE = `${SHARED}
-local due = redis.call("ZRANGEBYSCORE", expires, "-inf", now, "LIMIT", 0, 1000)
-if #due > 0 then
-  local revision = next_revision()
-  for _, name in ipairs(due) do
-    redis.call("DEL", entry(name))
-    redis.call("ZREM", index, name)
-    redis.call("ZREM", expires, name)
-    changed(name, revision)
-  end
-  redis.call("PUBLISH", "${CHANNEL}", "")
-end
+expire()
 local next = redis.call("ZRANGE", expires, 0, 0, "WITHSCORES")
 return next[2] and math.max(0, next[2] - now) or -1`;
 

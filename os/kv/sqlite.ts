@@ -11,8 +11,11 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { type SqlDatabase, sqlFailure } from "../../runtime/system/database.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import type { Kv, KvChange, KvEntry, KvOptions, KvStep } from "./kv.ts";
+import type { Db, DbFilter, DbQuery } from "../db/db.ts";
+import { SqliteSearch } from "../db/sqlite_search.ts";
+import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "./kv.ts";
 import { KvTable } from "./sqlite_table.ts";
+import { Watches, type WatchSession } from "./watches.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPENING = 5_000;
@@ -20,30 +23,39 @@ const OPENING = 5_000;
 const LOOK = 1_000;
 /** Delay after which other processes are notified of changes, in ms. */
 const NOTIFY = 2;
-/** How often a process that writes checks whether the file was replaced, in ms. */
+/** How often a process checks whether the file was replaced, in ms. */
 const CHECK = 100;
+/**
+ * Sizes of the write-ahead log, in pages of 4 KiB: at which a checkpoint begins in the background, at which SQLite runs
+ * one on this thread, and what a transaction adds besides its values.
+ */
+const LOG = { background: 2_000, blocking: 32_000, transaction: 3 } as const;
 const FILE: FileKind = { name: "store", flag: "--kv sqlite:PATH", id: "muon.kv" };
 
 interface OpenFile {
   readonly database: SqlDatabase;
   readonly table: KvTable;
+  readonly search: SqliteSearch;
   readonly writer: Writer;
 }
 
 /** A store in an SQLite file. */
-export class SqliteKv implements Kv {
+export class SqliteKv implements Db {
   readonly name = "sqlite";
   readonly can = { steps: 10_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20 };
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
-  readonly #ending = new AbortController();
+  readonly #watches: Watches;
   readonly #waiting = new Set<() => void>();
   #opening: Promise<OpenFile> | undefined;
   #opened: OpenFile | undefined;
   /** Listens for changes by other processes, once there is a watch. */
   #listening: Disposable | undefined;
   #notifying = false;
+  /** Estimated number of pages that were written since the last checkpoint. */
+  #logged = 0;
+  #checkpoint: Promise<void> | undefined;
   /** When the file was last checked, in ms on the steady clock. */
   #checked = -Infinity;
 
@@ -51,26 +63,28 @@ export class SqliteKv implements Kv {
   constructor(path: string, system: Pick<System, "clock" | "random" | "platform">) {
     this.#path = path;
     this.#system = system;
+    this.#watches = new Watches(system.clock);
     this.#loop = new FairLoop(system.platform);
   }
 
   async get(key: string): Promise<KvEntry | undefined> {
     await this.#loop.next();
-    const { table } = this.#opened ?? await this.#open();
+    const { table } = this.#current() ?? await this.#open();
     return this.#read(() => table.get(key, this.#system.clock.wall()));
   }
 
   async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
-    const { writer, table } = this.#opened ?? await this.#open();
+    const { writer, table } = this.#current() ?? await this.#open();
+    for (const { value } of steps) this.#logged += (value?.length ?? 0) / 4_096;
     return await writer.write(() => table.commit(steps, this.#system.clock.wall()), { signal, notify: true });
   }
 
   async *list(
     prefix: string,
-    { after, signal }: KvOptions & { readonly after?: string | undefined } = {},
+    { after, signal }: KvListOptions = {},
   ): AsyncGenerator<KvEntry, void> {
     for (let from = after;;) {
-      const { table } = this.#opened ?? await this.#open();
+      const { table } = this.#current() ?? await this.#open();
       const page = this.#read(() => table.list(prefix, { after: from, now: this.#system.clock.wall() }));
       yield* page;
       signal?.throwIfAborted();
@@ -80,49 +94,65 @@ export class SqliteKv implements Kv {
     }
   }
 
-  async *watch(prefix: string, { signal: given }: KvOptions = {}): AsyncGenerator<KvChange, void> {
-    const signal = given === undefined ? this.#ending.signal : AbortSignal.any([given, this.#ending.signal]);
+  async find(query: DbQuery): Promise<readonly KvEntry[]> {
+    await this.#loop.next();
+    const { search } = this.#current() ?? await this.#open();
+    return this.#read(() => search.find(query, this.#system.clock.wall()));
+  }
+
+  async count(filter: DbFilter): Promise<number> {
+    await this.#loop.next();
+    const { search } = this.#current() ?? await this.#open();
+    return this.#read(() => search.count(filter, this.#system.clock.wall()));
+  }
+
+  async index(table: string, field: string): Promise<void> {
+    const { search, writer } = this.#current() ?? await this.#open();
+    if (!this.#read(() => search.hasIndex(table, field))) {
+      await writer.write(() => search.createIndex(table, field));
+    }
+  }
+
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  }
+
+  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
     const { clock } = this.#system;
-    let seen = -1;
-    let file: OpenFile | undefined;
-    while (!signal.aborted) {
-      const current = this.#opened ?? await this.#open();
-      this.#listening ??= current.database.watch(() => this.#wake());
+    const file = this.#current() ?? await this.#open();
+    const { database, table, writer } = file;
+    session.signal.throwIfAborted();
+    this.#listening ??= database.watch(() => this.#wake());
+    this.#waiting.add(session.wake);
+    try {
       // Another file has other revisions.
-      if (file !== current) seen = -1;
-      file = current;
-      const { table, writer } = file;
-      if (this.#read(() => table.nextExpiry()) <= clock.wall()) {
-        await writer.write(() => table.expire(clock.wall()), { notify: true }).catch((error) => {
-          if (this.#opened === file) throw error;
-        });
-        if (signal.aborted) return;
-      }
-      const { changes, revision } = this.#read(() =>
-        table.changes(prefix, { since: seen, now: clock.wall() })
-      );
-      seen = revision;
-      if (changes.length > 0) {
+      for (let since = -1; this.#current() === file;) {
+        const { changes, revision } = this.#read(() => table.changes(prefix, { since, now: clock.wall() }));
+        const expiry = this.#read(() => table.nextExpiry());
+        since = revision;
         yield* changes;
-        continue;
+        await session.wait(Math.min(LOOK, expiry - clock.wall()));
+        if (expiry <= clock.wall() && this.#opened === file) {
+          await writer.write(() => table.expire(clock.wall()), { notify: true });
+        }
       }
-      const expiry = this.#read(() => table.nextExpiry()) - clock.wall();
-      if (this.#read(() => table.revision()) === seen) await this.#changed(Math.min(LOOK, expiry), signal);
-      if (this.#opened?.database.replaced()) this.#forget(this.#opened);
+    } finally {
+      this.#waiting.delete(session.wake);
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#ending.abort();
+    this.#watches.close();
     const opened = await this.#opening?.catch((): undefined => undefined);
     if (opened === undefined) return;
     this.#opened = this.#opening = undefined;
     this.#listening?.[Symbol.dispose]();
+    await this.#checkpoint;
     await close(opened);
   }
 
   #open(): Promise<OpenFile> {
-    if (this.#ending.signal.aborted) {
+    if (this.#watches.closed) {
       throw new MuonError("failed_precondition", `The store "${this.#path}" is closed`, { id: "muon.kv" });
     }
     return this.#opening ??= this.#openFile().catch((error) => {
@@ -141,18 +171,26 @@ export class SqliteKv implements Kv {
       for (const until = clock.now() + OPENING;;) {
         try {
           const table = new KvTable(database, path);
+          if (database.checkpoint !== undefined) database.exec(`PRAGMA wal_autocheckpoint=${LOG.blocking}`);
           const writer = new Writer({
             database,
             path,
             kind: FILE,
             system: this.#system,
-            began: () => this.#checkFile(database),
+            began: () => {
+              if (!this.#watches.closed && this.#current()?.database !== database) {
+                throw replacedError(path, FILE);
+              }
+            },
             committed: () => {
               this.#wake();
               this.#notify(database);
+              if ((this.#logged += LOG.transaction) < LOG.background) return;
+              this.#logged = 0;
+              this.#checkpoint = database.checkpoint?.();
             },
           });
-          return this.#opened = { database, table, writer };
+          return this.#opened = { database, table, writer, search: new SqliteSearch(database) };
         } catch (error) {
           if (sqlFailure(error) !== "locked" || clock.now() >= until) throw error;
           await sleep(clock, 1 + 10 * random.next());
@@ -170,18 +208,18 @@ export class SqliteKv implements Kv {
     this.#notifying = true;
     this.#system.clock.after(NOTIFY, () => {
       this.#notifying = false;
-      if (this.#opened?.database === database) database.notify();
+      if (this.#opened?.database === database) notify(database);
     }, { background: false });
   }
 
-  /** Writes to a file that was deleted would be lost. The next operation opens the new one. */
-  #checkFile(database: SqlDatabase): void {
+  /** Returns the open file, unless it was deleted or replaced: reads would be stale, and writes would be lost. */
+  #current(): OpenFile | undefined {
     const now = this.#system.clock.now();
-    if (now - this.#checked < CHECK) return;
-    this.#checked = now;
-    if (!database.replaced()) return;
-    if (this.#opened?.database === database) this.#forget(this.#opened);
-    throw replacedError(this.#path, FILE);
+    if (now - this.#checked >= CHECK) {
+      this.#checked = now;
+      if (this.#opened?.database.replaced()) this.#forget(this.#opened);
+    }
+    return this.#opened;
   }
 
   #forget(opened: OpenFile): void {
@@ -200,27 +238,23 @@ export class SqliteKv implements Kv {
     }
   }
 
-  #changed(within: number, signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const done = () => {
-        timer.cancel();
-        this.#waiting.delete(done);
-        signal.removeEventListener("abort", done);
-        resolve();
-      };
-      const timer = this.#system.clock.after(Math.max(0, within), done);
-      this.#waiting.add(done);
-      signal.addEventListener("abort", done, { once: true });
-    });
-  }
-
   #wake(): void {
     for (const done of [...this.#waiting]) done();
   }
 }
 
+function notify(database: SqlDatabase): void {
+  try {
+    database.notify();
+  } catch {
+    // The disk may be full. Watches also poll.
+  }
+}
+
 async function close({ writer, database }: OpenFile): Promise<void> {
   await writer.idle();
+  // The notification of the last write may still be pending.
+  if (!database.replaced()) notify(database);
   database.close();
 }
 

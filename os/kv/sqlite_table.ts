@@ -16,6 +16,8 @@ const PAGE = 256;
 const REMEMBERED = 10_000;
 /** Number of commits between two removals of old changes. */
 const FORGET = 1_000;
+/** Number of commits between two removals of expired entries. */
+const SWEEP = 100;
 
 /*
  * kv: the entries.
@@ -30,7 +32,8 @@ CREATE TABLE forgotten(revision INTEGER NOT NULL);
 INSERT INTO forgotten VALUES(0);
 PRAGMA user_version=${VERSION};`;
 
-const ALIVE = "(expires IS NULL OR expires>?)";
+/** The condition for entries that have not expired at the time of its parameter. */
+export const ALIVE = "(expires IS NULL OR expires>?)";
 
 /** Reads and writes entries. Writes must run in a transaction. */
 export class KvTable {
@@ -67,11 +70,11 @@ export class KvTable {
        ON CONFLICT(key) DO UPDATE SET revision=excluded.revision, expires=excluded.expires, value=excluded.value`,
     );
     this.#delete = database.prepare("DELETE FROM kv WHERE key=?");
-    this.#extend = database.prepare("UPDATE kv SET expires=? WHERE key=?");
+    this.#extend = database.prepare(`UPDATE kv SET expires=? WHERE key=? AND ${ALIVE}`);
     this.#note = database.prepare("INSERT OR IGNORE INTO change VALUES(?,?)");
     this.#last = database.prepare("SELECT revision FROM change ORDER BY revision DESC LIMIT 1");
     this.#since = database.prepare("SELECT DISTINCT key FROM change WHERE revision>? ORDER BY revision");
-    this.#expired = database.prepare("SELECT key FROM kv WHERE expires<=?");
+    this.#expired = database.prepare("SELECT key FROM kv WHERE expires<=? LIMIT 1000");
     this.#nextExpiry = database.prepare("SELECT min(expires) AS expires FROM kv WHERE expires IS NOT NULL");
     this.#forgotten = database.prepare("SELECT revision FROM forgotten");
     this.#oldest = database.prepare(
@@ -104,11 +107,13 @@ export class KvTable {
         return undefined;
       }
     }
+    // Without a watch, nothing else removes expired entries.
+    if (this.#commits % SWEEP === 0) this.expire(now);
     const revision = this.#next(now);
     for (const { key, value, ttl } of steps) {
       const expires = ttl === undefined ? null : now + ttl;
       if (value === undefined) {
-        if (ttl !== undefined) this.#extend.run(expires, key);
+        if (ttl !== undefined) this.#extend.run(expires, key, now);
         continue;
       }
       if (value === null) this.#delete.run(key);
@@ -130,7 +135,7 @@ export class KvTable {
   ): { readonly changes: readonly KvChange[]; readonly revision: number } {
     const revision = this.revision();
     if (revision === since) return { changes: [], revision };
-    if (since < Number(this.#forgotten.get()!.revision) || since < 0) {
+    if (since < Number(this.#forgotten.get()!.revision) || since < 0 || revision < since) {
       const entries: KvEntry[] = [];
       for (;;) {
         const page = this.list(prefix, { after: entries.at(-1)?.key, now });

@@ -5,7 +5,8 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { PluginChoice, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { sleep } from "../../runtime/system/clock.ts";
 import { redact } from "../../runtime/system/log.ts";
 import { TimerWheel, WheelTimer } from "../../runtime/util/timer_wheel.ts";
 import type { Context } from "../../runtime/model/context.ts";
@@ -17,18 +18,37 @@ import { uuid } from "../../runtime/system/entropy.ts";
 import { Relay } from "../event/relay.ts";
 import { encodeWaiting, type EventToPublish } from "../event/waiting_event.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import { type Kv, KV_METHODS, type KvOptions, type KvStep } from "./kv.ts";
+import {
+  bucketOf,
+  isUnavailable,
+  type Kv,
+  KV_METHODS,
+  type KvEntry,
+  type KvOptions,
+  type KvStep,
+} from "./kv.ts";
 
-/** muon's own stores. */
-const BUILT_IN = {
-  memory: () => import("./memory.ts"),
-  sqlite: () => import("./sqlite.ts"),
-  redis: () => import("./redis.ts"),
-  etcd: () => import("./etcd.ts"),
-  muon: () => import("./service.ts"),
+/** A kind of plugin that creates stores. */
+export type StoreKind = Omit<PluginChoice, "url"> & { readonly kind: "kv" | "db" };
+
+const KV: StoreKind = {
+  kind: "kv",
+  methods: KV_METHODS,
+  builtIn: {
+    memory: () => import("./memory.ts"),
+    sqlite: () => import("./sqlite.ts"),
+    redis: () => import("./redis.ts"),
+    postgres: () => import("./postgres.ts"),
+    etcd: () => import("./etcd.ts"),
+    consul: () => import("./consul.ts"),
+    nats: () => import("./nats.ts"),
+    deno: () => import("./deno.ts"),
+    muon: () => import("./service.ts"),
+  },
 };
 
-const DEFAULT = "sqlite:";
+/** How often a process that does not publish looks for the events of one that died, in ms. */
+const ORPHANS = 2_000;
 /** How long an operation waits for the store if nobody sets a limit, in ms. */
 const PATIENCE = 5_000;
 
@@ -75,12 +95,15 @@ export class Store {
   readonly url: string;
   readonly #context: ResourceContext;
   readonly #given: string;
+  readonly #kind: StoreKind;
+  readonly #closing = new AbortController();
   readonly #wheel: TimerWheel;
   #opening: Promise<Kv> | undefined;
   #kv: Kv | undefined;
   #outbox: Publishing | undefined;
 
-  constructor(context: ResourceContext, url: string) {
+  constructor(context: ResourceContext, url: string, kind: StoreKind = KV) {
+    this.#kind = kind;
     this.#context = context;
     this.#given = url;
     this.url = redact(url);
@@ -108,16 +131,29 @@ export class Store {
   }
 
   async #open(): Promise<Kv> {
-    const kv = await this.#context.plugin<Kv>("kv", {
-      url: this.#given,
-      builtIn: BUILT_IN,
-      methods: KV_METHODS,
+    const { kind, ...choice } = this.#kind;
+    const kv = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#given }).catch((error) => {
+      // A server that is down is no wrong setting, so it must not end the start.
+      throw isUnavailable(error?.cause) ? error.cause : error;
     });
-    // A process may have died before it published its events.
-    KvOutbox.hasEvents(kv).then((some) => some && this.#publishing()).catch((error) => {
-      this.#context.log.debug("the outbox cannot be read", { store: this.url, error });
-    });
+    if (kv.can.durable && kv.can.steps > 1) void this.#adoptEvents(kv);
     return this.#kv = kv;
+  }
+
+  /** A process may die before it has published its events. */
+  async #adoptEvents(kv: Kv): Promise<void> {
+    const { log, system: { clock } } = this.#context;
+    const { signal } = this.#closing;
+    while (!signal.aborted && this.#outbox === undefined) {
+      try {
+        if (await KvOutbox.hasOrphans(kv, signal) && !signal.aborted) this.#publishing();
+      } catch (error) {
+        log.debug("the outbox cannot be read", { store: this.url, error });
+      }
+      // The process that serves the store keeps looking.
+      if (kv.name === "muon") return;
+      await sleep(clock, ORPHANS, { signal, background: true }).catch(() => {});
+    }
   }
 
   #publishing(): Publishing {
@@ -132,22 +168,62 @@ export class Store {
   /**
    * Uses the store. Waits for 5 seconds at most, and not longer than the call allows whose handler needs it.
    *
+   * @param work Pass `options` to the store, so that it sends nothing after the timeout.
+   * @param name Name of the span, if the call is traced: `get orders`. Without a key, which may be a secret.
    * @throws {MuonError} `unavailable`, if the store does not respond in time.
    */
-  use<T>(work: (kv: Kv, options: KvOptions) => Promise<T>, call?: Pick<Context, "remaining">): Promise<T> {
-    return new Promise((resolve, reject) => {
+  use<T>(
+    work: (kv: Kv, options: KvOptions) => Promise<T>,
+    call?: Pick<StoreCall, "remaining" | "service" | "span">,
+    name?: string,
+  ): Promise<T> {
+    const result = new Promise<T>((resolve, reject) => {
       const limit = Math.min(PATIENCE, call?.remaining() ?? PATIENCE);
-      const operation = new Operation(limit, (error) => reject(error), this.url);
+      const operation = new Operation(limit, reject, this.url);
+      if (limit <= 0) return operation.fire();
+      const working = this.#kv === undefined
+        ? this.open().then((kv) => work(kv, operation))
+        : work(this.#kv, operation);
       this.#wheel.set(operation, this.#context.system.clock.now() + limit);
-      (this.#kv === undefined ? this.open().then((kv) => work(kv, operation)) : work(this.#kv, operation))
-        .then((result) => {
-          this.#wheel.cancel(operation);
-          resolve(result);
-        }, (error) => {
-          this.#wheel.cancel(operation);
-          reject(error);
-        });
+      working.then((result) => {
+        this.#wheel.cancel(operation);
+        resolve(result);
+      }, (error) => {
+        this.#wheel.cancel(operation);
+        reject(error);
+      });
     });
+    if (call?.span?.child === undefined || name === undefined) return result;
+    const service = this.url.split(":", 1)[0]!;
+    const span = call.span.child({
+      kind: "client",
+      store: true,
+      service,
+      endpoint: name,
+      from: call.service,
+    });
+    result.then(() => span.end(), (error) => {
+      const { status, detail } = MuonError.from(error);
+      // A condition that does not hold is a normal response.
+      span.end(status === "aborted" ? {} : { status, detail });
+    });
+    return result;
+  }
+
+  /** Lists entries. Each one must arrive within the time that {@link Store.use} allows. */
+  async *list(
+    prefix: string,
+    { after, call }: { readonly after?: string | undefined; readonly call?: StoreCall | undefined } = {},
+  ): AsyncGenerator<KvEntry, void> {
+    let entries: AsyncIterator<KvEntry> | undefined;
+    const next = (kv: Kv) =>
+      (entries ??= kv.list(prefix, { after, signal: call?.signal })[Symbol.asyncIterator]()).next();
+    try {
+      let result = await this.use(next, call, `list ${bucketOf(prefix)}`);
+      for (; !result.done; result = await this.use(next, call)) yield result.value;
+    } finally {
+      entries?.return?.().catch(() => {});
+    }
   }
 
   /** Resolves if the store responds. */
@@ -156,37 +232,63 @@ export class Store {
   }
 
   async close(): Promise<void> {
-    await this.#outbox?.relay[Symbol.asyncDispose]();
-    await this.#outbox?.events[Symbol.asyncDispose]();
-    const kv = await this.#opening?.catch((): undefined => undefined);
-    await kv?.[Symbol.asyncDispose]();
+    this.#closing.abort();
+    try {
+      await this.#outbox?.relay[Symbol.asyncDispose]();
+      await this.#outbox?.events[Symbol.asyncDispose]();
+    } finally {
+      const kv = await this.#opening?.catch((): undefined => undefined);
+      await kv?.[Symbol.asyncDispose]();
+    }
   }
+}
+
+/** Separates the parts of a setting. A comma before `host:port` separates the servers of one URL instead. */
+const SEPARATOR = /,(?!(?:(?:https?|tls):\/\/)?(?:[\w.-]+|\[[\da-f:]+\]):\d+(?:[,/?]|$))/i;
+
+/**
+ * Reads `--kv` or `--db`. Returns the URLs by bucket; that for all others has the name `""`.
+ *
+ * @throws {TypeError} If the setting is invalid.
+ */
+export function parseUrls(context: ResourceContext, flag: StoreKind["kind"]): ReadonlyMap<string, string> {
+  const urls = new Map<string, string>();
+  for (const part of context.setting(flag, null)?.split(SEPARATOR) ?? []) {
+    const [, bucket = "", url = ""] = /^(?:([\w.-]+)=)?(.*)$/s.exec(part.trim())!;
+    if (url === "" || urls.has(bucket)) {
+      // After a comma in a password, the part begins with the rest of that password.
+      const shown = redact(part).replace(/^[^:]*@/, "…@");
+      const problem = url === "" ? "has no URL" : "is set twice";
+      throw new TypeError(`--${flag} must be a URL, or BUCKET=URL for some buckets: "${shown}" ${problem}`);
+    }
+    // Providers hand out URLs with these schemes.
+    urls.set(bucket, url.replace(/^postgresql:/, "postgres:").replace(/^rediss:/, "redis:rediss:"));
+  }
+  return urls;
 }
 
 /** The stores of a mesh or a service. */
 export class Stores implements AsyncDisposable {
   readonly #context: ResourceContext;
-  readonly #urls = new Map<string, string>();
+  readonly #urls: ReadonlyMap<string, string>;
   readonly #stores = new Map<string, Store>();
 
   /** @throws {TypeError} If the setting is invalid. */
   constructor(context: ResourceContext) {
     this.#context = context;
-    for (const part of context.setting("kv", DEFAULT).split(",")) {
-      const [, bucket = "", url = ""] = /^(?:([\w.-]+)=)?(.*)$/s.exec(part.trim())!;
-      if (url === "" || this.#urls.has(bucket)) {
-        const problem = url === "" ? "has no URL" : "is set twice";
-        throw new TypeError(
-          `--kv must be a URL, or BUCKET=URL for some buckets: "${redact(part)}" ${problem}`,
-        );
-      }
-      this.#urls.set(bucket, url);
-    }
+    this.#urls = parseUrls(context, "kv");
+  }
+
+  /** Returns the URL of a bucket's store, with its password. */
+  urlOf(bucket: string): string {
+    const { openDatabase, openDenoKv } = this.#context.system.platform;
+    return this.#urls.get(bucket) ?? this.#urls.get("") ??
+      (openDatabase === undefined && openDenoKv !== undefined ? "deno:" : "sqlite:");
   }
 
   /** Returns the store of a bucket. Buckets with the same URL share one. */
   of(bucket: string): Store {
-    const url = this.#urls.get(bucket) ?? this.#urls.get("") ?? DEFAULT;
+    const url = this.urlOf(bucket);
     let store = this.#stores.get(url);
     if (store === undefined) this.#stores.set(url, store = new Store(this.#context, url));
     return store;
@@ -201,5 +303,6 @@ export class Stores implements AsyncDisposable {
 export const stores: Resource<Stores> = {
   name: "kv",
   open: (context) => new Stores(context),
-  ready: (all) => all.of("").use((kv) => kv.get("muon.kv/ready")),
+  ready: (all) => all.of("").ready(),
+  report: (all) => [{ name: "store", value: all.of("").url }],
 };

@@ -5,8 +5,9 @@
  */
 
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { AnyResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
+import { isoTime } from "../../runtime/util/iso_time.ts";
 import { type Fence, fencesOf } from "../kv/fence.ts";
 import { checkName, keyIn } from "../kv/names.ts";
 import type { StoreCall } from "../kv/stores.ts";
@@ -16,6 +17,8 @@ import type { Lease, Lock, LockHolder, WaitOptions } from "./sync.ts";
 
 /** Pause of a leader between two terms, in ms. Other candidates can win meanwhile. */
 const PAUSE = 1_000;
+/** Maximum number of holders in a report. */
+const REPORTED = 10;
 
 /** Options of {@link lock}. */
 export interface LockOptions {
@@ -57,6 +60,7 @@ export function lock(name: string, { ttl = TTL.default }: LockOptions = {}): Res
     },
     ready: (lock) => lock.ready(),
     bind: (lock, call) => lock.within(call),
+    report: (lock) => lock.report(),
     close: (lock) => lock.close(),
   };
   return resource as AnyResource;
@@ -120,6 +124,20 @@ class LockCore implements Lock {
 
   ready(): Promise<void> {
     return this.#shared.locks.store.ready();
+  }
+
+  async report(): Promise<ResourceFact[]> {
+    const { lock: name } = this.#claim;
+    const facts: ResourceFact[] = [];
+    for await (const { lock, node, since } of this.#shared.locks.held(name)) {
+      if (facts.length === REPORTED) return [...facts, { name: "more holders", value: "not shown" }];
+      facts.push({
+        name: lock === name ? "holder" : `holder of ${lock.slice(name.length + 1)}`,
+        value: node,
+        note: `since ${isoTime(since)}`,
+      });
+    }
+    return facts.length > 0 ? facts : [{ name: "holder", value: "nobody" }];
   }
 
   /** Ends all waits and releases all leases, so that other processes need not wait for their expiry. */

@@ -62,13 +62,17 @@ export class LockStore {
     signal.throwIfAborted();
     const { clock } = this.#context.system;
     let taking: Promise<Grant | undefined> | undefined;
-    const used = this.store.use((kv, options) => {
-      signal.throwIfAborted();
-      const asked = clock.now();
-      const value = utf8(JSON.stringify({ node, since: Math.round(clock.wall()), ttl }));
-      return taking = kv.commit([{ key: `${LOCKS}/${lock}`, revision: 0, ttl, value }], options)
-        .then((token) => token === undefined ? undefined : { lock, token, ttl, asked });
-    }, call);
+    const used = this.store.use(
+      (kv, options) => {
+        signal.throwIfAborted();
+        const asked = clock.now();
+        const value = utf8(JSON.stringify({ node, since: Math.round(clock.wall()), ttl }));
+        return taking = kv.commit([{ key: `${LOCKS}/${lock}`, revision: 0, ttl, value }], options)
+          .then((token) => token === undefined ? undefined : { lock, token, ttl, asked });
+      },
+      call,
+      `lock ${lock.split("/", 1)[0]}`,
+    );
     try {
       return await untilAborted(used, signal);
     } catch (error) {
@@ -111,6 +115,13 @@ export class LockStore {
   async read(lock: string, call?: StoreCall): Promise<StoredLock | undefined> {
     const entry = await this.store.use((kv, options) => kv.get(`${LOCKS}/${lock}`, options), call);
     return entry && lockOf(entry);
+  }
+
+  /** Returns a lock and the locks of its keys, as far as they are held. */
+  async *held(name: string): AsyncGenerator<StoredLock, void> {
+    const whole = await this.read(name);
+    if (whole !== undefined) yield whole;
+    for await (const entry of this.store.list(`${LOCKS}/${name}/`)) yield lockOf(entry);
   }
 
   async #retry(claim: Claim, signal: AbortSignal): Promise<Grant> {

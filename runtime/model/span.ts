@@ -24,6 +24,8 @@ export interface Span {
   readonly service: string;
   /** Endpoint, or the topic of an event. */
   readonly endpoint: string;
+  /** Set if a handler used a store: `service` is then the kind of store, and `endpoint` the operation. */
+  readonly store?: true;
   /** Service whose handler made the call. */
   readonly from?: string;
   /** Caller's address, for a call that was handled. */
@@ -45,7 +47,7 @@ export interface Span {
 }
 
 /** What is known of a span when it begins. */
-export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer">;
+export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer" | "store">;
 
 /** What is known of a span when it ends. */
 export type SpanEnd = Partial<Pick<Span, "status" | "detail" | "node" | "attempts" | "decision">>;
@@ -59,6 +61,8 @@ export interface OpenSpan {
    * spans}
    */
   within?<T>(work: () => T): T;
+  /** Opens a span below this one. */
+  child?(start: SpanStart): OpenSpan;
   /** Ends it; `status` is `ok` unless given. Only the first end counts. */
   end(how?: SpanEnd): void;
 }

@@ -32,7 +32,7 @@ export interface PluginKinds {
   readonly codec: Codec;
   /** Stores values by key: `--kv`. Its interface is `Kv` of `@muon/muon/os`. */
   readonly kv: object;
-  /** Stores values that can be searched: `--db`. */
+  /** Stores values that can be searched: `--db`. Its interface is `Db` of `@muon/muon/os`. */
   readonly db: object;
   /** Checks who calls: `--auth`. Its interface is `AuthProvider` of `@muon/muon/os`. */
   readonly auth: object;

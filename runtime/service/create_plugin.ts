@@ -32,8 +32,8 @@ const MEMBERS: Readonly<Record<PluginKind, readonly string[]>> = {
   transport: ["name"],
   selector: ["name"],
   codec: ["contentType"],
-  kv: [],
-  db: [],
+  kv: ["name", "can"],
+  db: ["name", "can"],
   auth: [],
 };
 

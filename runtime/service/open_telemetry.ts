@@ -75,7 +75,7 @@ export class OpenTelemetry {
   }
 
   /** Starts a span below that of the caller, or below the program's own active span. */
-  start({ kind, service, endpoint }: SpanStart, traceparent: string | undefined): TelemetrySpan {
+  start({ kind, service, endpoint, store }: SpanStart, traceparent: string | undefined): TelemetrySpan {
     const { context, trace, ROOT_CONTEXT } = this.#api;
     const arrives = kind === "server" || kind === "consumer";
     const active = arrives ? ROOT_CONTEXT : context.active();
@@ -84,11 +84,17 @@ export class OpenTelemetry {
       : trace.setSpanContext(active, { ...idsOf(traceparent), isRemote: arrives });
     const isEvent = kind === "producer" || kind === "consumer";
     const span = trace.getTracer("muon").startSpan(
-      isEvent ? `${kind === "producer" ? "send" : "process"} ${endpoint}` : `${service}/${endpoint}`,
+      isEvent
+        ? `${kind === "producer" ? "send" : "process"} ${endpoint}`
+        : store
+        ? endpoint
+        : `${service}/${endpoint}`,
       {
         kind: KINDS[kind],
         attributes: isEvent
           ? { "messaging.system": "muon", "messaging.destination.name": endpoint }
+          : store
+          ? { "db.system.name": service, "db.query.summary": endpoint }
           : { "rpc.system": "muon", "rpc.service": service, "rpc.method": endpoint },
       },
       from,

@@ -95,6 +95,7 @@ export class Recorder implements SpanRecorder {
       return {
         traceparent,
         within: telemetry.within,
+        child: (start) => this.open(start, traceparent),
         end: (how = {}) => {
           recorded?.(how);
           telemetry.end(how);
@@ -104,7 +105,8 @@ export class Recorder implements SpanRecorder {
     const id = this.#id();
     const trace = traceparent === undefined ? this.#trace() : traceparent.slice(3, 35);
     const end = this.#recording(begun, { trace, id, parent: traceparent?.slice(36, 52) });
-    return { traceparent: `00-${trace}-${id}-01`, end };
+    const own = `00-${trace}-${id}-01`;
+    return { traceparent: own, end, child: (start) => this.open(start, own) };
   }
 
   /** Returns the function that ends and keeps a span. */

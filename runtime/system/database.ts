@@ -28,6 +28,8 @@ export interface SqlDatabase {
    * thread, as `synchronous=FULL` would with each commit. The database must be in WAL mode.
    */
   sync(): Promise<void>;
+  /** Copies the write-ahead log into the file, on another thread. Never rejects. @default {there are no threads} */
+  checkpoint?(): Promise<void>;
   /** Notifies everyone who watches the file of a change, also in other processes. */
   notify(): void;
   /** Calls back after {@link SqlDatabase.notify}. Some file systems report no changes: poll as well. */

@@ -31,6 +31,20 @@ export interface DenoKvStore {
   delete(key: DenoKvKey): Promise<void>;
   /** Returns all entries whose key begins with `prefix`, in the order of the keys. */
   list(selector: { readonly prefix: DenoKvKey }): AsyncIterable<DenoKvEntry>;
+  /** Begins a transaction. The store `deno` needs it, the registry does not. */
+  atomic?(): DenoKvAtomic;
   /** Closes the store. */
   close(): void;
+}
+
+/** A transaction of the store. */
+export interface DenoKvAtomic {
+  /** Adds a condition. */
+  check(entry: Pick<DenoKvEntry, "key" | "versionstamp">): DenoKvAtomic;
+  /** Adds a write. */
+  set(key: DenoKvKey, value: Uint8Array): DenoKvAtomic;
+  /** Adds a deletion. */
+  delete(key: DenoKvKey): DenoKvAtomic;
+  /** Performs it. `ok` is false if a condition does not hold. */
+  commit(): Promise<{ readonly ok: boolean }>;
 }

@@ -301,11 +301,11 @@ export interface Platform {
   /**
    * Opens a Deno KV database.
    *
-   * @param address Path of a file, or URL of a remote KV.
+   * @param address Path of a file, or URL of a remote KV. Without it, Deno's default database.
    * @throws {MuonError} `failed_precondition`, if the package `@deno/kv` is not installed, or the file is damaged.
    * @default {there is none}
    */
-  openDenoKv?(address: string): Promise<DenoKvStore>;
+  openDenoKv?(address?: string): Promise<DenoKvStore>;
   /** Starts a server. If it cannot listen, rejects with an error that names the address and says what to do. */
   serve(options: HostOptions): Promise<Host>;
   /**

@@ -187,11 +187,16 @@ async function open(servers: Servers, { clock, log, tls }: NatsOptions): Promise
         `Cannot connect to NATS at ${servers.text}: ${
           messageOf(cause)
         }. Start a server with "nats-server -js", or say ` +
-          "where it is, as in --registry_address, --broker_address or --transport_address",
+          "where it is, as in --kv, --registry_address, --broker_address or --transport_address",
         { cause },
       );
     }
   }
+}
+
+/** Whether {@link connectNats} failed only because no server responded. */
+export function isNatsDown(error: unknown): error is StartError {
+  return error instanceof StartError && error.message.startsWith("Cannot connect") && isRefused(error.cause);
 }
 
 /** Whether a server may only need more time. A wrong password stays wrong. */

@@ -154,6 +154,8 @@ export class RedisLink implements AsyncDisposable {
         if (!broken || isFinal(error) || this.#closed || clock.now() + RETRY >= until) {
           throw this.#explain(error);
         }
+        // After a failover, the address leads to the new primary, but this connection does not.
+        if (messageOf(error).startsWith("READONLY ")) client?.disconnect();
         await sleep(clock, RETRY, { signal, background: patience === Infinity });
       }
     }

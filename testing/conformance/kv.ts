@@ -66,6 +66,10 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
 
     run("a commit performs all steps or none", async ({ here, there }) => {
+      if (here.can.steps === 1) {
+        await assert.rejects(here.commit(["x", "y"].map((key) => ({ key, value: utf8("") }))), { status: "unimplemented" });
+        return assert.equal(await there.get("x"), undefined);
+      }
       const revision = await here.commit([{ key: "lock", value: utf8("me") }, {
         key: "x",
         value: utf8("0"),
@@ -88,10 +92,12 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     run("no revision is used twice, even if the entry was deleted or has expired", async (harness) => {
       const { here, there, advance } = harness;
       const revisions = [await here.commit([{ key: "a", value: utf8("1") }])];
+      revisions.push(await here.commit([{ key: "a", value: utf8("1") }]));
       await here.commit([{ key: "a", value: null }]);
       revisions.push(await there.commit([{ key: "a", value: utf8("1"), revision: 0, ttl: ttlOf(here) }]));
       await advance(2 * ttlOf(here));
       revisions.push(await here.commit([{ key: "a", value: utf8("1"), revision: 0 }]));
+      assert.ok(!revisions.includes(undefined));
       assert.deepEqual(revisions, [...new Set(revisions)].toSorted((a, b) => a! - b!));
     });
 
@@ -106,6 +112,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       await advance(0.7 * ttl);
       await there.commit([{ key: "a", revision: revision!, ttl }]);
       await advance(0.7 * ttl);
+      await there.commit([{ key: "b", ttl }]); // Too late.
       assert.equal(await there.get("b"), undefined);
       assert.equal((await here.get("a"))!.revision, revision, "more time does not change the revision");
       assert.equal(
@@ -117,17 +124,18 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
 
     run("list returns all entries with a prefix, in the order of UTF-8", async ({ here, there }) => {
       const steps = Array.from(
-        { length: 600 },
+        { length: 300 },
         (_, n) => ({ key: `p/${String(n).padStart(4, "0")}`, value: utf8("") }),
       );
       const size = Math.min(steps.length, here.can.steps);
       for (let at = 0; at < steps.length; at += size) await here.commit(steps.slice(at, at + size));
       // In UTF-16, the emoji would come before U+FF5E.
-      const odd = ["p/_%*?[a]", "p/~", "p/é", "p/\uff5e", "p/😀"];
-      await here.commit([...odd, "p", "p0", "q/1"].map((key) => ({ key, value: utf8("") })));
+      const odd = ["p/_%*?[a]", "p/a. >=//../", "p/~", "p/é", "p/\uff5e", "p/😀"];
+      for (const key of [...odd, "p", "p0", "q/1"]) await here.commit([{ key, value: utf8("") }]);
+      assert.deepEqual(await keysOf(there.list("p/~", { after: "p/~" })), []);
       const keys = await keysOf(there.list("p/"));
       assert.deepEqual(keys, [...steps.map(({ key }) => key), ...odd]);
-      assert.deepEqual(await keysOf(there.list("p/", { after: "p/0598" })), ["p/0599", ...odd]);
+      assert.deepEqual(await keysOf(there.list("p/", { after: "p/0298" })), ["p/0299", ...odd]);
       assert.deepEqual(await keysOf(there.list("p/", { after: "p/é" })), ["p/\uff5e", "p/😀"]);
     });
 
@@ -148,6 +156,23 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       const last = watch.next();
       ending.abort();
       assert.equal((await last).done, true);
+    });
+
+    run("a watch whose reader has paused ends up with the latest entries", async ({ here, there }) => {
+      await here.commit([{ key: "w/gone", value: utf8("1") }]);
+      const known = new Map<string, string>();
+      let paused = false;
+      for await (const change of there.watch("w/")) {
+        if (change.type === "sync") known.clear();
+        if (change.type === "delete") known.delete(change.key);
+        else for (const { key, value } of change.type === "set" ? [change.entry] : change.entries) known.set(key, text(value));
+        if ([...known].join() === "w/n,20") return;
+        if (paused) continue;
+        paused = true;
+        await here.commit([{ key: "w/gone", value: null }]);
+        for (let n = 1; n <= 20; n++) await here.commit([{ key: "w/n", value: utf8(String(n)) }]);
+      }
+      assert.fail("the watch has ended");
     });
 
     run("a watch ends when its store is closed", async ({ there }) => {

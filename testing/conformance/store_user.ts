@@ -6,6 +6,7 @@
 
 import { test } from "node:test";
 import { connect, type Mesh, MuonError, SILENT } from "../../mod.ts";
+import { type Db, DB_METHODS } from "../../os/db/db.ts";
 import type { Kv } from "../../os/kv/kv.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
@@ -47,8 +48,10 @@ export class StoreUser {
   static async connect(store: Kv): Promise<StoreUser> {
     const user = new StoreUser();
     const create = (): Kv => ({
+      ...Object.fromEntries(DB_METHODS.filter((name) => name in store).map((name) => [name, (store as Db)[name].bind(store)])),
       name: store.name,
-      can: store.can,
+      // The outbox of a durable store is polled, which only slows the tests down.
+      can: { ...store.can, durable: false },
       get: (key, options) => store.get(key, options),
       list: (prefix, options) => store.list(prefix, options),
       watch: (prefix, options) => store.watch(prefix, options),

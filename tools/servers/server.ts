@@ -197,6 +197,7 @@ function hasEnded(child: ChildProcess): boolean {
 
 function explainMissing(name: ServerName): string {
   const { program, debian }: ServerKind = SERVERS[name];
+  if (debian === undefined) return `${program} is not on the PATH`;
   return `${program} is not installed (Debian: apt-get install --no-install-recommends ${debian})`;
 }
 

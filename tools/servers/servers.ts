@@ -27,8 +27,8 @@ export interface ServerKind {
   readonly program: string;
   /** More folders that may have the program. @default {none} */
   readonly folders?: () => readonly string[];
-  /** The Debian package that has the program. */
-  readonly debian: string;
+  /** The Debian package that has the program. @default {there is none, so only long tests use it} */
+  readonly debian?: string;
   /** Number of ports. @default {1} */
   readonly ports?: number;
   /** The address for clients, as a URL. */
@@ -89,6 +89,18 @@ export const SERVERS = {
       ];
     },
     ready: ({ ports: [port] }) => httpAnswers(`http://127.0.0.1:${port}/health`, /"health":\s*"true"/),
+  },
+  consul: {
+    program: "consul",
+    ports: 3,
+    url: (port) => `http://127.0.0.1:${port}`,
+    attempt: (port) => `curl http://127.0.0.1:${port}/v1/status/leader`,
+    command: ({ program, ports: [port, serf, server] }) => [
+      ...[program, "agent", "-dev", "-bind=127.0.0.1", "-client=127.0.0.1", "-log-level=warn"],
+      ...[`-http-port=${port}`, `-serf-lan-port=${serf}`, `-server-port=${server}`],
+      ...["-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1", "-hcl=disable_update_check=true"],
+    ],
+    ready: ({ ports: [port] }) => httpAnswers(`http://127.0.0.1:${port}/v1/status/leader`, /\d/),
   },
   postgres: {
     program: "postgres",

@@ -1,0 +1,74 @@
+/**
+ * The stores of tables: those that `--db` chooses, and by default those of `--kv`.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
+import { type Kv, KV_METHODS } from "../kv/kv.ts";
+import { parseUrls, Store, type StoreKind, type Stores, stores } from "../kv/stores.ts";
+import { type Db, DB_METHODS } from "./db.ts";
+
+const asDb = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
+  default: definePlugin({ ...plugin, name: plugin.name, kind: "db" }),
+});
+
+const KIND: StoreKind = {
+  kind: "db",
+  methods: [...KV_METHODS, ...DB_METHODS],
+  builtIn: {
+    memory: () => import("../kv/memory.ts").then(asDb),
+    sqlite: () => import("../kv/sqlite.ts").then(asDb),
+    postgres: () => import("../kv/postgres.ts").then(asDb),
+    muon: () => import("./service.ts"),
+  },
+};
+
+/** The stores of the tables of a mesh or a service. */
+export class Databases implements AsyncDisposable {
+  readonly #context: ResourceContext;
+  readonly #kv: Stores;
+  readonly #urls: ReadonlyMap<string, string>;
+  readonly #own = new Map<string, Store>();
+
+  /** @throws {TypeError} If the setting is invalid. */
+  constructor(context: ResourceContext) {
+    this.#context = context;
+    this.#kv = context.use(stores);
+    this.#urls = parseUrls(context, "db");
+  }
+
+  /** Returns the store of a table. */
+  of(table: string): Store {
+    const shared = this.#kv.urlOf(table);
+    const url = this.#urls.get(table) ?? this.#urls.get("") ?? shared;
+    // For a table, `muon:` is the service muon.db, not muon.kv.
+    if (url === shared && !/^muon(:|$)/.test(url)) return this.#kv.of(table);
+    if (!this.#own.has(url)) this.#own.set(url, new Store(this.#context, url, KIND));
+    return this.#own.get(url)!;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all([...this.#own.values()].map((store) => store.close()));
+  }
+}
+
+/** The stores of tables, as a resource that other resources use. */
+export const databases: Resource<Databases> = {
+  name: "db",
+  open: (context) => new Databases(context),
+  ready: (all) => all.of("").ready(),
+  report: (all) => [{ name: "store", value: all.of("").url }],
+};
+
+/** @throws {MuonError} `unimplemented`, if the store cannot search. */
+export function searchable(kv: Kv): Db {
+  if (DB_METHODS.every((method) => method in kv)) return kv as Db;
+  throw new MuonError(
+    "unimplemented",
+    `The store ${kv.name} cannot search tables. Choose one that can: --db postgres://HOST/DATABASE, or --db sqlite:`,
+    { id: "muon.db" },
+  );
+}

@@ -1,0 +1,218 @@
+/**
+ * The service `muon.db`, which shares the tables of its process, and the store `muon`, which calls that service.
+ *
+ * @module
+ */
+
+import type { Client } from "../../runtime/model/call.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { definePlugin } from "../../runtime/plugin/plugin.ts";
+import { allow } from "../auth/allow.ts";
+import { osCredentials } from "../auth/credentials.ts";
+import type { Entry } from "../kv/bucket.ts";
+import { LOCKS } from "../kv/fence.ts";
+import type { KvEntry, KvOptions } from "../kv/kv.ts";
+import { isKey, isName } from "../kv/names.ts";
+import { rethrow, ServiceKv, type ServiceKvOptions, withSignal } from "../kv/service_client.ts";
+import {
+  endpointsOf,
+  invalid,
+  STORE_ENDPOINTS,
+  type StoreMethods,
+  storeMethods,
+  writeOptionsOf,
+} from "../kv/service_methods.ts";
+import { stores } from "../kv/stores.ts";
+import { databases, searchable } from "./databases.ts";
+import type { Db, DbFilter, DbQuery } from "./db.ts";
+import { type AnyQuery, checkedField, compile, decompile } from "./query.ts";
+import { PAGE, TableCore } from "./table.ts";
+
+/** Names a row. */
+export interface RowRequest {
+  /** Name of the table. */
+  readonly table: string;
+  /** Key of the row. */
+  readonly key: string;
+}
+
+/** Writes a row. */
+export interface WriteRequest extends RowRequest {
+  /** The whole row. */
+  readonly value: object;
+  /** Time after which it expires, in ms. @default {never} */
+  readonly ttl?: number;
+}
+
+/** Searches a table. */
+export type SearchRequest = AnyQuery & { readonly table: string };
+
+/** The methods of the service `muon.db`. Other programs use the first six, with JSON. `--db muon:` uses the others. */
+export interface DbMethods extends StoreMethods {
+  /** Returns a row. Fails with `not_found`. */
+  read(input: RowRequest, ctx: Context): Promise<Entry<unknown>>;
+  /** Adds a row. Fails with `already_exists`. */
+  create(input: WriteRequest, ctx: Context): Promise<Entry<unknown>>;
+  /** Replaces a row. Fails with `not_found`, or with `aborted` if it has another `revision`. */
+  update(input: WriteRequest & { readonly revision?: number }, ctx: Context): Promise<Entry<unknown>>;
+  /** Deletes a row, if it exists. Fails with `aborted` if it has another `revision`. */
+  delete(input: RowRequest & { readonly revision?: number }, ctx: Context): Promise<void>;
+  /** Returns a page of rows: 100 by default, 1,000 at most. Pass `next` as `after` for the next page. */
+  search(
+    input: SearchRequest,
+    ctx: Context,
+  ): Promise<{ readonly rows: readonly Entry<unknown>[]; readonly next?: string }>;
+  /** Counts rows. */
+  count(input: SearchRequest, ctx: Context): Promise<{ readonly count: number }>;
+  /** Returns up to 256 entries as they are stored. */
+  find(input: SearchRequest, ctx: Context): AsyncIterable<KvEntry>;
+  /** Creates an index. */
+  index(input: { readonly table: string; readonly field: string }, ctx: Context): Promise<void>;
+}
+
+/** Definition of the service `muon.db`. */
+export const dbDefinition: ServiceDefinition<DbMethods> = {
+  name: "muon.db",
+  version: "1.0.0",
+  handler: "DB",
+  metadata: {},
+  forward: [],
+  uses: [databases],
+  interceptors: [allow()],
+  endpoints: endpointsOf("DB", {
+    read: "read",
+    create: "write",
+    update: "write",
+    delete: "write",
+    search: "read",
+    count: "read",
+    find: "stream",
+    index: "write",
+    ...STORE_ENDPOINTS,
+  }),
+  subscriptions: [],
+};
+
+/** The service does not know the schemas of tables. */
+const OBJECT: StandardSchemaV1 = {
+  "~standard": {
+    version: 1,
+    vendor: "muon",
+    validate: (value) =>
+      typeof value === "object" && value !== null && !Array.isArray(value)
+        ? { value }
+        : { issues: [{ message: "expected an object" }] },
+  },
+};
+
+/** Implements the service `muon.db` with the store that `--db` chooses. A rule for it applies to all tables. */
+export const dbService: DbMethods = {
+  ...storeMethods(databases),
+  async read(input, ctx) {
+    const entry = await tableOf(input, ctx).entry(keyOf(input));
+    if (entry !== undefined) return entry;
+    throw new MuonError("not_found", `The table ${input.table} has no row ${input.key}`, { id: "muon.db" });
+  },
+  async create(input, ctx) {
+    const table = tableOf(input, ctx);
+    return await table.set(keyOf(input), input.value ?? null, { ...writeOptionsOf(input), revision: 0 })
+      .catch((error) => {
+        throw TableCore.isConflict(error)
+          ? new MuonError("already_exists", error.detail, { id: "muon.db" })
+          : error;
+      });
+  },
+  async update(input, ctx) {
+    for (;;) {
+      const { key, revision } = await dbService.read(input, ctx);
+      try {
+        return await tableOf(input, ctx).set(key, input.value ?? null, {
+          revision,
+          ...writeOptionsOf(input),
+        });
+      } catch (error) {
+        if (input.revision !== undefined || !TableCore.isConflict(error)) throw error;
+      }
+    }
+  },
+  delete: (input, ctx) => tableOf(input, ctx).delete(keyOf(input), writeOptionsOf(input)),
+  async search(input, ctx) {
+    const table = tableOf(input, ctx);
+    const { limit = 100, ...query } = queryOf(input);
+    if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) throw invalid("limit must be 1 to 1000");
+    const found = await Array.fromAsync(table.find({ ...query, limit: limit + 1 }));
+    const rows = found.slice(0, limit).map(({ key, value, revision }) => ({ key, value, revision }));
+    return found.length > limit ? { rows, next: found[limit - 1]!.cursor } : { rows };
+  },
+  count: async (input, ctx) => ({ count: await tableOf(input, ctx).count(queryOf(input)) }),
+  async *find(input, ctx) {
+    const query = compile(nameOf(input), queryOf(input));
+    if (query.limit > PAGE) throw invalid(`limit must be at most ${PAGE}`);
+    yield* await ctx.use(databases).of(query.table).use(
+      (kv, options) => searchable(kv).find(query, options),
+      ctx,
+    );
+  },
+  index: (input, ctx) =>
+    ctx.use(databases).of(nameOf(input)).use(
+      (kv) => searchable(kv).index(input.table, checkedField(input.field)),
+      ctx,
+    ),
+};
+
+function nameOf(input: { readonly table: string } | undefined): string {
+  if (isName(input?.table) && !input.table.startsWith("muon.")) return input.table;
+  throw invalid('table must be 1 to 128 letters, digits, ".", "-" or "_", and not begin with "muon."');
+}
+
+function keyOf({ key }: RowRequest): string {
+  if (isKey(key)) return key;
+  throw invalid("key must be a text of 1 to 512 bytes without control characters");
+}
+
+function queryOf({ table: _, ...query }: SearchRequest): AnyQuery {
+  return query;
+}
+
+function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
+  const name = nameOf(input);
+  const [store, locks] = [ctx.use(databases).of(name), ctx.use(stores).of(LOCKS)];
+  return new TableCore({ name, schema: OBJECT, index: [], indexed: true, store, locks }, ctx);
+}
+
+class ServiceDb extends ServiceKv implements Db {
+  readonly #client: Client<DbMethods>;
+
+  constructor(client: Client<DbMethods>, options: ServiceKvOptions) {
+    super(client, options);
+    this.#client = client;
+  }
+
+  find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+    return Array.fromAsync(
+      this.#client.find({ table: query.table, ...decompile(query) }, withSignal(options)),
+    ).catch(rethrow);
+  }
+
+  async count(filter: DbFilter, options?: KvOptions): Promise<number> {
+    const input = { table: filter.table, ...decompile({ ...filter, limit: 0 }) };
+    return (await this.#client.count(input, withSignal(options)).catch(rethrow)).count;
+  }
+
+  async index(table: string, field: string): Promise<void> {
+    await this.#client.index({ table, field }).catch(rethrow);
+  }
+}
+
+export default definePlugin({
+  kind: "db",
+  name: "muon",
+  takesAddress: false,
+  async create({ caller, system: { clock }, limits }) {
+    const client = caller.client(dbDefinition, { credentials: caller.use(osCredentials) });
+    return new ServiceDb(client, { can: await client.abilities().catch(rethrow), limits, clock });
+  },
+});

@@ -1,0 +1,178 @@
+/**
+ * Tables: buckets that can be searched by the fields of their values.
+ *
+ * @module
+ */
+
+import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import {
+  type Bucket,
+  BucketCore,
+  type BucketOptions,
+  checkSchema,
+  type Entry,
+  type WriteOptions,
+} from "../kv/bucket.ts";
+import { LOCKS } from "../kv/fence.ts";
+import type { KvOptions } from "../kv/kv.ts";
+import { checkName, isField } from "../kv/names.ts";
+import { type StoreCall, stores } from "../kv/stores.ts";
+import { databases, searchable } from "./databases.ts";
+import type { Db } from "./db.ts";
+import {
+  type AnyQuery,
+  compile,
+  cursorOf,
+  type Field,
+  isSearchable,
+  positionOf,
+  type Query,
+} from "./query.ts";
+
+/** Number of rows that are read at a time. */
+export const PAGE = 256;
+/** Maximum size of a text in an index, in bytes. With the key, it must fit into a third of a PostgreSQL page. */
+const MAX_INDEXED = 1_024;
+
+/** An entry that a query found. */
+export interface Row<T> extends Entry<T> {
+  /** Pass it as `after` to get the following rows. */
+  readonly cursor: string;
+}
+
+/** A bucket that can be searched. An invalid query fails with `invalid_argument`. */
+export interface Table<T> extends Bucket<T> {
+  /** Returns the rows that match. It reads 256 at a time, so it may see writes that happen meanwhile. */
+  find(query?: Query<T>): AsyncIterable<Row<T>>;
+  /** Returns the number of rows that match `where`. */
+  count(query?: Pick<Query<T>, "where">): Promise<number>;
+}
+
+/** Options of {@link table}. */
+export interface TableOptions<T> {
+  /** Fields that get an index each. Their texts may have up to 1,024 bytes. @default {none: a query reads all rows} */
+  readonly index?: readonly Field<T>[];
+}
+
+/**
+ * Declares a table, in the store that `--db` chooses; by default that of `--kv`.
+ *
+ * @param schema Schema of the rows. They are objects, and are stored as JSON.
+ * @throws {TypeError} If the name, the schema or an index is invalid.
+ *
+ * @example
+ * ```ts
+ * const orders = table("orders", Order, { index: ["customer"] });
+ *
+ * for await (const { value } of ctx.use(orders).find({ where: { customer: "ann" }, order: "-cents" })) print(value);
+ * ```
+ */
+export function table<T extends object>(
+  name: string,
+  schema: StandardSchemaV1<unknown, T>,
+  { index = [] }: TableOptions<NoInfer<T>> = {},
+): Resource<Table<T>> {
+  checkName("table", name);
+  checkSchema(name, schema);
+  if (!Array.isArray(index) || !index.every(isField)) {
+    throw new TypeError(
+      `index of the table ${name} must list fields of ASCII letters, digits or "_": current value is ${
+        valueText(index)
+      }`,
+    );
+  }
+  const resource: Resource<TableCore> = {
+    name: `table ${name}`,
+    open: ({ use }) =>
+      new TableCore({ name, schema, index, store: use(databases).of(name), locks: use(stores).of(LOCKS) }),
+    ready: (table) => table.ready(),
+    bind: (table, call) => table.within(call),
+    report: (table) => table.report(),
+  };
+  return resource as AnyResource;
+}
+
+/** What all handlers of a table share. */
+export interface SharedTable extends BucketOptions {
+  /** The fields with an index. */
+  readonly index: readonly string[];
+  /** Whether the indexes were created. */
+  indexed?: boolean;
+}
+
+/** Implements {@link Table}. */
+export class TableCore extends BucketCore {
+  readonly #shared: SharedTable;
+  readonly #call: StoreCall | undefined;
+
+  constructor(shared: SharedTable, call?: StoreCall) {
+    super(shared, call);
+    this.#shared = shared;
+    this.#call = call;
+  }
+
+  override within(call: StoreCall): TableCore {
+    return new TableCore(this.#shared, call);
+  }
+
+  /** Creates the indexes, also if the store has lost them. */
+  override async ready(): Promise<void> {
+    const { name, index } = this.#shared;
+    await this.#use("index", async (db, options) => {
+      await db.find({ table: name, where: [], limit: 1 }, options);
+      for (const field of index) await db.index(name, field);
+    });
+    this.#shared.indexed = true;
+  }
+
+  override report(): ResourceFact[] {
+    return [...super.report(), { name: "indexes", value: this.#shared.index.join(", ") || "none" }];
+  }
+
+  /** Applies the limits of PostgreSQL in all stores, so that a program does not fail after it has moved there. */
+  override async set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
+    const { name, index } = this.#shared;
+    const refuse = (field: string, problem: string) =>
+      new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
+    JSON.stringify(value, (field, part) => {
+      if (isSearchable(field) && (typeof part !== "string" || isSearchable(part))) return part;
+      throw refuse(field, "has U+0000 or half a surrogate pair, which a table cannot store");
+    });
+    for (const field of index) {
+      const part: unknown = Object(value)[field];
+      if (typeof part === "string" && utf8(part).length > MAX_INDEXED) {
+        throw refuse(field, `has an index, so it may have at most ${MAX_INDEXED} bytes`);
+      }
+    }
+    return await super.set(key, value, options);
+  }
+
+  async *find(query: AnyQuery = {}): AsyncGenerator<Row<unknown>, void> {
+    const compiled = compile(this.#shared.name, query);
+    if (!this.#shared.indexed) await this.ready();
+    for (let { after, limit } = compiled; limit > 0; limit -= PAGE) {
+      const page = { ...compiled, after, limit: Math.min(limit, PAGE) };
+      const entries = await this.#use("find", (db, options) => db.find(page, options));
+      for (const entry of entries) {
+        after = positionOf(entry, compiled);
+        yield { ...await this.decode(entry), cursor: cursorOf(after, compiled) };
+      }
+      if (entries.length < PAGE) return;
+      this.#call?.signal.throwIfAborted();
+    }
+  }
+
+  async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
+    const { table, where } = compile(this.#shared.name, query);
+    if (!this.#shared.indexed) await this.ready();
+    return await this.#use("count", (db, options) => db.count({ table, where }, options));
+  }
+
+  #use<T>(operation: string, work: (db: Db, options: KvOptions) => Promise<T>): Promise<T> {
+    const { name, store } = this.#shared;
+    return store.use((kv, options) => work(searchable(kv), options), this.#call, `${operation} ${name}`);
+  }
+}

@@ -1,0 +1,112 @@
+/**
+ * The store `deno`: the keys below `["muon.kv"]` in Deno KV. Watches poll, because Deno KV cannot watch a prefix.
+ *
+ * @module
+ */
+
+import { messageOf, MuonError } from "../../runtime/model/errors.ts";
+import { definePlugin } from "../../runtime/plugin/plugin.ts";
+import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import type { DenoKvEntry, DenoKvKey, DenoKvStore } from "../../runtime/system/kv_store.ts";
+import { concat } from "../../runtime/util/bytes.ts";
+import { bucketOf, nextRevision } from "./kv.ts";
+import { type Backend, HEADER, type Swap, type Versioned, VersionedKv } from "./versioned.ts";
+
+const ROOT = "muon.kv";
+/** Has the last version. A versionstamp of Deno KV is too long for a number. */
+const HEAD: DenoKvKey = ["muon.kv.head"];
+/** Size of the version at the start of each value, in bytes. */
+const VERSION = 8;
+/** How often a watch reads the last version, in ms. */
+const POLL = 250;
+
+class DenoBackend implements Backend {
+  readonly name = "deno";
+  readonly can = { steps: 100, durable: true, minTtl: 1, maxValue: 65_536 - VERSION - HEADER };
+  readonly #kv: DenoKvStore;
+  readonly #clock: Clock;
+  #writing: Promise<unknown> = Promise.resolve();
+
+  constructor(kv: DenoKvStore, clock: Clock) {
+    this.#kv = kv;
+    this.#clock = clock;
+  }
+
+  async read(key: string): Promise<Versioned> {
+    return versionedOf(await this.#kv.get(keyOf(key)).catch(fail));
+  }
+
+  scan(prefix: string): Promise<Versioned[]> {
+    const bucket = bucketOf(prefix);
+    return Array.fromAsync(this.#kv.list({ prefix: bucket === "" ? [ROOT] : [ROOT, bucket] }), versionedOf)
+      .catch(fail);
+  }
+
+  /** All writes change the head, so those of one process wait for each other instead of colliding. */
+  swap(steps: readonly Swap[]): Promise<number | undefined> {
+    const write = () => this.#swap(steps).catch(fail);
+    return this.#writing = this.#writing.then(write, write);
+  }
+
+  async *changes(_prefix: string, signal: AbortSignal): AsyncGenerator<undefined, void> {
+    let seen: string | null | undefined;
+    for (;; await sleep(this.#clock, POLL, { signal, background: true })) {
+      const { versionstamp } = await this.#kv.get(HEAD).catch(fail);
+      if (versionstamp !== seen) yield undefined;
+      seen = versionstamp;
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#writing.catch(() => {});
+    this.#kv.close();
+  }
+
+  async #swap(steps: readonly Swap[]): Promise<number | undefined> {
+    const head = await this.#kv.get(HEAD);
+    const next = nextRevision(versionedOf(head).version, this.#clock.wall());
+    const stamp = new Uint8Array(VERSION);
+    new DataView(stamp.buffer).setFloat64(0, next);
+    const atomic = this.#kv.atomic!().check({ key: HEAD, versionstamp: head.versionstamp }).set(HEAD, stamp);
+    for (const { key, data, version } of steps) {
+      if (version !== undefined && (await this.read(key)).version !== version) return undefined;
+      if (data === null) atomic.delete(keyOf(key));
+      else if (data !== undefined) atomic.set(keyOf(key), concat([stamp, data]));
+    }
+    try {
+      return (await atomic.commit()).ok ? next : undefined;
+    } catch (error) {
+      // Another process is writing to the same file.
+      if (messageOf(error).includes("database is locked")) return undefined;
+      throw error;
+    }
+  }
+}
+
+function keyOf(key: string): DenoKvKey {
+  return [ROOT, bucketOf(key), key];
+}
+
+function versionedOf({ key, value }: DenoKvEntry): Versioned {
+  const bytes = (value ?? undefined) as Uint8Array | undefined;
+  const version = bytes === undefined ? 0 : new DataView(bytes.buffer, bytes.byteOffset).getFloat64(0);
+  return { key: String(key.at(-1)), data: bytes?.subarray(VERSION), version };
+}
+
+function fail(cause: unknown): never {
+  throw cause instanceof MuonError
+    ? cause
+    : new MuonError("unavailable", `Deno KV: ${messageOf(cause)}`, { id: "muon.kv", cause });
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "deno",
+  async create({ address, system: { platform, clock } }) {
+    const kv = await platform.openDenoKv?.(address);
+    if (kv?.atomic === undefined) {
+      throw new TypeError(`${platform.runtime} has no Deno KV: choose another store with --kv`);
+    }
+    return new VersionedKv(new DenoBackend(kv, clock), clock);
+  },
+});

@@ -1,0 +1,161 @@
+/**
+ * The methods that expose a store to other muon processes. `muon.kv` and `muon.db` both have them.
+ *
+ * @module
+ */
+
+import type { Context, Resource } from "../../runtime/model/context.ts";
+import { type EndpointDefinition, pascalCase } from "../../runtime/model/definition.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { fromBase64, isBytes } from "../../runtime/util/bytes.ts";
+import { checkAccess, mayRead, readableChange } from "../auth/reserved_keys.ts";
+import { conditionOf, fencesOf } from "./fence.ts";
+import { bucketOf, type KvAbilities, type KvChange, type KvEntry, type KvStep, MAX_TTL } from "./kv.ts";
+import type { Store } from "./stores.ts";
+
+/** The interface `Kv`, as methods of a service. */
+export interface StoreMethods {
+  /** Returns what the store can do. */
+  abilities(input: void, ctx: Context): Promise<KvAbilities>;
+  /** Returns an entry. */
+  get(input: { readonly key: string }, ctx: Context): Promise<KvEntry | undefined>;
+  /** Performs all steps or none. The fences of the call are conditions, too. */
+  commit(
+    input: { readonly steps: readonly KvStep[] },
+    ctx: Context,
+  ): Promise<{ readonly revision?: number | undefined }>;
+  /** Returns the entries with a prefix. */
+  list(
+    input: { readonly prefix: string; readonly after?: string | undefined },
+    ctx: Context,
+  ): AsyncIterable<KvEntry>;
+  /**
+   * Reports the entries with a prefix, and their changes. All entries may not fit into one message, so those of a `sync`
+   * come before it, each as `part`.
+   */
+  watch(
+    input: { readonly prefix: string },
+    ctx: Context,
+  ): AsyncIterable<KvChange | { readonly type: "part"; readonly entry: KvEntry }>;
+}
+
+/** The endpoints of {@link StoreMethods}. */
+export const STORE_ENDPOINTS = {
+  abilities: "read",
+  get: "read",
+  commit: "write",
+  list: "stream",
+  watch: "stream",
+} as const;
+
+/** Returns the definitions of endpoints. Only writes are not retried. */
+export function endpointsOf(
+  handler: string,
+  members: Record<string, "read" | "write" | "stream">,
+): EndpointDefinition[] {
+  return Object.entries(members).map(([member, kind]) => ({
+    name: `${handler}.${pascalCase(member)}`,
+    member,
+    kind: kind === "stream" ? "server" : "unary",
+    idempotent: kind !== "write",
+  }));
+}
+
+/** Implements {@link StoreMethods}. The bucket of the key chooses the store; in a commit, that of the first key. */
+export function storeMethods<T extends { of(bucket: string): Store }>(stores: Resource<T>): StoreMethods {
+  const storeOf = (ctx: Context, key: string) => ctx.use(stores).of(bucketOf(key));
+  return {
+    abilities: (_, ctx) => storeOf(ctx, "").use((kv) => Promise.resolve(kv.can), ctx),
+    get(input, ctx) {
+      const key = textOf("key", input?.key);
+      checkAccess(ctx, "read", key);
+      return storeOf(ctx, key).use((kv, options) => kv.get(key, options), ctx, `get ${bucketOf(key)}`);
+    },
+    async commit(input, ctx) {
+      if (!Array.isArray(input?.steps)) throw invalid("steps must be an array");
+      const steps: KvStep[] = [
+        ...input.steps.map((step) => stepOf(step, ctx)),
+        ...fencesOf(ctx).map(conditionOf),
+      ];
+      const key = steps[0]?.key ?? "";
+      const revision = await storeOf(ctx, key).use(
+        (kv, options) => {
+          const { steps: most, maxValue } = kv.can;
+          if (steps.length <= most && steps.every(({ value }) => (value?.length ?? 0) <= maxValue)) {
+            return kv
+              .commit(steps, options);
+          }
+          throw invalid(
+            `A commit may have up to ${most} steps and fences, and a value up to ${maxValue} bytes`,
+          );
+        },
+        ctx,
+        `commit ${bucketOf(key)}`,
+      );
+      return { revision };
+    },
+    async *list(input, ctx) {
+      const prefix = textOf("prefix", input?.prefix);
+      const after = input.after === undefined ? undefined : textOf("after", input.after);
+      for await (const entry of storeOf(ctx, prefix).list(prefix, { after, call: ctx })) {
+        if (mayRead(ctx, entry.key)) yield entry;
+      }
+    },
+    async *watch(input, ctx) {
+      const prefix = textOf("prefix", input?.prefix);
+      // Without this, a stop would wait for the watches.
+      const signal = AbortSignal.any([ctx.signal, ctx.stopping]);
+      for await (const change of (await storeOf(ctx, prefix).open()).watch(prefix, { signal })) {
+        const readable = readableChange(ctx, change);
+        if (readable?.type === "sync") {
+          for (const entry of readable.entries) yield { type: "part", entry };
+          yield { type: "sync", entries: [] };
+        } else if (readable !== undefined) yield readable;
+      }
+    },
+  };
+}
+
+/** Checks `revision` and `ttl` from another process, and returns those that are set. */
+export function writeOptionsOf(
+  { revision, ttl }: Pick<KvStep, "revision" | "ttl">,
+): Pick<KvStep, "revision" | "ttl"> {
+  if (revision !== undefined && !(Number.isSafeInteger(revision) && revision >= 0)) {
+    throw invalid("revision must be a whole number from 0");
+  }
+  if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {
+    throw invalid("ttl must be above 0 ms and at most 100 years");
+  }
+  return { ...(revision === undefined ? {} : { revision }), ...(ttl === undefined ? {} : { ttl }) };
+}
+
+function stepOf(step: KvStep, ctx: Context): KvStep {
+  const key = textOf("key", step?.key);
+  if (key === "") throw invalid("key must not be empty");
+  checkAccess(ctx, "write", key);
+  return {
+    key,
+    ...(step.value === undefined ? {} : { value: bytesOf(step.value) }),
+    ...writeOptionsOf(step),
+  };
+}
+
+function bytesOf(value: unknown): Uint8Array | null {
+  if (value === null || isBytes(value)) return value;
+  try {
+    if (typeof value === "string") return fromBase64(value);
+  } catch {
+    // The error below says what is expected.
+  }
+  throw invalid("value must be bytes, in JSON as base64");
+}
+
+function textOf(name: string, value: unknown): string {
+  if (typeof value === "string" && value.length <= 1_024 && !/[\0\p{Cs}]/u.test(value)) return value;
+  throw invalid(`${name} must be a text of at most 1024 characters`);
+}
+
+/** Returns the error for an invalid input. */
+export function invalid(message: string): MuonError {
+  return new MuonError("invalid_argument", message);
+}
