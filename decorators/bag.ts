@@ -6,6 +6,7 @@
  */
 
 import type { ServiceDefinition } from "../runtime/model/definition.ts";
+import type { JobDefinition } from "../runtime/model/job.ts";
 import type { AnySchema } from "../runtime/model/schema.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
@@ -41,7 +42,7 @@ export interface SubscribeNote extends SubscribeTopicOptions {
 }
 
 /** The arguments of one decorator of a member. */
-export type MemberNote = MethodNote | SubscribeNote;
+export type MemberNote = MethodNote | SubscribeNote | { readonly as: "job" } & Omit<JobDefinition, "member">;
 
 /** The notes of one class, without those of its base classes. */
 export interface Notes {
@@ -129,7 +130,10 @@ export function ownNotes(target: object): Notes | undefined {
  */
 export function noteMember(
   args: readonly unknown[],
-  { decorator, note }: { readonly decorator: "@Method" | "@Subscribe"; readonly note: MemberNote | string },
+  { decorator, note }: {
+    readonly decorator: "@Method" | "@Subscribe" | "@Every";
+    readonly note: MemberNote | string;
+  },
 ): void {
   const place = isStandard(args[1]) ? placeOfContext(args[1]) : placeOfTarget(args);
   if (place === undefined) {

@@ -23,10 +23,12 @@ import {
   timeoutProblem,
 } from "../runtime/model/definition.ts";
 import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
+import type { JobDefinition } from "../runtime/model/job.ts";
 import { isKey, isValue } from "../runtime/model/metadata.ts";
 import { parseHttpRoute } from "../runtime/model/http_route.ts";
 import { type AnyResource, usesProblem } from "../runtime/model/resource.ts";
 import { implementationProblems, implemented } from "./implemented.ts";
+import { type Class, descriptorOf, lineage, nameOf } from "./reflect.ts";
 import { readable } from "./readable.ts";
 import { schemaProblem } from "../runtime/model/schema.ts";
 import { type MemberNote, type MethodNote, ownNotes, type ServiceNote, type SubscribeNote } from "./bag.ts";
@@ -83,9 +85,6 @@ export function definitionOf<T extends object>(target: T): ServiceDefinition<Ser
 
 /** Definitions by class. Clients cache by definition, so a class must always have the same one. */
 const DEFINITIONS = new WeakMap<Class, ServiceDefinition>();
-
-// deno-lint-ignore ban-types
-type Class = Function;
 
 /** Collects problems, so that one error lists them all. */
 class Problems {
@@ -166,12 +165,16 @@ function read(cls: Class, target: object): ServiceDefinition {
   const head = readService(service, problems);
   const endpoints: EndpointDefinition[] = [];
   const subscriptions: SubscriptionDefinition[] = [];
+  const jobs: JobDefinition[] = [];
   for (const [member, { owner, notes }] of members) {
     const at = owner === cls ? `member "${member}"` : `member "${member}" of base class ${nameOf(owner)}`;
     const seen = checkMember(target, { member, at, notes, problems });
     for (const note of notes) {
       if (note.as === "method") {
         endpoints.push(readMethod(note, { member, at, handler: head.handler, seen, problems }));
+      } else if (note.as === "job") {
+        jobs.push({ member, scheduler: note.scheduler });
+        uses.add(note.scheduler);
       } else subscriptions.push(readSubscription(note, { member, at, problems }));
     }
   }
@@ -183,20 +186,11 @@ function read(cls: Class, target: object): ServiceDefinition {
     ...head,
     endpoints,
     subscriptions,
+    ...(jobs.length === 0 ? {} : { jobs: Object.freeze(jobs) }),
     ...(interceptors.length === 0 ? {} : { interceptors: Object.freeze(interceptors) }),
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
   };
   return readable(definition === undefined ? own : implemented(definition, own));
-}
-
-/** Returns a class and its base classes, the topmost first. */
-function lineage(cls: Class): Class[] {
-  const classes: Class[] = [];
-  for (let at: unknown = cls; typeof at === "function" && at !== Function.prototype;) {
-    classes.unshift(at);
-    at = Object.getPrototypeOf(at);
-  }
-  return classes;
 }
 
 function noService(cls: Class, members: ReadonlyMap<string, Member>): TypeError {
@@ -210,7 +204,7 @@ function noService(cls: Class, members: ReadonlyMap<string, Member>): TypeError 
     );
   }
   const [member, { notes }] = first;
-  const decorator = notes[0]?.as === "subscribe" ? "@Subscribe" : "@Method";
+  const decorator = { method: "@Method", subscribe: "@Subscribe", job: "@Every" }[notes[0]!.as];
   return new TypeError(
     `Class ${
       nameOf(cls)
@@ -264,7 +258,10 @@ function checkMember(
   }
   const methods = notes.filter((note) => note.as === "method").length;
   if (methods > 1) problems.add(`${at.at} has @Method twice: keep one`);
-  if (methods > 0 && methods < notes.length) {
+  const isJob = notes.some((note) => note.as === "job");
+  if (isJob && notes.length > 1) {
+    problems.add(`${at.at} has @Every and another decorator: write a member for each`);
+  } else if (methods > 0 && methods < notes.length) {
     problems.add(
       `${at.at} has @Method and @Subscribe: write two members, one of which calls the other, since a call is ` +
         `answered and an event is not`,
@@ -284,6 +281,7 @@ function checkMember(
     problems.add(`${at.at} is a synchronous generator: write \`async *${member}(input) { … }\``);
   }
   if (tag !== "AsyncGeneratorFunction") return undefined;
+  if (isJob) problems.add(`${at.at} is a generator, but a job has no response`);
   if (topics.length > 0) {
     problems.add(
       `${at.at} is a generator, but events have no response: write \`async ${member}(event) { … }\``,
@@ -373,7 +371,7 @@ function readSubscription(note: SubscribeNote, at: At): SubscriptionDefinition {
   });
 }
 
-function readInterceptors(note: MemberNote, at: At): readonly Interceptor[] | undefined {
+function readInterceptors(note: MethodNote | SubscribeNote, at: At): readonly Interceptor[] | undefined {
   const problem = interceptorsProblem(note);
   if (problem !== undefined) at.problems.add(`${at.at}: ${problem}`);
   else if (note.interceptors !== undefined) return Object.freeze([...note.interceptors]);
@@ -423,19 +421,6 @@ function instanceOf(cls: Class, service: string): object {
       cause,
     });
   }
-}
-
-/** Finds the property descriptor of a member, so that no getter runs. */
-function descriptorOf(holder: object | null, member: string): PropertyDescriptor | undefined {
-  for (let at = holder; at !== null && at !== undefined; at = Object.getPrototypeOf(at)) {
-    const descriptor = Object.getOwnPropertyDescriptor(at, member);
-    if (descriptor !== undefined) return descriptor;
-  }
-  return undefined;
-}
-
-function nameOf(cls: Class): string {
-  return cls.name === "" ? "(anonymous)" : cls.name;
 }
 
 /** Removes undefined fields, so that the value prints short. */

@@ -9,6 +9,8 @@ export type { Db, DbCondition, DbFilter, DbQuery, DbValue } from "./db/db.ts";
 export type { Condition, Field, Query } from "./db/query.ts";
 export { type Row, type Table, table, type TableOptions } from "./db/table.ts";
 export type { Fence } from "./kv/fence.ts";
+export { Every, type EveryDecorator } from "./sync/every.ts";
+export type { EveryOptions, Tick } from "./sync/schedule.ts";
 export { lock, type LockOptions } from "./sync/lock.ts";
 export type { Lease, Lock, LockHolder, WaitOptions } from "./sync/sync.ts";
 export { kvDefinition, type KvMethods, kvService } from "./kv/service.ts";

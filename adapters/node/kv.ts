@@ -42,7 +42,9 @@ export async function openNpmKv(
   load: () => Promise<KvPackage> = () => importOptional<KvPackage>("@deno/kv"),
 ): Promise<DenoKvStore> {
   if (address === undefined) {
-    throw new TypeError("Only Deno with --unstable-kv has a default database: name a file or a URL, as in deno:./kv.db");
+    throw new TypeError(
+      "Only Deno with --unstable-kv has a default database: name a file or a URL, as in deno:./kv.db",
+    );
   }
   let openKv: KvPackage["openKv"];
   try {

@@ -23,7 +23,13 @@ export function createSystem(): System {
   return { clock: webClock, random: webRandom(), entropy: webEntropy, platform };
 }
 
+/** Deno Deploy has Deno KV. */
+const { Deno: deno } = globalThis as {
+  readonly Deno?: Partial<Record<"openKv", Platform["openDenoKv"]>> & { readonly version: unknown };
+};
+
 const platform: Platform = {
+  ...(deno?.openKv === undefined ? {} : { openDenoKv: deno.openKv }),
   runtime: "workers",
   version: "",
   hostname: "edge",

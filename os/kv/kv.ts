@@ -87,7 +87,7 @@ export interface Kv extends AsyncDisposable {
   list(prefix: string, options?: KvListOptions): AsyncIterable<KvEntry>;
   /**
    * Reports the entries whose keys begin with a prefix, and their changes, until the signal is aborted. Of several quick
-   * changes of one key, it may report only the last.
+   * changes of one key, it may report only the last; of a key that is created and deleted again, nothing.
    */
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange>;
 }

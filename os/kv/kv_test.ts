@@ -21,7 +21,10 @@ function virtual(): Time {
 }
 
 function inFile(name: string): KvSuite {
-  return { name, create: () => harnessOf({ kv: `${name}:${join(folder, `${files++}.db`)}` }, { time: manualWall() }) };
+  return {
+    name,
+    create: () => harnessOf({ kv: `${name}:${join(folder, `${files++}.db`)}` }, { time: manualWall() }),
+  };
 }
 
 function served(part: "kv" | "db"): KvSuite {

@@ -50,8 +50,13 @@ class NatsBackend implements Backend {
   scan(prefix: string): Promise<Versioned[]> {
     return this.#use("list", async (bucket) => {
       const latest = new Map<string, Versioned>();
-      for await (const entry of await bucket.history({ key: filterOf(prefix) })) {
-        latest.set(entry.key, versionedOf(entry));
+      const entries = await bucket.history({ key: filterOf(prefix) });
+      // Otherwise the list would end early without an error.
+      const unlisten = this.#nats.onDisconnect(() => entries.stop(new Error("the connection was lost")));
+      try {
+        for await (const entry of entries) latest.set(entry.key, versionedOf(entry));
+      } finally {
+        unlisten();
       }
       return [...latest.values()];
     });

@@ -128,8 +128,10 @@ export class LockStore {
     const { log, system: { clock } } = this.#context;
     for (let warned = false;; await sleep(clock, RETRY, { signal })) {
       try {
-        const grant = await this.take(claim, signal) ?? await this.#watch(claim, signal);
-        if (grant !== undefined) return grant;
+        do {
+          const grant = await this.take(claim, signal);
+          if (grant !== undefined) return grant;
+        } while (await this.#free(claim, signal));
       } catch (error) {
         signal.throwIfAborted();
         if (!isUnavailable(error)) throw error;
@@ -141,8 +143,11 @@ export class LockStore {
     }
   }
 
-  /** Tries to acquire the lock each time it becomes free. Returns `undefined` if the watch ends. */
-  async #watch(claim: Claim, signal: AbortSignal): Promise<Grant | undefined> {
+  /**
+   * Waits until the lock is free. Returns `false` if the watch ends first. Each wait needs a new watch: one that has
+   * reported a free lock may report nothing if the lock is quickly acquired and released again.
+   */
+  async #free(claim: Claim, signal: AbortSignal): Promise<boolean> {
     const key = `${LOCKS}/${claim.lock}`;
     const kv = await this.store.open();
     const done = new AbortController();
@@ -151,10 +156,9 @@ export class LockStore {
         const free = change.type === "sync"
           ? change.entries.every((entry) => entry.key !== key)
           : change.type === "delete" && change.key === key;
-        const grant = free ? await this.take(claim, signal) : undefined;
-        if (grant !== undefined) return grant;
+        if (free) return true;
       }
-      return undefined;
+      return false;
     } finally {
       done.abort();
     }

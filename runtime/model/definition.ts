@@ -9,6 +9,7 @@ import type { Endpoint, Kind, ServiceContract } from "./endpoint.ts";
 import { textOf, valueText } from "./errors.ts";
 import { fromProblem, type ReadFrom } from "./event.ts";
 import type { Interceptor } from "./interceptor.ts";
+import type { JobDefinition } from "./job.ts";
 import { type RetryPolicy, retryPolicyOf } from "./policy.ts";
 import type { ProtoFile } from "./proto_file.ts";
 import { type AnyResource, usesProblem } from "./resource.ts";
@@ -77,6 +78,8 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   readonly endpoints: readonly EndpointDefinition[];
   /** Its subscriptions. */
   readonly subscriptions: readonly SubscriptionDefinition[];
+  /** Its scheduled methods. @default {none} */
+  readonly jobs?: readonly JobDefinition[];
   /** Interceptors for the calls and streams of all endpoints, outermost first. They do not run for events. */
   readonly interceptors?: readonly Interceptor[];
   /** Resources that are opened before the service listens. */

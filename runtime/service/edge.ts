@@ -212,6 +212,9 @@ export class EdgeCore {
     for (const { definition, implementation } of services) {
       server.handle(definition, implementation);
       if (servesNothing(definition)) parts.log.warn(NOTHING_SERVED, { service: definition.name });
+      for (const { member: job } of definition.jobs ?? []) {
+        parts.log.warn("a service on the edge cannot run @Every: use a cron trigger of the platform", { job });
+      }
       for (const { topic } of definition.subscriptions) {
         parts.log.warn(
           "a service on the edge cannot handle events: handle them in a service that has a process",

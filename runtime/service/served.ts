@@ -32,9 +32,9 @@ export interface Subscribed extends Omit<SubscriptionDefinition, "member"> {
 export const NOTHING_SERVED =
   "the service has nothing to call: none of its members has @Method or @Subscribe";
 
-/** Whether a definition has neither endpoints nor subscriptions, such as that of a class without `@Method`. */
-export function servesNothing({ endpoints, subscriptions }: ServiceDefinition): boolean {
-  return endpoints.length === 0 && subscriptions.length === 0;
+/** Whether a definition has no endpoints, subscriptions or jobs, such as that of a class without `@Method`. */
+export function servesNothing({ endpoints, subscriptions, jobs = [] }: ServiceDefinition): boolean {
+  return endpoints.length === 0 && subscriptions.length === 0 && jobs.length === 0;
 }
 
 /**

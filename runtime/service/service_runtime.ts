@@ -14,6 +14,7 @@ import { checkAbilities } from "./abilities.ts";
 import type { Components } from "./components.ts";
 import { subscriptionMetrics } from "./event_stats.ts";
 import { checkGuards } from "./guards.ts";
+import { runJobs } from "./jobs.ts";
 import { MeshCore } from "./mesh.ts";
 import { type OpsOptions, scrape, unready } from "./ops.ts";
 import { Neighbour } from "./neighbours.ts";
@@ -61,6 +62,8 @@ export class Parts {
   #records: readonly ServiceRecord[] = [];
   #neighbour: Neighbour | undefined;
   readonly #stopping = new AbortController();
+  /** Resolves when the last run of a job has ended, after the stop has begun. */
+  #jobs: Promise<void> = Promise.resolve();
   #registration: Registration | undefined;
 
   /**
@@ -182,6 +185,7 @@ export class Parts {
     const register = () => this.#register(signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
     this.#ports.started();
+    this.#jobs = runJobs({ ...this.#how, mesh: this.mesh, stopping: this.#stopping.signal });
     void warnOfOtherBrokers(registry, {
       broker: broker.name,
       log: this.components.log,
@@ -223,7 +227,10 @@ export class Parts {
       const drained = this.#ports.drainCalls(signal);
       // Connected callers know by now that this node stops. If their stream ends, they retry on another node.
       this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
-      const calls = phases.do("calls finished", () => drained);
+      const calls = phases.do("calls finished", async () => {
+        await drained;
+        await until(signal, this.#jobs).catch(() => {});
+      });
       const routes = this.#ports.drainPublic(signal);
       await this.#untilHandlersDone(calls, signal);
       await Promise.all([

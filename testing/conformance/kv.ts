@@ -67,7 +67,9 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
 
     run("a commit performs all steps or none", async ({ here, there }) => {
       if (here.can.steps === 1) {
-        await assert.rejects(here.commit(["x", "y"].map((key) => ({ key, value: utf8("") }))), { status: "unimplemented" });
+        await assert.rejects(here.commit(["x", "y"].map((key) => ({ key, value: utf8("") }))), {
+          status: "unimplemented",
+        });
         return assert.equal(await there.get("x"), undefined);
       }
       const revision = await here.commit([{ key: "lock", value: utf8("me") }, {
@@ -165,7 +167,9 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       for await (const change of there.watch("w/")) {
         if (change.type === "sync") known.clear();
         if (change.type === "delete") known.delete(change.key);
-        else for (const { key, value } of change.type === "set" ? [change.entry] : change.entries) known.set(key, text(value));
+        else {for (const { key, value } of change.type === "set" ? [change.entry] : change.entries) {
+            known.set(key, text(value));
+          }}
         if ([...known].join() === "w/n,20") return;
         if (paused) continue;
         paused = true;

@@ -48,7 +48,9 @@ export class StoreUser {
   static async connect(store: Kv): Promise<StoreUser> {
     const user = new StoreUser();
     const create = (): Kv => ({
-      ...Object.fromEntries(DB_METHODS.filter((name) => name in store).map((name) => [name, (store as Db)[name].bind(store)])),
+      ...Object.fromEntries(
+        DB_METHODS.filter((name) => name in store).map((name) => [name, (store as Db)[name].bind(store)]),
+      ),
       name: store.name,
       // The outbox of a durable store is polled, which only slows the tests down.
       can: { ...store.can, durable: false },

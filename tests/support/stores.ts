@@ -37,7 +37,10 @@ export function manualWall(): Time {
 }
 
 /** Options of a mesh or service that is in memory, except for its stores. */
-export function withStore(settings: { readonly kv?: string; readonly db?: string }, system = machine): MeshOptions {
+export function withStore(
+  settings: { readonly kv?: string; readonly db?: string },
+  system = machine,
+): MeshOptions {
   return { ...inMemory(), log: SILENT, system, settings };
 }
 
@@ -52,7 +55,9 @@ export async function harnessOf(
 ): Promise<KvHarness> {
   const options = withStore(settings, time?.system);
   const meshes = [await connect(options), await connect(options)];
-  const [here, there] = await Promise.all(meshes.map((mesh) => ("db" in settings ? mesh.use(databases) : mesh.use(stores)).of("").open()));
+  const [here, there] = await Promise.all(
+    meshes.map((mesh) => ("db" in settings ? mesh.use(databases) : mesh.use(stores)).of("").open()),
+  );
   return {
     here: here!,
     there: there!,

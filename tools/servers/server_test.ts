@@ -10,7 +10,7 @@ import { startServer, withoutServer } from "./server.ts";
 import { type ServerName, SERVERS } from "./servers.ts";
 
 describe("startServer", () => {
-  for (const name of Object.keys(SERVERS) as ServerName[]) {
+  for (const name of (Object.keys(SERVERS) as ServerName[]).filter((name) => "debian" in SERVERS[name])) {
     test(`starts ${name}, kills it and starts it again`, { skip: withoutServer(name) }, async () => {
       const server = await startServer(name);
       const { port, pid, setup: { folder } } = server;

@@ -1,0 +1,72 @@
+/**
+ * `@Every`: runs a method on a schedule, on one node of the service.
+ *
+ * @module
+ */
+
+import { isStandard, noteMember } from "../../decorators/bag.ts";
+import type { InstanceSide, PublicMember } from "../../decorators/types.ts";
+import type { Context, Resource } from "../../runtime/model/context.ts";
+import { timeoutProblem } from "../../runtime/model/definition.ts";
+import { valueText } from "../../runtime/model/errors.ts";
+import { type EveryOptions, Schedule, type Tick } from "./schedule.ts";
+
+/** A decorator for scheduled methods, standard and legacy. */
+export interface EveryDecorator {
+  /** As a standard decorator. */
+  <This, V extends (tick: Tick, ctx: Context) => unknown>(
+    value: V,
+    context: ClassMethodDecoratorContext<This, V> & PublicMember,
+  ): void;
+  /** As a legacy decorator, with `experimentalDecorators`. */
+  <V extends (tick: Tick, ctx: Context) => unknown>(
+    target: InstanceSide,
+    key: string,
+    descriptor: TypedPropertyDescriptor<V>,
+  ): void;
+}
+
+/**
+ * Runs a method on a schedule, at most once for each time among all nodes that share a store. An invalid schedule fails
+ * the start of the service.
+ *
+ * @param when A cron expression, which needs the package `croner`. Or an interval of at least 100 ms, counted from 1970.
+ *
+ * @example
+ * ```ts
+ * @Every("0 3 * * *", { timezone: "Europe/Berlin" })
+ * async report({ lease }: Tick, ctx: Context) {
+ *   await ctx.use(reports).set("today", await sum(ctx), { lease });
+ * }
+ * ```
+ */
+export function Every(when: string | number, options?: EveryOptions): EveryDecorator;
+export function Every(...said: unknown[]): unknown {
+  const decorator = "@Every";
+  if (said.length > 2 || isStandard(said[1])) {
+    return noteMember(said, { decorator, note: '@Every lacks its schedule: write @Every("0 3 * * *")' });
+  }
+  const [when, options = {}] = said as [string | number, EveryOptions?];
+  const scheduler: Resource<Schedule> = {
+    name: typeof when === "number" ? `schedule every ${when} ms` : `schedule ${when}`,
+    open: (context) => new Schedule(context, { ...options, when }),
+    ready: (schedule) => schedule.ready(),
+    report: (schedule) => schedule.report(),
+  };
+  return (...args: unknown[]) =>
+    noteMember(args, { decorator, note: problemOf(when, options) ?? { as: "job", scheduler } });
+}
+
+function problemOf(when: string | number, options: EveryOptions): string | undefined {
+  if (typeof when !== "string" && !(Number.isSafeInteger(when) && when >= 100)) {
+    return `@Every needs a cron expression, or an interval of at least 100 ms: current value is ${
+      valueText(when)
+    }`;
+  }
+  const known = ["timeout", "catchUp", ...typeof when === "string" ? ["timezone"] : []];
+  const unknown = Object.keys(options).find((name) => !known.includes(name));
+  if (unknown !== undefined) {
+    return `@Every(${valueText(when)}) has no option ${unknown}; there is ${known.join(", ")}`;
+  }
+  return timeoutProblem(options.timeout);
+}

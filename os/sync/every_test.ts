@@ -1,0 +1,151 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { z } from "zod";
+import { type Context, createService, definitionOf, jsonLogger, Method, Service } from "../../mod.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { inMemory, VirtualClock } from "../../testing.ts";
+import { createVirtualSystem } from "../../testing/virtual_platform.ts";
+import { Every, type EveryOptions, kv, type Tick } from "../mod.ts";
+
+const totals = kv("totals", z.number());
+const START = Date.parse("2026-10-24T00:00:00Z");
+const HOUR = 3_600_000;
+
+/** Nodes of a service with one job. `runs` has the time of each run, in ms since the start. */
+function cluster(
+  when: string | number,
+  options: EveryOptions = {},
+  work = (_tick: Tick, _ctx: Context): unknown => undefined,
+) {
+  const clock = new VirtualClock();
+  let offset = START - clock.now();
+  clock.wall = () => clock.now() + offset;
+  const runs: number[] = [];
+  const lines: string[] = [];
+  @Service("shop")
+  class Shop {
+    @Every(when, options)
+    report(tick: Tick, ctx: Context) {
+      runs.push(tick.time - START);
+      return work(tick, ctx);
+    }
+  }
+  return {
+    clock,
+    runs,
+    lines,
+    jump: (ms: number) => offset += ms,
+    scheduler: () => definitionOf(Shop).jobs![0]!.scheduler,
+    async node() {
+      const log = jsonLogger((line) => void lines.push(line), { level: "warn" });
+      const service = createService({ ...inMemory(), log, system: createVirtualSystem({ clock }) }).handle(
+        Shop,
+      );
+      await service.start();
+      return service;
+    },
+  };
+}
+
+describe("@Every", () => {
+  test("runs once for each time on three nodes, goes on if one stops, and reports its runs", async () => {
+    const { node, clock, runs, lines, scheduler } = cluster(10_000);
+    await using a = await node();
+    await using b = await node();
+    await using _c = await node();
+    await clock.advance(25_000);
+    await a.stop();
+    await clock.advance(20_000);
+    assert.deepEqual([runs, lines], [[10_000, 20_000, 30_000, 40_000], []]);
+    const facts = JSON.stringify(await scheduler().report!(b.use(scheduler())));
+    assert.match(facts, /shop\/report.*next run \S+T00:00:50.*last run \S+T00:00:40\S+ on \S+ ok/);
+  });
+
+  test("follows the time zone, and runs once in the hour that daylight saving time repeats", async () => {
+    const { node, clock, runs, jump } = cluster("30 2 * * *", { timezone: "Europe/Berlin" });
+    await using _a = await node();
+    for (let hour = 0; hour < 52; hour++) {
+      await clock.advance(30_000);
+      jump(HOUR - 30_000);
+    }
+    assert.deepEqual(runs.map((ms) => ms / HOUR), [0.5, 24.5, 49.5]);
+  });
+
+  test("waits for a future time if a node starts in the repeated hour", async () => {
+    const { node, clock, runs, jump } = cluster("30 2 * * *", { timezone: "Europe/Berlin" });
+    jump(25.25 * HOUR);
+    await using _a = await node();
+    await clock.advance(1_000);
+    assert.deepEqual(runs, []);
+  });
+
+  test("repeats no run if the clock is set back, and makes one run for all times that it skips", async () => {
+    const { node, clock, runs, jump } = cluster(10_000);
+    await using _a = await node();
+    await clock.advance(25_000);
+    jump(-20_000);
+    await using _b = await node();
+    await clock.advance(30_000);
+    jump(100_000);
+    await clock.advance(20_000);
+    assert.deepEqual(runs, [10_000, 20_000, 30_000, 40_000, 150_000]);
+  });
+
+  test("delays a run until the previous one has ended, and a stop waits for it", async () => {
+    let active = 0;
+    const { node, clock, runs, lines } = cluster(1_000, {}, async ({ lease }, ctx) => {
+      assert.equal(++active, 1);
+      await sleep(clock, 2_500);
+      await ctx.use(totals).set("sum", active--, { lease });
+    });
+    const nodes = [await node(), await node()];
+    await clock.advance(4_000);
+    await Promise.all([...nodes.map((one) => one.stop()), clock.advance(3_000)]);
+    assert.deepEqual([runs, active, lines], [[1_000, 2_000], 0, []]);
+  });
+
+  test("logs a run that throws or hangs, fences it, and goes on", async () => {
+    let hung: [Tick, Context] | undefined;
+    const { node, clock, runs, lines } = cluster(10_000, { timeout: 2_000 }, (tick, ctx) => {
+      if (runs.length === 1) throw new Error("no paper");
+      return runs.length === 2 && new Promise(() => hung = [tick, ctx]);
+    });
+    await using a = await node();
+    await clock.advance(35_000);
+    assert.equal(runs.length, 3);
+    assert.match(lines.join(), /job failed.*no paper.*job failed.*did not finish within 2000 ms/s);
+    assert.ok(hung![1].signal.aborted);
+    await assert.rejects(a.use(totals).set("sum", 1, { lease: hung![0].lease }), { status: "aborted" });
+  });
+
+  test("makes up for times at which no node ran only with catchUp, and only once", async () => {
+    for (const catchUp of [false, true]) {
+      const { node, clock, runs } = cluster(10_000, { catchUp });
+      const first = await node();
+      await clock.advance(15_000);
+      await first.stop();
+      await clock.advance(30_000);
+      await using _second = await node();
+      await clock.advance(10_000);
+      assert.deepEqual(runs, catchUp ? [10_000, 20_000, 50_000] : [10_000, 50_000]);
+    }
+  });
+
+  test("fails the start if it is used wrongly", async () => {
+    await assert.rejects(cluster("daily").node(), /@Every\("daily"\) in the time zone UTC is invalid/);
+    await assert.rejects(cluster("0 0 30 2 *").node(), /is invalid/);
+    await assert.rejects(cluster("* * * * *", { timezone: "Mars" }).node(), /time zone Mars is invalid/);
+    await assert.rejects(cluster(5).node(), /member "report": @Every needs .* at least 100 ms/);
+    await assert.rejects(cluster(500, { timezone: "UTC" }).node(), /has no option timezone/);
+    @Service("shop")
+    class Shop {
+      @Every(500)
+      @Method()
+      both() {}
+
+      @Every(500)
+      async *stream() {}
+    }
+    assert.throws(() => definitionOf(Shop), /"both" has @Every and another.*"stream" is a generator/s);
+  });
+});

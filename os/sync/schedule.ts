@@ -1,0 +1,194 @@
+/**
+ * Schedules. Each node waits for the next time. The one that records the run in the store performs it, and holds a lock
+ * meanwhile, so that runs do not overlap.
+ *
+ * @module
+ */
+
+import { messageOf, MuonError } from "../../runtime/model/errors.ts";
+import type { Job, Scheduler } from "../../runtime/model/job.ts";
+import type { ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { StartError } from "../../runtime/system/start_error.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+import { isoTime } from "../../runtime/util/iso_time.ts";
+import { Documents } from "../kv/documents.ts";
+import { lock } from "./lock.ts";
+import { lockStore } from "./lock_store.ts";
+import type { Lease, Lock } from "./sync.ts";
+
+/** Pause while another run holds the lock or the store fails, in ms. */
+const RETRY = 1_000;
+/** Longest sleep before the wall clock is read again, in ms. It may have been set, or the machine suspended. */
+const RECHECK = 30_000;
+const running = lock("muon.jobs");
+
+/** Options of `@Every`. */
+export interface EveryOptions {
+  /** Time zone of a cron expression, such as `Europe/Berlin`. @default {"UTC"} */
+  readonly timezone?: string;
+  /** Time after which a run is aborted and loses its lease, in ms; `Infinity`: no limit. @default {3_600_000} */
+  readonly timeout?: number;
+  /** Whether to run once at the start if a time was missed since the last run. @default {false} */
+  readonly catchUp?: boolean;
+}
+
+/** The input of a scheduled method. */
+export interface Tick {
+  /** When the run was due, in ms since the epoch. */
+  readonly time: number;
+  /** The lock of this run. Pass it to writes, so that a run that was frozen cannot overwrite a later one. */
+  readonly lease: Lease;
+}
+
+/** The latest run of a job. It covers all times until `began`. */
+interface Run {
+  readonly began: number;
+  readonly node: string;
+  readonly status: string;
+}
+
+/** Returns the first time after a given one, in ms since the epoch; `Infinity`: there is none. */
+type Next = (after: number) => number;
+type ScheduleOptions = EveryOptions & { readonly when: string | number };
+
+/** The scheduler of one `@Every`. */
+export class Schedule implements Scheduler {
+  readonly #context: ResourceContext;
+  readonly #options: ScheduleOptions;
+  readonly #runs: Documents<Run>;
+  readonly #lock: Lock;
+  /** The next time of each job. Several services may inherit the same method. */
+  readonly #due = new Map<string, number>();
+  #next: Promise<Next> | undefined;
+
+  constructor(context: ResourceContext, options: ScheduleOptions) {
+    this.#context = context;
+    this.#options = options;
+    this.#runs = new Documents(context.use(lockStore).store, "muon.jobs/");
+    this.#lock = context.use(running);
+  }
+
+  /** Checks the schedule and the store. */
+  async ready(): Promise<void> {
+    await this.#parse();
+    await this.#context.use(lockStore).store.ready();
+  }
+
+  /** Reports the last and the next run of each job. */
+  report(): Promise<ResourceFact[]> {
+    return Promise.all([...this.#due].map(async ([name, due]) => {
+      const last = (await this.#runs.get(name))?.value;
+      return {
+        name,
+        value: due < Infinity ? `next run ${isoTime(due)}` : "no further run",
+        note: last === undefined
+          ? "no run yet"
+          : `last run ${isoTime(last.began)} on ${last.node}: ${last.status}`,
+      };
+    }));
+  }
+
+  async schedule(job: Job): Promise<void> {
+    const { log, system: { clock } } = this.#context;
+    const { name, stopping: signal } = job;
+    const started = clock.wall();
+    const next = await this.#parse();
+    let covered = this.#options.catchUp ? undefined : started;
+    for (let failing = false; !signal.aborted;) {
+      try {
+        covered ??= Math.min(started, (await this.#runs.get(name))?.value.began ?? started);
+        const due = next(covered);
+        this.#due.set(name, due);
+        while (clock.wall() < due) {
+          await sleep(clock, Math.min(RECHECK, Math.ceil(due - clock.wall())), { signal, background: true });
+        }
+        const began = await this.#attempt(job, due);
+        failing = false;
+        if (began !== undefined) {
+          covered = Math.max(due, Math.min(began, clock.wall()));
+          continue;
+        }
+      } catch (error) {
+        if (!failing && !signal.aborted) log.warn("a job waits for its store", { job: name, error });
+        failing = true;
+      }
+      await sleep(clock, RETRY, { signal, background: true }).catch(() => {});
+    }
+  }
+
+  #parse(): Promise<Next> {
+    return this.#next ??= parse(this.#options, this.#context.system.clock.wall());
+  }
+
+  /** Runs the job unless another node did. Returns when that run began, or `undefined` if there is none yet. */
+  async #attempt(job: Job, time: number): Promise<number | undefined> {
+    const { log, system: { clock, platform } } = this.#context;
+    const last = await untilAborted(this.#runs.get(job.name), job.stopping);
+    if (last !== undefined && last.value.began >= time) {
+      const { began, node } = last.value;
+      if (began > clock.wall() + RECHECK) {
+        log.warn("a job is skipped, because its last run is in the future; check the clocks", {
+          job: job.name,
+          began: isoTime(began),
+          node,
+        });
+      }
+      return began;
+    }
+    await using lease = await this.#lock.for(job.name).try();
+    if (lease === undefined || job.stopping.aborted) return undefined;
+    const run = {
+      began: Math.max(time, Math.floor(clock.wall())),
+      node: `${platform.hostname}:${platform.pid}`,
+      status: "started",
+    };
+    const step = this.#runs.step(job.name, run, { revision: last?.revision ?? 0 });
+    const revision = await this.#context.use(lockStore).store.use((kv, options) =>
+      kv.commit([step], options)
+    );
+    if (revision === undefined) return undefined;
+    const status = await this.#run(job, { time, lease });
+    await this.#runs.write(job.name, { ...run, status }, { revision });
+    return run.began;
+  }
+
+  async #run(job: Job, tick: Tick): Promise<string> {
+    const { clock } = this.#context.system;
+    const { timeout = 3_600_000 } = this.#options;
+    const late = new AbortController();
+    const timer = timeout === Infinity ? undefined : clock.after(timeout, () => {
+      const message = `The job ${job.name} did not finish within ${timeout} ms, the timeout of @Every`;
+      late.abort(new MuonError("deadline_exceeded", message, { id: "muon.sync" }));
+    });
+    const signal = AbortSignal.any([tick.lease.signal, late.signal]);
+    return await job.run(tick, { signal, deadline: timer && clock.now() + timeout }).finally(() =>
+      timer?.cancel()
+    );
+  }
+}
+
+async function parse({ when, timezone = "UTC" }: ScheduleOptions, now: number): Promise<Next> {
+  if (typeof when === "number") return (after) => (Math.floor(after / when) + 1) * when;
+  // Bundlers do not see an import with a variable name. Otherwise they would fail if the package is not installed.
+  const name = "croner";
+  const { Cron } = await import(name).catch((cause) => {
+    throw new StartError(`A cron expression needs the package ${name}. Run: npm install ${name}`, { cause });
+  }) as typeof import("croner");
+  try {
+    const cron = new Cron(when, { timezone });
+    const next: Next = (after) => {
+      // In the hour that daylight saving time repeats, a local time may stand for its earlier instant.
+      for (let from = after;; from += 60_000) {
+        const time = cron.nextRun(new Date(from))?.getTime() ?? Infinity;
+        if (time > after) return time;
+      }
+    };
+    if (next(now) === Infinity) throw new RangeError("it has no future time");
+    return next;
+  } catch (cause) {
+    throw new TypeError(`@Every("${when}") in the time zone ${timezone} is invalid: ${messageOf(cause)}`, {
+      cause,
+    });
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * Jobs: methods of a service that a scheduler runs. `@Every` of `@muon/muon/os` declares them.
+ *
+ * @module
+ */
+
+import type { Resource } from "./context.ts";
+
+/** One job of a service. */
+export interface JobDefinition {
+  /** Name of the method. */
+  readonly member: string;
+  /** Decides when it runs. It must also be in `uses` of the service. */
+  readonly scheduler: Resource<Scheduler>;
+}
+
+/** Decides when a job runs. */
+export interface Scheduler {
+  /** Runs the job at its times. Resolves after `stopping` is aborted and the last run has ended. */
+  schedule(job: Job): Promise<void>;
+}
+
+/** A job of a running service. */
+export interface Job {
+  /** `service/member`, the same on all nodes. */
+  readonly name: string;
+  /** Aborted when the service stops. */
+  readonly stopping: AbortSignal;
+  /**
+   * Calls the method, and logs and records its result. Does not wait for it after the signal is aborted.
+   *
+   * @param options `signal` and `deadline` of its context.
+   * @returns `ok`, or the status of its error.
+   */
+  run(
+    input: unknown,
+    options: { readonly signal: AbortSignal; readonly deadline: number | undefined },
+  ): Promise<string>;
+}

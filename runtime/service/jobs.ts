@@ -1,0 +1,72 @@
+/**
+ * Runs the jobs of a service, each run with a context and a trace of its own.
+ *
+ * @module
+ */
+
+import { MuonError } from "../model/errors.ts";
+import type { Job } from "../model/job.ts";
+import { Metadata } from "../model/metadata.ts";
+import type { SpanEnd } from "../model/span.ts";
+import { ServerCall } from "../server/server_call.ts";
+import { memberOf } from "../server/table.ts";
+import { untilAborted } from "../util/async.ts";
+import type { MeshCore } from "./mesh.ts";
+import type { Handled } from "./served.ts";
+import type { PartsOptions } from "./start_options.ts";
+
+/** Options of {@link runJobs}. */
+export interface JobsOptions extends Pick<PartsOptions, "system" | "components" | "handled"> {
+  /** Makes the calls of the jobs, and opens their resources. */
+  readonly mesh: MeshCore;
+  /** Aborted when the service stops. */
+  readonly stopping: AbortSignal;
+}
+
+/** Starts the schedulers. Resolves after the service has begun to stop and the last run has ended. */
+export async function runJobs(options: JobsOptions): Promise<void> {
+  const { handled, mesh, stopping, components: { log } } = options;
+  await Promise.all(
+    handled.flatMap((one) =>
+      (one.definition.jobs ?? []).map(async ({ member, scheduler }) => {
+        const name = `${one.definition.name}/${member}`;
+        try {
+          await mesh.use(scheduler).schedule({ name, stopping, run: runner(one, member, options) });
+        } catch (error) {
+          log.error("a job is no longer scheduled on this node", { job: name, error });
+        }
+      })
+    ),
+  );
+}
+
+function runner({ definition, implementation }: Handled, member: string, options: JobsOptions): Job["run"] {
+  const { mesh, stopping, system: { clock, entropy }, components: { log, recorder } } = options;
+  const method = memberOf(definition, implementation, member);
+  return async (input, { signal, deadline }) => {
+    const call = new ServerCall({ clock, entropy, log, stopping, outgoing: mesh }, {
+      service: definition,
+      endpoint: member,
+      kind: "unary",
+      input,
+      metadata: Metadata.EMPTY,
+      carrier: { peer: { address: "scheduler" }, signal, deadline },
+    });
+    const what = { kind: "server", service: definition.name, endpoint: member } as const;
+    const span = call.span = recorder?.samples() ? recorder.open(what, undefined) : undefined;
+    const began = clock.now();
+    const work = async () => await method(input, call);
+    let end: SpanEnd = {};
+    try {
+      await untilAborted(span?.within?.(work) ?? work(), signal);
+      call.log.debug("job done");
+    } catch (error) {
+      const { status, detail } = MuonError.from(error);
+      end = { status, detail };
+      call.log.error("job failed", { error });
+      if (span === undefined) recorder?.keep({ ...what, ...end, ms: clock.now() - began }, call.traceparent);
+    }
+    span?.end(end);
+    return end.status ?? "ok";
+  };
+}
