@@ -31,4 +31,3 @@ export function descriptorOf(holder: object | null, member: string): PropertyDes
 export function nameOf(cls: Class): string {
   return cls.name === "" ? "(anonymous)" : cls.name;
 }
-

@@ -21,23 +21,32 @@ const leader = lock("leader");
 for (const name of FAULTY) {
   const skip = name !== "sqlite" && withoutServer(name);
 
-  test(`${name}: in a silent cut of 30 s the holder gives up, and after it a waiter takes over`, { skip }, async () => {
-    await using store = await faultyStore(name);
-    await using a = await connect(withStore({ kv: store.url }));
-    await using b = await connect(withStore({ kv: store.url }));
-    const lost = await a.use(leader).acquire();
-    await b.use(leader).holder();
-    const waiting = b.use(leader).acquire();
-    {
-      using _cut = store.cut("silent");
-      await Promise.all([assert.rejects(a.use(numbers).set("late", 1), { status: "unavailable" }), sleep(15_000)]);
-      assert.ok(lost.signal.aborted);
-      await sleep(15_000);
-    }
-    await b.use(numbers).set("sum", 1, { lease: await waiting });
-    await assert.rejects(recovered(() => a.use(numbers).set("sum", 2, { lease: lost })), { status: "aborted" });
-    assert.equal(await a.use(numbers).get("late"), undefined);
-  });
+  test(
+    `${name}: in a silent cut of 30 s the holder gives up, and after it a waiter takes over`,
+    { skip },
+    async () => {
+      await using store = await faultyStore(name);
+      await using a = await connect(withStore({ kv: store.url }));
+      await using b = await connect(withStore({ kv: store.url }));
+      const lost = await a.use(leader).acquire();
+      await b.use(leader).holder();
+      const waiting = b.use(leader).acquire();
+      {
+        using _cut = store.cut("silent");
+        await Promise.all([
+          assert.rejects(a.use(numbers).set("late", 1), { status: "unavailable" }),
+          sleep(15_000),
+        ]);
+        assert.ok(lost.signal.aborted);
+        await sleep(15_000);
+      }
+      await b.use(numbers).set("sum", 1, { lease: await waiting });
+      await assert.rejects(recovered(() => a.use(numbers).set("sum", 2, { lease: lost })), {
+        status: "aborted",
+      });
+      assert.equal(await a.use(numbers).get("late"), undefined);
+    },
+  );
 
   test(`${name}: three runtimes lose no update, and a killed follower blocks nobody`, { skip }, async () => {
     await using store = await faultyStore(name);
@@ -46,7 +55,9 @@ for (const name of FAULTY) {
     const lease = await mesh.use(leader).acquire();
     await using follower = spawnOn(currentRuntime(), "tests/fixtures/lock_holder.ts", { env });
     await follower.ready(/waiting/);
-    const counters = RUNTIMES.map((runtime) => spawnOn(runtime, "tests/fixtures/counter.ts", { args: ["500"], env }));
+    const counters = RUNTIMES.map((runtime) =>
+      spawnOn(runtime, "tests/fixtures/counter.ts", { args: ["500"], env })
+    );
     for (const counter of counters) assert.equal(await counter.exited, 0, counter.stderr);
     assert.equal(await mesh.use(numbers).get("shared"), 1_500);
     assert.equal(await follower.stop("SIGKILL"), null);
@@ -54,11 +65,16 @@ for (const name of FAULTY) {
     assert.ok(await mesh.use(leader).try());
   });
 
-  test(`${name}: a full disk refuses writes, keeps what was written, and recovers`, { skip: skip || withoutNamespaces }, async () => {
+  test(`${name}: a full disk refuses writes, keeps what was written, and recovers`, {
+    skip: skip || withoutNamespaces,
+  }, async () => {
     const disk = await mkdtemp(join(tmpdir(), "muon-disk-"));
     const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/full_disk.ts", [name, disk]);
     const script = 'mount -t tmpfs -o size=80m muon "$0" && exec "$@"';
-    await using program = spawnProgram("unshare", { args: ["-m", "sh", "-c", script, disk, file, ...args], env });
+    await using program = spawnProgram("unshare", {
+      args: ["-m", "sh", "-c", script, disk, file, ...args],
+      env,
+    });
     assert.equal(await program.exited.finally(() => rmdir(disk)), 0, program.stderr);
     assert.match(program.stdout, /recovered/);
   });

@@ -52,7 +52,8 @@ for (const name of FAULTY) {
     });
     after(() => store?.[Symbol.asyncDispose]());
     const open = () => connect(withStore({ kv: store.url }));
-    const holder = () => spawnOn(currentRuntime(), "tests/fixtures/lock_holder.ts", { env: { MUON_KV: store.url } });
+    const holder = () =>
+      spawnOn(currentRuntime(), "tests/fixtures/lock_holder.ts", { env: { MUON_KV: store.url } });
 
     test("a cut of 1 s costs no lock and no watch, and a write that timed out is not sent later", async () => {
       await using service = createService(withStore({ kv: store.url })).handle(Shop);
@@ -122,14 +123,19 @@ for (const name of FAULTY) {
     test("two versions of a schema share a bucket, and a value that does not fit is an error", async () => {
       await using mesh = await open();
       const older = mesh.use(kv("orders", z.looseObject({ cents: z.number() })));
-      const newer = mesh.use(kv("orders", z.looseObject({ cents: z.number(), currency: z.string().default("EUR") })));
+      const newer = mesh.use(
+        kv("orders", z.looseObject({ cents: z.number(), currency: z.string().default("EUR") })),
+      );
       await older.set("1", { cents: 1 });
       assert.deepEqual(await newer.get("1"), { cents: 1, currency: "EUR" });
       await newer.set("1", { cents: 1, currency: "CHF" });
       await older.update("1", (order) => ({ ...order, cents: 2 }));
       assert.deepEqual(await newer.get("1"), { cents: 2, currency: "CHF" });
       const breaking = mesh.use(kv("orders", z.object({ euros: z.number() })));
-      await assert.rejects(breaking.update("1", () => ({ euros: 0 })), { status: "internal", message: /orders\/1.*euros/ });
+      await assert.rejects(breaking.update("1", () => ({ euros: 0 })), {
+        status: "internal",
+        message: /orders\/1.*euros/,
+      });
     });
 
     if (name === "sqlite") return;
@@ -138,12 +144,14 @@ for (const name of FAULTY) {
       await mesh.use(numbers).set("killed", 1);
       const reports = await watching(mesh, "killed");
       await store.server!.kill();
-      await using service = createService({ ...withStore({ kv: store.server!.url }), transport: "http" }).handle(Shop);
+      await using service = createService({ ...withStore({ kv: store.server!.url }), transport: "http" })
+        .handle(Shop);
       await Promise.all([
         service.start(),
         assert.rejects(mesh.use(leader).try(), { status: "unavailable", message: /127\.0\.0\.1/ }),
       ]);
-      const readiness = async () => (await fetch(`http://${service.address}/readyz`, { method: "HEAD" })).status;
+      const readiness = async () =>
+        (await fetch(`http://${service.address}/readyz`, { method: "HEAD" })).status;
       await service.client<Shop>("shop").ping();
       assert.equal(await readiness(), 503);
       const waiting = mesh.use(leader).acquire();
@@ -155,13 +163,19 @@ for (const name of FAULTY) {
   });
 }
 
-test("redis: writes follow a failover in which the old primary becomes a replica", { skip: withoutServer("redis") }, async () => {
+test("redis: writes follow a failover in which the old primary becomes a replica", {
+  skip: withoutServer("redis"),
+}, async () => {
   await using store = await faultyStore("redis");
   await using promoted = await startServer("redis");
   await using mesh = await connect(withStore({ kv: store.url }));
   const { revision } = await mesh.use(numbers).set("a", 1);
   const reports = await watching(mesh, "a");
-  await using old = await RedisLink.load({ address: store.server!.url, clock: (await system()).clock, log: SILENT });
+  await using old = await RedisLink.load({
+    address: store.server!.url,
+    clock: (await system()).clock,
+    log: SILENT,
+  });
   store.redirect!(promoted);
   await old.run((redis) => redis.replicaof("127.0.0.1", promoted.port));
   assert.ok((await mesh.use(numbers).set("b", 1)).revision > revision);

@@ -6,12 +6,9 @@
 import { join } from "node:path";
 import process from "node:process";
 import { DatabaseSync } from "node:sqlite";
-import { z } from "zod";
-import { connect, SILENT } from "../../mod.ts";
-import { kv } from "../../os/mod.ts";
 import { measure, settings } from "../load.ts";
+import { bucket, type Store } from "./store.ts";
 
-const Order = z.object({ id: z.string(), cents: z.number() });
 const ENTRIES = 1_000;
 const BURST = 64;
 
@@ -21,13 +18,7 @@ const { calls, directory } = settings();
 const valueOf = (n: number) => ({ id: "42", cents: n });
 let written = 0;
 
-/** Reads or writes an entry; `get` returns its value. */
-interface Store {
-  get(key: string): unknown;
-  set(key: string, value: z.infer<typeof Order>): unknown;
-}
-
-const store = how === "muon" ? await bucket() : bare();
+const store = how === "muon" ? await bucket(`sqlite:${join(directory, "kv.db")}`) : bare();
 for (let n = 0; n < ENTRIES; n++) await store.set(String(n), valueOf(n));
 await run(Math.ceil(calls / 4));
 await measure(async () => {
@@ -63,12 +54,4 @@ function bare(): Store {
     get: (key) => JSON.parse(String(get.get(key)!.value)),
     set: (key, value) => set.run(key, JSON.stringify(value)),
   };
-}
-
-async function bucket(): Promise<Store> {
-  const mesh = await connect({
-    ...{ registry: "memory", transport: "memory", broker: "memory", log: SILENT },
-    settings: { kv: `sqlite:${join(directory, "kv.db")}` },
-  });
-  return mesh.use(kv("orders", Order));
 }

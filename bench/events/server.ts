@@ -7,4 +7,4 @@ import process from "node:process";
 import { startServer } from "../../tools/servers/server.ts";
 import { serve } from "../load.ts";
 
-serve((await startServer(process.argv[2] as "nats" | "redis")).address);
+serve((await startServer(process.argv[2] as "nats" | "redis" | "postgres")).address);

@@ -60,7 +60,6 @@ export const databases: Resource<Databases> = {
   name: "db",
   open: (context) => new Databases(context),
   ready: (all) => all.of("").ready(),
-  report: (all) => [{ name: "store", value: all.of("").url }],
 };
 
 /** @throws {MuonError} `unimplemented`, if the store cannot search. */

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { connect, type Context, createService, Method, Service } from "../../mod.ts";
+import { connect, type Context, createService, Method, Service, system } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import type { Recent } from "../../runtime/model/span.ts";
+import { PROOF, UserKey } from "../../runtime/system/user_key.ts";
 import { VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { withStore } from "../../tests/support/stores.ts";
@@ -100,12 +101,15 @@ describe("a table", () => {
         await ctx.use(orders).count();
       }
     }
-    await using service = createService({ ...withStore({ kv: "memory:" }), uses: [orders] }).handle(Shop);
+    await using service = createService({ ...withStore({ kv: "memory:" }), id: "1", uses: [orders] }).handle(
+      Shop,
+    );
     await service.start();
     const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
     await service.client<Shop>("shop").place(undefined, { metadata: { traceparent } });
+    const proof = await new UserKey(await system()).proofFor("shop-1");
     const [recent] = await Array.fromAsync(
-      service.call<Recent>("shop", "Debug.Recent", {}, { credentials: service.use(osCredentials) }),
+      service.call<Recent>("shop", "Debug.Recent", {}, { metadata: { [PROOF]: proof } }),
     );
     const handler = recent!.spans.find(({ kind }) => kind === "server");
     assert.deepEqual(

@@ -22,6 +22,7 @@ import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { orderPlaced } from "../../tests/fixtures/orders.ts";
 import { event } from "../event/waiting_event.ts";
 import { kv } from "./bucket.ts";
+import { stores } from "./stores.ts";
 
 const Order = z.object({ cents: z.number(), note: z.string().default("") });
 const orders = kv("orders", Order);
@@ -111,18 +112,18 @@ describe("a bucket", () => {
     const folder = await mkdtemp(join(tmpdir(), "muon-kv-"));
     try {
       const kvUrl = `sqlite:${join(folder, "kv.db")}`;
-      await using seller = spawnOn(currentRuntime(), "tests/fixtures/seller.ts", {
-        args: ["of the dead"],
-        env: { MUON_KV: kvUrl },
-      });
-      await seller.ready(/committed, and not published/);
-      await seller.stop("SIGKILL");
       const heard = Promise.withResolvers<string>();
       using _alive = keepAlive();
       await using service = createService({
         ...{ ...inMemory(), log: SILENT, name: "listener", uses: [orders], settings: { kv: kvUrl } },
       }).subscribe(orderPlaced, ({ id }) => heard.resolve(id), { queue: "q" });
       await service.start();
+      await using seller = spawnOn(currentRuntime(), "tests/fixtures/seller.ts", {
+        args: ["of the dead"],
+        env: { MUON_KV: kvUrl },
+      });
+      await Promise.race([seller.ready(/committed, and not published/), heard.promise]);
+      await seller.stop("SIGKILL");
       assert.equal(await heard.promise, "of the dead");
     } finally {
       await rm(folder, { recursive: true, force: true });
@@ -197,6 +198,17 @@ describe("--kv", () => {
     } finally {
       await rm(folder, { recursive: true, force: true });
     }
+  });
+
+  test("takes several servers in a URL, and the schemes that providers use", async () => {
+    await using mesh = await open({
+      settings: { kv: "etcd://a:2379,b:2379,x=rediss://r,y=postgresql://p/db" },
+    });
+    assert.deepEqual(["", "x", "y"].map((bucket) => mesh.use(stores).urlOf(bucket)), [
+      "etcd://a:2379,b:2379",
+      "redis:rediss://r",
+      "postgres://p/db",
+    ]);
   });
 
   test("ends the start of a service if it names no store", async () => {

@@ -55,19 +55,22 @@ interface Commit extends PromiseWithResolvers<number | undefined>, KvOptions {
 export class PostgresKv implements Db {
   readonly name = "postgres";
   readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20 };
-  readonly #link: PostgresLink;
+  readonly #reader: PostgresLink;
+  /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
+  readonly #writer: PostgresLink;
   readonly #watches: Watches;
   readonly #waiting = new Set<Commit>();
   readonly #indexing = new Map<string, Promise<void>>();
   #writing = false;
 
-  constructor(link: PostgresLink, clock: Clock) {
-    this.#link = link;
+  constructor({ reader, writer }: Record<"reader" | "writer", PostgresLink>, clock: Clock) {
+    this.#reader = reader;
+    this.#writer = writer;
     this.#watches = new Watches(clock);
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const [row] = await this.#link.run(
+    const [row] = await this.#reader.run(
       (sql) => sql.unsafe<Row[]>(`${SELECT} AND key = $1`, [key], { prepare: true }),
       options,
     );
@@ -94,7 +97,7 @@ export class PostgresKv implements Db {
   async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT ${PAGE}`;
     for (let from = after;;) {
-      const rows = await this.#link.run(
+      const rows = await this.#reader.run(
         (sql) => sql.unsafe<Row[]>(query, [from, prefix, prefix + LAST], { prepare: true }),
         { signal },
       );
@@ -110,14 +113,14 @@ export class PostgresKv implements Db {
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     const { sql: rest, parameters } = searchSql(DIALECT, query);
-    return (await this.#link.run((sql) => sql.unsafe<Row[]>(`${SELECT} AND ${rest}`, parameters), options))
+    return (await this.#reader.run((sql) => sql.unsafe<Row[]>(`${SELECT} AND ${rest}`, parameters), options))
       .map(entryOf);
   }
 
   async count({ table, where }: DbFilter, options?: KvOptions): Promise<number> {
     const { sql: rest, parameters } = searchSql(DIALECT, { table, where });
     const query = `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${rest}`;
-    return Number((await this.#link.run((sql) => sql.unsafe(query, parameters), options))[0]!.count);
+    return Number((await this.#reader.run((sql) => sql.unsafe(query, parameters), options))[0]!.count);
   }
 
   index(table: string, field: string): Promise<void> {
@@ -130,18 +133,18 @@ export class PostgresKv implements Db {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    await this.#link[Symbol.asyncDispose]();
+    await Promise.all([this.#reader, this.#writer].map((link) => link[Symbol.asyncDispose]()));
   }
 
   async #index(table: string, field: string): Promise<void> {
     const definition = `ON muon_kv(${columnsOf(DIALECT, field).join()}, key) WHERE ${inTable(table)}`;
     // A name may have only 63 bytes.
-    const [missing] = await this.#link.run((sql) =>
+    const [missing] = await this.#reader.run((sql) =>
       sql`SELECT name FROM concat('muon_kv_', md5(${`${table}/${field}`}::text)) AS name WHERE to_regclass(name) IS NULL`
     );
     if (missing === undefined) return;
     const create = `${SCHEMA_LOCK}; CREATE INDEX IF NOT EXISTS ${missing.name} ${definition}`;
-    await this.#link.run((sql) => sql.unsafe(create), { timeout: INDEXING });
+    await this.#reader.run((sql) => sql.unsafe(create), { timeout: INDEXING });
   }
 
   /** The server performs one transaction at a time. Commits that arrive meanwhile share the next one, and its fsync. */
@@ -162,7 +165,7 @@ export class PostgresKv implements Db {
 
   async #send(batch: readonly Commit[]): Promise<void> {
     try {
-      await this.#link.run(async (sql) => {
+      await this.#writer.run(async (sql) => {
         const wanted = batch.filter(({ signal }) => !signal?.aborted);
         const rows = await sql`SELECT muon_kv_commit(${`[${
           wanted.map(({ json }) => json).join()
@@ -182,14 +185,14 @@ export class PostgresKv implements Db {
 
   async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
     const own = bucketOf(prefix);
-    using _listening = this.#link.onChange((bucket = own) =>
+    using _listening = this.#reader.onChange((bucket = own) =>
       (own === "" || bucket === own) && session.wake()
     );
     let seen: Head | undefined;
     for (;;) {
       const parameters = [prefix, prefix + LAST, seen?.latest ?? 0];
-      const rows: readonly (Head & Row)[] = await this.#link.run(async (sql) => {
-        await this.#link.listen();
+      const rows: readonly (Head & Row)[] = await this.#reader.run(async (sql) => {
+        await this.#reader.listen();
         return await sql.unsafe<(Head & Row)[]>(CHANGES, parameters, { prepare: true });
       }, session);
       const head = rows[0]!;
@@ -218,6 +221,11 @@ function entryOf({ key, value, revision }: Row): KvEntry {
 export default definePlugin({
   kind: "kv",
   name: "postgres",
-  create: async ({ address, tls, system: { clock } }) =>
-    new PostgresKv(await PostgresLink.load({ address, tls, clock }), clock),
+  async create({ address, tls, system: { clock } }) {
+    const reader = await PostgresLink.load({ address, tls, clock });
+    return new PostgresKv({
+      reader,
+      writer: await PostgresLink.load({ address, tls, clock, connections: 1 }),
+    }, clock);
+  },
 });

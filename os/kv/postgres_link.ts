@@ -27,6 +27,8 @@ export interface PostgresOptions {
   readonly address?: string | undefined;
   /** Certificates for `sslmode=verify-full`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
+  /** Maximum number of connections. @default {`max` in the address, else 3} */
+  readonly connections?: number;
   /** Clock. */
   readonly clock: Clock;
 }
@@ -42,23 +44,23 @@ export interface RunOptions extends KvOptions {
 interface Pool {
   readonly sql: Sql;
   /** Resolves when the tables exist. */
-  prepared?: Promise<void>;
+  prepared?: Promise<void> | undefined;
   listening?: Promise<unknown>;
 }
 
 /** A pool of connections. It is replaced after a connection fails, so that no query waits in it for the server. */
 export class PostgresLink implements AsyncDisposable {
-  readonly #connect: () => Sql;
+  readonly #connect: (onclose: () => void) => Sql;
   readonly #server: string;
   readonly #clock: Clock;
   readonly #listeners = new Set<(bucket?: string) => void>();
   #pool: Pool | undefined;
   #closed = false;
 
-  private constructor(connect: () => Sql, clock: Clock) {
+  private constructor(connect: (onclose: () => void) => Sql, clock: Clock) {
     this.#connect = connect;
     this.#clock = clock;
-    this.#pool = { sql: connect() };
+    this.#pool = this.#open();
     const { host, port } = this.#pool.sql.options;
     this.#server = `PostgreSQL at ${host[0]}:${port[0]}`;
   }
@@ -69,7 +71,7 @@ export class PostgresLink implements AsyncDisposable {
    * @throws {StartError} If the package is not installed.
    * @throws {TypeError} If the address is invalid.
    */
-  static async load({ address = "", tls, clock }: PostgresOptions): Promise<PostgresLink> {
+  static async load({ address = "", tls, clock, connections }: PostgresOptions): Promise<PostgresLink> {
     // Bundlers do not see an import with a variable name. Otherwise they would fail if the package is not installed.
     const name = "postgres";
     const { default: postgres } = await import(name).catch((cause) => {
@@ -78,7 +80,7 @@ export class PostgresLink implements AsyncDisposable {
     const url = /^postgres(ql)?:\/\//.test(address) ? address : `postgres://${address}`;
     const query = new URLSearchParams(url.split("?")[1]);
     const options = {
-      max: Number(query.get("max")) || 4,
+      max: connections ?? (Number(query.get("max")) || 3),
       idle_timeout: 30,
       connect_timeout: PATIENCE / 1_000,
       backoff: () => RETRY / 1_000,
@@ -90,7 +92,7 @@ export class PostgresLink implements AsyncDisposable {
         : {}),
     };
     try {
-      return new PostgresLink(() => postgres(url, options), clock);
+      return new PostgresLink((onclose) => postgres(url, { ...options, onclose }), clock);
     } catch {
       // The error of the package may have the password.
       throw new TypeError(
@@ -113,7 +115,7 @@ export class PostgresLink implements AsyncDisposable {
       if (this.#closed) {
         throw new MuonError("canceled", `The connection to ${this.#server} is closed`, { id: "muon.kv" });
       }
-      const pool = this.#pool ??= { sql: this.#connect() };
+      const pool = this.#pool ??= this.#open();
       let sent = false;
       try {
         await untilAborted(pool.prepared ??= this.#guard(pool, prepare(pool.sql), PATIENCE), signal);
@@ -153,6 +155,12 @@ export class PostgresLink implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;
     if (this.#pool !== undefined) await this.#drop(this.#pool);
+  }
+
+  /** The package keeps a query while it reconnects. That query must be the check, not a write that may time out. */
+  #open(): Pool {
+    const pool: Pool = { sql: this.#connect(() => pool.prepared = undefined) };
+    return pool;
   }
 
   #notify(bucket?: string): void {

@@ -304,5 +304,4 @@ export const stores: Resource<Stores> = {
   name: "kv",
   open: (context) => new Stores(context),
   ready: (all) => all.of("").ready(),
-  report: (all) => [{ name: "store", value: all.of("").url }],
 };

@@ -20,6 +20,7 @@ function cluster(
   const clock = new VirtualClock();
   let offset = START - clock.now();
   clock.wall = () => clock.now() + offset;
+  const system = createVirtualSystem({ clock });
   const runs: number[] = [];
   const lines: string[] = [];
   @Service("shop")
@@ -38,7 +39,7 @@ function cluster(
     scheduler: () => definitionOf(Shop).jobs![0]!.scheduler,
     async node() {
       const log = jsonLogger((line) => void lines.push(line), { level: "warn" });
-      const service = createService({ ...inMemory(), log, system: createVirtualSystem({ clock }) }).handle(
+      const service = createService({ ...inMemory(), log, system }).handle(
         Shop,
       );
       await service.start();

@@ -124,6 +124,19 @@ describe("a lock", () => {
     assert.equal(await mesh.use(nightly).holder(), undefined);
   });
 
+  test("reports its holders, and those of its keys", async () => {
+    await using mesh = await connect(world().options);
+    const opened = mesh.use(nightly);
+    assert.deepEqual(await nightly.report!(opened), [{ name: "holder", value: "nobody" }]);
+    await Promise.all([opened, opened.for("42"), mesh.use(lock("nightly2"))].map((one) => one.acquire()));
+    const { node } = (await opened.holder())!;
+    const facts = await nightly.report!(opened);
+    assert.deepEqual(facts.map(({ name, value }) => [name, value]), [["holder", node], [
+      "holder of 42",
+      node,
+    ]]);
+  });
+
   test("refuses to protect a bucket in another store", async () => {
     const { plugins } = faulty(() => {});
     await using mesh = await connect({

@@ -101,7 +101,7 @@ export class Schedule implements Scheduler {
         const due = next(covered);
         this.#due.set(name, due);
         while (clock.wall() < due) {
-          await sleep(clock, Math.min(RECHECK, Math.ceil(due - clock.wall())), { signal, background: true });
+          await sleep(clock, Math.min(RECHECK, Math.ceil(due - clock.wall())), { signal });
         }
         const began = await this.#attempt(job, due);
         failing = false;
@@ -113,7 +113,7 @@ export class Schedule implements Scheduler {
         if (!failing && !signal.aborted) log.warn("a job waits for its store", { job: name, error });
         failing = true;
       }
-      await sleep(clock, RETRY, { signal, background: true }).catch(() => {});
+      await sleep(clock, RETRY, { signal }).catch(() => {});
     }
   }
 

@@ -213,7 +213,9 @@ export class EdgeCore {
       server.handle(definition, implementation);
       if (servesNothing(definition)) parts.log.warn(NOTHING_SERVED, { service: definition.name });
       for (const { member: job } of definition.jobs ?? []) {
-        parts.log.warn("a service on the edge cannot run @Every: use a cron trigger of the platform", { job });
+        parts.log.warn("a service on the edge cannot run @Every: use a cron trigger of the platform", {
+          job,
+        });
       }
       for (const { topic } of definition.subscriptions) {
         parts.log.warn(

@@ -69,7 +69,9 @@ export async function faultyStore(name: typeof FAULTY[number]): Promise<FaultySt
     },
     redirect: (other) => void (port = other.port),
     async backup() {
-      const restore = await stopped(() => copy(join(server.setup.folder, name === "redis" ? "appendonlydir" : "data")));
+      const restore = await stopped(() =>
+        copy(join(server.setup.folder, name === "redis" ? "appendonlydir" : "data"))
+      );
       return () => stopped(restore);
     },
     async [Symbol.asyncDispose]() {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type MeshOptions, SILENT, system } from "../../mod.ts";
 import { databases } from "../../os/db/databases.ts";
@@ -12,6 +13,8 @@ import type { System } from "../../runtime/system/platform.ts";
 import { inMemory } from "../../testing.ts";
 import { type KvHarness, type KvSuite, testKv } from "../../testing/conformance/kv.ts";
 import { testLock } from "../../testing/conformance/lock.ts";
+import { type Server, startServer, withoutServer } from "../../tools/servers/server.ts";
+import type { ServerName } from "../../tools/servers/servers.ts";
 
 const machine = await system();
 
@@ -69,9 +72,37 @@ export async function harnessOf(
 }
 
 /** Deletes all entries, for a server that several tests use. */
-export async function emptied(harness: KvHarness): Promise<KvHarness> {
+async function emptied(harness: KvHarness): Promise<KvHarness> {
   const { here } = harness;
   const steps = await Array.fromAsync(here.list(""), ({ key }) => ({ key, value: null }));
   while (steps.length > 0) await here.commit(steps.splice(0, here.can.steps));
   return harness;
+}
+
+/** Starts each server when a test of this file first needs it, and stops all after the last test. */
+export function sharedServers(): {
+  serverOf(name: ServerName): Promise<Server>;
+  suiteOf(name: ServerName): KvSuite;
+} {
+  const servers = new Map<ServerName, Server>();
+  after(() => Promise.all([...servers.values()].map((server) => server[Symbol.asyncDispose]())));
+  async function serverOf(name: ServerName): Promise<Server> {
+    // With a short election, the shortest lease is one second.
+    const args = name === "etcd" ? ["--heartbeat-interval=10", "--election-timeout=50"] : [];
+    if (!servers.has(name)) servers.set(name, await startServer(name, { args }));
+    return servers.get(name)!;
+  }
+  function suiteOf(name: ServerName): KvSuite {
+    const expiresItself = name !== "nats" && name !== "consul";
+    return {
+      name,
+      skip: withoutServer(name),
+      ttl: expiresItself ? 500 : 1,
+      async create() {
+        const kv = (await serverOf(name)).url.replace(/^http/, name);
+        return await emptied(await harnessOf({ kv }, expiresItself ? {} : { time: manualWall() }));
+      },
+    };
+  }
+  return { serverOf, suiteOf };
 }
