@@ -19,7 +19,7 @@ import { openRegistry } from "./runtime/service/part_factory.ts";
 import { PluginCatalog } from "./runtime/config/plugin_catalog.ts";
 import type { Service } from "./runtime/service/service.ts";
 import type { ServiceRecord } from "./runtime/model/record.ts";
-import { loggerFor } from "./runtime/system/log.ts";
+import { type Logger, loggerFor } from "./runtime/system/log.ts";
 import type { System } from "./runtime/system/platform.ts";
 
 /** Options that override the command line. `undefined` restores the default. */
@@ -51,6 +51,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   readonly system: System;
   /** Returns a setting of resources, such as `kv`; `undefined` if it is not set. */
   setting(name: string): string | undefined;
+  /** Writes to stderr, with the level and format that the flags set. */
+  readonly log: Logger;
   /** Opens the registry, once. It loads nothing that calls. */
   registry(): Promise<Registry>;
   /** Opens a mesh, once. */
@@ -175,6 +177,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     options,
     tlsEnabled: settings.tls.enabled,
     notes: settings.notes,
+    log: loggerFor(system, { log: options.log, level: options.logLevel, format: options.logFormat }),
     system,
     setting: (name) => settings.resources.setting(name)?.value,
     registry: () =>
@@ -199,7 +202,7 @@ export async function readCommandLine<const F extends OwnFlags>(
         interval: options.registerInterval ?? SERVICE_DEFAULTS.registerInterval,
         clock: system.clock,
         random: system.random,
-        log: loggerFor(system, { log: options.log, level: options.logLevel, format: options.logFormat }),
+        log: line.log,
       });
       await registration.start();
       return { [Symbol.asyncDispose]: () => registration.stop(AbortSignal.abort()) };
@@ -238,6 +241,8 @@ export { type CachedRegistry, createCachedRegistry } from "./runtime/registry/ca
 export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "./runtime/model/span.ts";
 export type { Description, Health, Stats } from "./runtime/server/debug.ts";
 export { formatDecision } from "./runtime/selector/decision.ts";
+export type { LetterList } from "./runtime/model/event.ts";
+export { listLetters, redriveLetters } from "./runtime/service/dead_letters.ts";
 export { listenTls } from "./runtime/service/tls.ts";
 export { type Clock, sleep } from "./runtime/system/clock.ts";
 export { StartError } from "./runtime/system/start_error.ts";

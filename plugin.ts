@@ -29,7 +29,13 @@ export type { OwnFlag, OwnFlags, OwnFlagValues } from "./runtime/model/custom_fl
 export type { MeshTls } from "./runtime/config/options.ts";
 
 // Registries, and the records that they hold.
-export type { ExpiredRecords, Registry, RegistryEvent, WatchOptions } from "./runtime/registry/registry.ts";
+export type {
+  ExpiredRecords,
+  RegisterOptions,
+  Registry,
+  RegistryEvent,
+  WatchOptions,
+} from "./runtime/registry/registry.ts";
 export {
   createPolledRegistry,
   type PolledBackend,

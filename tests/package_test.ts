@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { access, copyFile, cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { access, cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -14,6 +14,7 @@ import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { binaryOf, currentRuntime, ROOT, testCommand } from "../tools/runtimes.ts";
 import { spawnOn, spawnProgram } from "./processes.ts";
+import { packMuon } from "./support/package.ts";
 
 const exec = promisify(execFile);
 const runtime = currentRuntime();
@@ -34,16 +35,7 @@ let app: string;
 
 before(async () => {
   folder = await mkdtemp(join(tmpdir(), "muon-package-"));
-  const home = join(folder, "package");
-  await mkdir(home);
-  for (const file of ["package.json", "README.md", "LICENSE", "CHANGELOG.md"]) {
-    await copyFile(join(ROOT, file), join(home, file));
-  }
-  await cp(join(ROOT, "docs"), join(home, "docs"), { recursive: true });
-  await using build = spawnOn("deno", "tools/build.ts", { args: [join(home, "dist")] });
-  assert.equal(await build.exited, 0, build.stdout);
-  await exec("npm", ["pack", "--ignore-scripts", "--pack-destination", folder], { cwd: home });
-  const tarball = (await readdir(folder)).find((name) => name.endsWith(".tgz"))!;
+  const tarball = await packMuon(folder);
 
   app = join(folder, "app");
   await cp(APP, app, { recursive: true });

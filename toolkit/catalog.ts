@@ -40,6 +40,8 @@ export class Catalog implements AsyncDisposable {
   /**
    * Opens a catalog. Resolves when the services are known.
    *
+   * @throws {MuonError} If the registry cannot be read.
+   *
    * @example
    * ```ts
    * await using catalog = await Catalog.open({ mesh, clock });
@@ -49,7 +51,12 @@ export class Catalog implements AsyncDisposable {
   static async open(options: CatalogOptions): Promise<Catalog> {
     const catalog = new Catalog(options);
     catalog.#watching = catalog.#watch();
-    await catalog.#ready.promise;
+    try {
+      await catalog.#ready.promise;
+    } catch (error) {
+      await catalog[Symbol.asyncDispose]();
+      throw error;
+    }
     return catalog;
   }
 
@@ -115,8 +122,9 @@ export class Catalog implements AsyncDisposable {
           } else this.#apply(event);
           this.#options.changed?.(this);
         }
-      } catch {
-        // The registry is away. What is known stays.
+      } catch (error) {
+        // This only fails the start. Later, the known services stay while the registry is away.
+        this.#ready.reject(error);
       }
       await sleep(clock, RETRY, { signal }).catch(() => {});
     }

@@ -371,7 +371,7 @@ function bareAnswer({ status, headers, body }: Response): BareAnswer {
 function hostOf({ headers, url }: GuardedRequest): URL | undefined {
   // With HTTP/2, Deno has it in the URL alone.
   const host = headers.get("host") ?? new URL(url).host;
-  return /^[\w.:[\]-]+$/.test(host) && URL.canParse(`http://${host}`) ? new URL(`http://${host}`) : undefined;
+  return /^[\w.:[\]-]+$/.test(host) ? URL.parse(`http://${host}`) ?? undefined : undefined;
 }
 
 /** Compares secrets in a time that says nothing about them. */

@@ -32,6 +32,16 @@ const STEPS = [
   "runtime/registry/file/file.js",
 ];
 
+/** What `muon call` loads in addition. Most other commands load the same. */
+const CALL = [
+  "toolkit/cli/commands/call.js",
+  "runtime/service/connect.js",
+  "runtime/broker/sqlite/sqlite.js",
+  "runtime/transport/ws/ws.js",
+  "runtime/transport/http/http.js",
+  "runtime/transport/mucp/mucp.js",
+];
+
 /** What programs load at their start: a service with the defaults, one on the edge, one with plugins. */
 const STARTS = [
   [
@@ -82,7 +92,7 @@ async function putTogether(): Promise<void> {
     }
     for (const [at, outdir] of [out, join(out, PROGRAMS)].entries()) {
       const { folder, metafile, entryPoints } = bundles[at]!;
-      const starts = at === 0 ? STARTS : entryPoints.map((file) => [file]);
+      const starts = at === 0 ? STARTS : [...entryPoints.map((file) => [file]), CALL];
       await mergeChunks({ folder, from: out, metafile }, starts, {
         ...SHARED,
         absWorkingDir: folder,

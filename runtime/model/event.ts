@@ -55,3 +55,29 @@ export function fromProblem(from: unknown): string | undefined {
     typeof from === "object" ? JSON.stringify(from) : textOf(from)
   }`;
 }
+
+/** A dead letter, as tools show it. */
+export interface ListedLetter {
+  /** Id of the event. */
+  readonly id: string;
+  /** Its topic. */
+  readonly topic: string;
+  /** The queue; empty if there is none. */
+  readonly queue: string;
+  /** Why the last attempt failed. */
+  readonly reason: string;
+  /** Number of attempts. */
+  readonly attempts: number;
+  /** When it became a dead letter, in ms since the epoch. */
+  readonly time: number;
+  /** The beginning of the event as text, or its size. */
+  readonly event: string;
+}
+
+/** Response of `Debug.Letters`. */
+export interface LetterList {
+  /** The latest dead letters, oldest first. */
+  readonly latest: readonly ListedLetter[];
+  /** The number of all dead letters, by topic. */
+  readonly topics: readonly { readonly topic: string; readonly count: number }[];
+}

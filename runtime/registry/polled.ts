@@ -13,7 +13,7 @@ import { mergeRecords } from "../model/record_set.ts";
 import type { ServiceRecord } from "../model/record.ts";
 import { RecordHub } from "./hub.ts";
 import { checkDeregistration, checkRegistration } from "./registration.ts";
-import type { ExpiredRecords, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
+import type { ExpiredRecords, RegisterOptions, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 
 /** Delay between a change that the backend reports and the next read, in ms, so that one read serves many. */
 const GATHER = 25;
@@ -43,7 +43,7 @@ export interface PolledBackend {
   /** The expired records of a service at the last read, as {@link Registry.expired}. */
   expired?(service: string): ExpiredRecords | undefined;
   /** Writes the record's nodes, which stay alive for `ttl` ms. */
-  put(record: ServiceRecord, ttl: number): Promise<void>;
+  put(record: ServiceRecord, ttl: number, options?: Pick<RegisterOptions, "detached">): Promise<void>;
   /** Keeps the record's nodes alive for `ttl` ms from now, as {@link Registry.renew}. @default {`put` is called again} */
   renew?(record: ServiceRecord, ttl: number): Promise<boolean>;
   /** Removes the record's nodes. */
@@ -126,9 +126,9 @@ class PolledRegistry implements Registry {
     return this.#backend.expired?.(service);
   }
 
-  async register(service: ServiceRecord, { ttl }: { readonly ttl: number }): Promise<void> {
+  async register(service: ServiceRecord, { ttl, detached = false }: RegisterOptions): Promise<void> {
     this.#open("register");
-    await this.#backend.put(checkRegistration(service, ttl), ttl);
+    await this.#backend.put(checkRegistration(service, ttl), ttl, { detached });
     if (this.#watched) await this.#tick();
   }
 

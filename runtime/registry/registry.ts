@@ -11,6 +11,14 @@ export type RegistryEvent =
   | { readonly type: "sync"; readonly services: readonly ServiceRecord[] }
   | { readonly type: "create" | "update" | "delete"; readonly service: ServiceRecord };
 
+/** Options of {@link Registry.register}. */
+export interface RegisterOptions {
+  /** How long the record lives unless it is renewed, in ms. */
+  readonly ttl: number;
+  /** Whether the nodes run in another process, so that the end of this one should not remove them. @default {false} */
+  readonly detached?: boolean;
+}
+
 /** Records that a registry does not return, because they were not renewed in time. */
 export interface ExpiredRecords {
   /** How many there are. */
@@ -51,7 +59,7 @@ export interface Registry extends AsyncDisposable {
   /**
    * Adds the record's nodes, or replaces them, for `ttl` milliseconds. A record that has not changed makes no event.
    */
-  register(service: ServiceRecord, options: { readonly ttl: number }): Promise<void>;
+  register(service: ServiceRecord, options: RegisterOptions): Promise<void>;
   /**
    * Keeps the nodes of a registered record alive for another `ttl` milliseconds. It makes no event, and should cost
    * nothing in the processes that watch.

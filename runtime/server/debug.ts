@@ -1,6 +1,6 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
- * `Debug.Explain` and `Debug.Resources`.
+ * `Debug.Explain`, `Debug.Resources`, `Debug.Letters` and `Debug.Redrive`.
  *
  * @module
  */
@@ -9,6 +9,7 @@ import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/defi
 import { describeEndpoint, type EndpointDescription } from "../model/description.ts";
 import type { Context } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
+import type { LetterList } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema.ts";
 import type { Decision } from "../model/selection.ts";
@@ -53,6 +54,10 @@ export interface DebugRecords {
   recent(request: RecentRequest, signal: AbortSignal): AsyncIterable<Recent>;
   /** Returns how a node for a call would be picked now. */
   explain(request: ExplainRequest): Promise<Decision>;
+  /** Lists the dead letters that this process keeps. */
+  letters(): Promise<LetterList>;
+  /** Delivers those of one event again, or `all`. Returns their number. */
+  redrive(id: string): Promise<number>;
   /** Returns the state of the resources that a service uses. */
   resources(service: ServiceDefinition): Promise<readonly ResourceReport[]>;
 }
@@ -172,6 +177,13 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Explain: async (input, context) => {
       const records = await recordsFor(context, { service, info });
       return await records.explain(explainRequest(input));
+    },
+    Letters: async (_, context) => await (await recordsFor(context, { service, info })).letters(),
+    Redrive: async (input, context) => {
+      const records = await recordsFor(context, { service, info });
+      const { id } = (input ?? {}) as { readonly id?: unknown };
+      if (typeof id === "string") return { again: await records.redrive(id) };
+      throw new MuonError("invalid_argument", 'Debug.Redrive takes { "id" }: the id of an event, or "all"');
     },
     Resources: async (_, context) => {
       const records = await recordsFor(context, { service, info });

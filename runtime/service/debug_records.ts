@@ -1,18 +1,21 @@
 /**
- * What `Debug.Recent`, `Debug.Explain` and `Debug.Resources` return, and who may see it.
+ * The `Debug` endpoints that only some callers may use: `Recent`, `Explain`, `Resources`, `Letters` and `Redrive`.
  *
  * @module
  */
 
+import type { DeadLetters } from "../broker/broker.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
+import type { LetterList } from "../model/event.ts";
 import type { AnyResource, ResourceReport } from "../model/resource.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { DebugRecords } from "../server/debug.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
+import { listLetters, redriveLetters } from "./dead_letters.ts";
 import type { MeshCore } from "./mesh.ts";
 import type { Recorder } from "./recorder.ts";
 
@@ -70,6 +73,25 @@ export class Records implements DebugRecords {
 
   explain(request: ExplainRequest): Promise<Decision> {
     return this.#options.mesh.explain(request);
+  }
+
+  letters(): Promise<LetterList> {
+    return listLetters(this.#ownLetters());
+  }
+
+  redrive(id: string): Promise<number> {
+    return redriveLetters(this.#ownLetters(), id);
+  }
+
+  /** With a durable broker, every node would report the same dead letters. */
+  #ownLetters(): DeadLetters | undefined {
+    const { name, can, deadLetters } = this.#options.mesh.broker;
+    if (!can.durable) return deadLetters;
+    throw new MuonError(
+      "failed_precondition",
+      `Its broker keeps the dead letters: read them with --broker ${name}`,
+      { id: "muon.server" },
+    );
   }
 
   async resources(service: ServiceDefinition): Promise<readonly ResourceReport[]> {

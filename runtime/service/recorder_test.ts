@@ -202,7 +202,9 @@ test("Debug.Recent, Explain and Resources refuse callers that cannot read the ke
   const request = { service: "records.stock", endpoint: "Stock.Take" };
   const explain = (metadata = {}) =>
     mesh.call<Decision>("records.shop", "Debug.Explain", request, { metadata });
-  for (const endpoint of ["Debug.Recent", "Debug.Explain", "Debug.Resources"]) {
+  for (
+    const endpoint of ["Debug.Recent", "Debug.Explain", "Debug.Resources", "Debug.Letters", "Debug.Redrive"]
+  ) {
     await assert.rejects(mesh.call("records.shop", endpoint), {
       status: "permission_denied",
       message: /Run muon as that user/,

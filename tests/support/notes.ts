@@ -37,12 +37,12 @@ export class Notes {
     this.removed.push(id);
   }
 
-  @Method({ readOnly: true })
+  @Method({ output: z.record(z.string(), z.string()), readOnly: true })
   metadata(_: void, ctx: Context) {
     return Object.fromEntries([...ctx.metadata].filter(([key]) => key !== "traceparent"));
   }
 
-  @Method({ readOnly: true })
+  @Method({ output: z.string(), readOnly: true })
   async *follow(_: void, { signal }: Context) {
     const canceled = new Promise((resolve) =>
       signal.addEventListener("abort", () => resolve(this.followers--))

@@ -18,6 +18,7 @@ import {
   Subscribe,
 } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
+import { WRONG_COMMANDS } from "../../tests/fixtures/wrong_commands.ts";
 import { argumentsOf, assertGolden } from "../../tests/support/command.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import type { Io } from "./command.ts";
@@ -273,6 +274,12 @@ describe("the output of", () => {
       "logs",
       "logs shop.orders --level error --since 1h --json",
       "logs shop.payments",
+      "trace",
+      `call shop.orders place user=nobody sku=s1 --metadata traceparent=00-${
+        "ab".repeat(16)
+      }-00f067aa0ba902b7-00`,
+      "trace",
+      "doctor",
     ]);
   });
 
@@ -308,103 +315,9 @@ describe("the output of", () => {
     ]));
 
   test("every error, with what to do next", () =>
-    golden("errors", [
-      "lst",
-      "help lst",
-      "list shop.orders",
-      "list --jsn",
-      "list --registry etdc",
-      "list --timeout soon",
-      "get",
-      "get shop.odrers",
-      ["get shop.orders", nothing],
-      "get shop.orders plaec",
-      "get shop.orders place now",
-      "call",
-      "call shop.orders",
-      "call shop.orders plaec",
-      "call shop.orders place {user:1}",
-      "call shop.orders place user=1 user=2",
-      "call shop.orders place count:=x",
-      ["call shop.orders place -", { stdin: "" }],
-      "call shop.orders place user=u1 sku=s1 quantity=0",
-      "call shop.orders place user=nobody sku=s1",
-      "call shop.orders place user=nobody sku=s1 --json",
-      "call shop.orders ping --node 9",
-      "call shop.payments refund --node shop.payments",
-      "call shop.orders track id=o1 --first 0",
-      "call shop.orders place --json {",
-      "why shop.payments",
-      "why shop.payments refnd",
-      "why shop.payments refund --from shop.odrers",
-      "trace",
-      `trace ${"12".repeat(16)}`,
-      "logs shop.odrers",
-      "logs --level loud",
-      "logs --since yesterday",
-      "publish",
-      "publish '*' a=1",
-      "subscribe",
-      "subscribe a b",
-      "new",
-      "new a b",
-      "new .a",
-      "new hello --runtime go",
-      "new toolkit --runtime node",
-      "events order.placed",
-      "events --again all",
-      "dev missing.ts",
-      "dev --registry memory",
-      "register",
-      `register service '{"name":"foo"}'`,
-      `register service '{"name":"f o","nodes":[{"id":"a","address":"b"}]}'`,
-      "register service x=1",
-      "completion",
-      "completion tcsh",
-      "types shop.odrers",
-      "types shop.orders --out missing/types.d.ts",
-      "openapi",
-      "check",
-      "check shop.orders now",
-      "check missing.ts",
-      "check shop.odrers",
-      "api shop.orders",
-      "api --expose 'shop orders'",
-      "api --api_address nowhere",
-      "api --api_address 0.0.0.0:8080",
-      "api --api_address 0.0.0.0:8080 --api_auth none",
-      "api --api_auth keys:missing.txt",
-      "api --api_auth 'who knows'",
-      "api --api_auth jwks:http://accounts.example",
-      "api --api_auth jwks:https://accounts.example",
-      "api --api_rate 50",
-      "api --api_cors shop.example",
-      "api --api_trusted_proxies 0.5",
-      "api --api_handler event",
-      "api --api_handler soap",
-      "mcp shop.orders",
-      "mcp --mcp_address 0.0.0.0:8083",
-      "mcp --mcp_address :8083 --mcp_token short",
-      "web shop.orders",
-      "web --web_address 0.0.0.0:8082",
-      "web --enable_tls",
-      "sidecar python app.py",
-      "sidecar --server_address :5000",
-      "sidecar --server_name ml",
-      "sidecar --server_name ml --server_address 0.0.0.0:5000",
-      ...[
-        "--subscribe a=b",
-        "--healthcheck_url up",
-        "--healthcheck_interval 0",
-        "--sidecar_describe missing.json",
-        "--sidecar_describe package.json",
-      ]
-        .map((flag) => `sidecar --server_name ml --server_address :5000 ${flag}`),
-      "sidecar --sidecar_address 0.0.0.0:8081",
-      "sidecar --sidecar_cors *",
-      "bot slack",
-      ...["slack", "discord", "hipchat", "./missing.ts"].map((name) => `bot --inputs ${name}`),
-    ]));
+    golden("errors", [...WRONG_COMMANDS, ["get shop.orders", nothing], ["call shop.orders place -", {
+      stdin: "",
+    }]]));
 });
 
 test("each error says what to do next", () => {
@@ -420,6 +333,7 @@ test("golden/ has nothing that no test makes", () => {
     "config",
     "errors",
     "events",
+    "first_steps",
     "get",
     "health",
     "help",

@@ -44,7 +44,7 @@ export async function findService(
   const records = await registry.getService(name, { signal });
   if (records.length > 0) return records.toSorted((a, b) => order(a.version, b.version));
   const names = (await allServices(registry, signal)).map((service) => service.name);
-  const meant = nearest(name, names);
+  const meant = names.find((each) => each.endsWith(`.${name}`)) ?? nearest(name, names);
   const detail = `No node of service "${name}" is known to the ${placeOf(registry)}`;
   if (meant !== undefined) throw new CommandError(`${detail}. Did you mean ${meant}?`, { next: "muon list" });
   throw new CommandError(names.length === 0 ? `${detail}, and no other service` : detail, {

@@ -34,7 +34,7 @@ import { Catalog } from "../catalog.ts";
 import { type Exposure, exposureOf } from "../exposure.ts";
 import type { Account, Authorize, Called } from "./authorize.ts";
 import { forwarder } from "./forward.ts";
-import type { GatewayHandler, Passed, Unrouted } from "./handler.ts";
+import type { GatewayHandler, HandlerAnswer, Passed, Unrouted } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
 import { parseRate } from "./rate_limit.ts";
@@ -75,7 +75,7 @@ export interface Gateway extends AsyncDisposable {
   readonly catalog: Catalog;
   /** Responds to a request, for `Deno.serve`, `Bun.serve` and `service.app`. */
   fetch(request: Request, env?: { readonly peer?: Peer }): Promise<Response>;
-  /** The same without a web `Request`, which costs less on Node. */
+  /** The same without a web `Request`, which costs less on Node. It does not pass on the cookies of `proxy`. */
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer;
   /** Whether a WebSocket can be opened at a path. */
   takesSocket(path: string): boolean;
@@ -153,8 +153,10 @@ class GatewayCore implements Gateway {
   }
 
   async fetch(request: Request, { peer = UNKNOWN }: { readonly peer?: Peer } = {}): Promise<Response> {
-    const { status, headers, body } = await this.answer(request, peer);
-    return new Response(body as BodyInit | null, { status, headers });
+    const { status, headers, body, cookies = [] }: HandlerAnswer = await this.answer(request, peer);
+    const response = new Response(body as BodyInit | null, { status, headers });
+    for (const cookie of cookies) response.headers.append("set-cookie", cookie);
+    return response;
   }
 
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer {
@@ -216,7 +218,18 @@ class GatewayCore implements Gateway {
 
   /** Computes the routes after a change of the registry. Running calls are not affected. */
   #follow(catalog: Catalog): void {
-    const routes = this.#routes = new Routes(catalog, { exposure: this.#exposure, before: this.#routes });
+    const before = this.#routes;
+    const routes = this.#routes = new Routes(catalog, { exposure: this.#exposure, before });
+    for (const { http, first, second } of routes.conflicts) {
+      if (before?.conflicts.some((known) => known.http === http && known.second.service === second.service)) {
+        continue;
+      }
+      this.#options.log?.warn("two methods have the same route", {
+        http,
+        served: first.service,
+        unreachable: second.service,
+      });
+    }
     for (const record of new Set(routes.methods.map((method) => method.record))) {
       // The record has a short form of the schemas. Nodes have the whole.
       void catalog.describe(record).then((description) => {

@@ -42,5 +42,13 @@ export interface Passed {
   readonly added: Readonly<Record<string, string>>;
 }
 
+/** The response of a handler. */
+export interface HandlerAnswer extends BareAnswer {
+  /** Values of `Set-Cookie`, which cannot be joined into one header. @default {[]} */
+  readonly cookies?: readonly string[];
+}
+
 /** Serves a request that no route matches; `undefined`: it does not. */
-export type GatewayHandler = (request: Unrouted) => Promise<BareAnswer | undefined> | BareAnswer | undefined;
+export type GatewayHandler = (
+  request: Unrouted,
+) => Promise<HandlerAnswer | undefined> | HandlerAnswer | undefined;

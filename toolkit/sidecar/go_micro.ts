@@ -56,7 +56,10 @@ export async function registryRequest(
   if (request.method === "DELETE") await registry.deregister(record);
   else if (ttl === null) {
     throw new TypeError("A record needs a time to live: POST /registry?ttl=30s, and repeat it in time");
-  } else await registry.register(record, { ttl: parseValue("duration", [ttl], "ttl") as number });
+  } else {await registry.register(record, {
+      ttl: parseValue("duration", [ttl], "ttl") as number,
+      detached: true,
+    });}
   return EMPTY;
 }
 

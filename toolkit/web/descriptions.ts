@@ -5,9 +5,10 @@
  */
 
 import type { CommandLine } from "../../command_line.ts";
-import type { EndpointRecord, ServiceRecord, ValueRecord } from "../../plugin.ts";
+import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { memberOf, methodsOf } from "../cli/services.ts";
 import { typeText, valueText } from "../cli/view/type.ts";
+import { schemaOf } from "../value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
 import { fields } from "./stats.ts";
 import { callTo } from "./targets.ts";
@@ -112,28 +113,10 @@ function detailsOf(method: EndpointRecord, described: Schema | undefined): Metho
     kind: kind ?? (stream === "true" ? "server" : "unary"),
     description: typeof described?.description === "string" ? described.description : "",
     reads: reads(method),
-    input: input !== null && Object.keys(input).length === 0 ? null : input,
+    input: Object.keys(input).length === 0 ? null : input,
     takes: described === undefined ? valueText(request) : typeText(described.input),
     returns: described === undefined ? valueText(response) : typeText(described.output),
   };
-}
-
-/** Go Micro's description of a value as JSON Schema. */
-function schemaOf(value: ValueRecord | null): Schema | null {
-  if (value === null) return null;
-  const { type, values } = value;
-  if (type.startsWith("[]")) {
-    return { type: "array", items: schemaOf(values?.[0] ?? { ...value, type: type.slice(2) }) ?? {} };
-  }
-  if (values !== null && values.length > 0) {
-    return {
-      type: "object",
-      properties: Object.fromEntries(values.map((field) => [field.name, schemaOf(field) ?? {}])),
-    };
-  }
-  if (/^u?int\d*$/.test(type)) return { type: "integer" };
-  if (/^float\d+$/.test(type)) return { type: "number" };
-  return type === "bool" ? { type: "boolean" } : type === "string" ? { type: "string" } : {};
 }
 
 function keyOf({ name, version, endpoints, nodes }: ServiceRecord): string {

@@ -29,7 +29,7 @@ export interface Update {
   readonly edges?: readonly Edge[];
   /** Topics of events. */
   readonly topics?: readonly TopicView[];
-  /** Dead letters, the latest first. `null`: the broker keeps them in each process. */
+  /** Dead letters, the latest first. `null`: they cannot be read. */
   readonly letters?: readonly LetterView[] | null;
   /** Requests that are new or have changed. */
   readonly traces?: readonly Trace[];
@@ -74,6 +74,8 @@ export interface NodeView {
   readonly address: string;
   /** Metadata that is its own, as `zone`. */
   readonly labels: Readonly<Record<string, string>>;
+  /** Whether it is a program behind a sidecar, whose calls are not counted. */
+  readonly sidecar?: boolean;
   /** `ok`; `down`: it does not respond; `plain`: it responds, but has no statistics; `unknown`: it is not asked. */
   readonly state: "ok" | "down" | "plain" | "unknown";
   /** Why it is down. */

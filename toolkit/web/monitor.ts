@@ -13,8 +13,8 @@ import {
 import type { Mesh } from "../../mod.ts";
 import { MuonError, type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
 import { isAlive, reasonOf } from "../cli/nodes.ts";
+import { readDeadLetters } from "../dead_letters.ts";
 import { Descriptions } from "./descriptions.ts";
-import { readLetters } from "./letters.ts";
 import type { Line, Point, ServiceView, Update } from "./model.ts";
 import { KEPT, Series } from "./rates.ts";
 import { Recordings } from "./recordings.ts";
@@ -61,7 +61,7 @@ export class Monitor implements AsyncDisposable {
   /** Log lines that were not sent yet, and those that were. */
   #lines: Line[] = [];
   #log: readonly Line[] = [];
-  #letters: { readonly size: number; readonly views: Update["letters"] } = { size: 0, views: null };
+  #letters: { readonly size: number; readonly views: Update["letters"] } = { size: 0, views: [] };
   #records: readonly ServiceRecord[] = [];
   #services: readonly ServiceView[] = [];
   #series = new Series();
@@ -184,7 +184,10 @@ export class Monitor implements AsyncDisposable {
       new Map(nodes.map(({ short }, at) => [places[at]!.node, short])),
     );
     const topics = this.#traffic.topics(records, this.descriptions);
-    if (round % LETTERS.every === 0) await this.#readLetters(round % LETTERS.always === 0);
+    if (round % LETTERS.every === 0) {
+      // A slow node must not delay the update.
+      void this.#readLetters(asked, { always: round % LETTERS.always === 0, signal });
+    }
     const points = this.#series.take();
     this.#history = [...this.#history, points].slice(-KEPT);
     this.#send({
@@ -202,12 +205,28 @@ export class Monitor implements AsyncDisposable {
     });
   }
 
+  /** Reads the dead letters again soon, even if their number stays the same. */
+  lettersChanged(): void {
+    this.#letters = { ...this.#letters, size: NaN };
+  }
+
   /** Reads the dead letters, if their number has changed. A broker that fails does not keep services from being shown. */
-  async #readLetters(always: boolean): Promise<void> {
+  async #readLetters(
+    places: readonly Place[],
+    { always, signal }: { readonly always: boolean; readonly signal: AbortSignal },
+  ): Promise<void> {
     try {
       const broker = await this.#line.broker();
       const { size = 0 } = broker.deadLetters ?? {};
-      if (always || size !== this.#letters.size) this.#letters = { size, views: await readLetters(broker) };
+      if (broker.can.durable && !always && size === this.#letters.size) return;
+      const records = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
+      const { latest, unread } = await readDeadLetters(this.#line, {
+        records,
+        signal,
+        timeout: PATIENCE,
+        most: 100,
+      });
+      this.#letters = { size, views: latest.length === 0 && unread.length > 0 ? null : latest.toReversed() };
     } catch {
       this.#letters = { size: 0, views: null };
     }

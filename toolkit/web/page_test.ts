@@ -116,12 +116,13 @@ describe("the page of muon web", { skip }, () => {
     assert.deepEqual(seen.filter((count) => count !== "0"), ["1", "2", "3"]);
   });
 
-  test("delivers a dead letter again", async () => {
+  test("delivers a dead letter again, and shows it if it fails again", async () => {
     await open("/events");
     await shows("there is no template for 9 items");
     const button = await page.waitForSelector("td button");
     await button!.click();
     await shows("None. Events that no handler can process appear here.");
+    await shows("there is no template for 9 items");
   });
 
   test("has no finding of axe on any page, in light and dark, on a desktop and a phone", async () => {

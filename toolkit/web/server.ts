@@ -6,11 +6,13 @@
 
 import { BROKER_SERVICE, type CommandLine, readJson } from "../../command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
+import { recordsOf } from "../../os/nodes/places.ts";
+import { looseText, readBody } from "../../rest.ts";
 import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine } from "../cli/view/json.ts";
+import { redriveDeadLetters } from "../dead_letters.ts";
 import { tryCall } from "./call.ts";
-import { redrive } from "./letters.ts";
 import type { Monitor } from "./monitor.ts";
 import { pageFile } from "./page.ts";
 import { fields } from "./stats.ts";
@@ -47,7 +49,16 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
     "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
     "POST /-/redrive": async (request) => {
       const { id } = fields(await bodyOf(request));
-      return json({ again: await redrive(await line.broker(), String(id)) });
+      const records = await recordsOf(await line.registry());
+      const { again, unread: [failed] } = await redriveDeadLetters(line, {
+        records,
+        id: String(id),
+        signal: request.signal,
+      });
+      monitor.lettersChanged();
+      if (failed !== undefined && (again === 0 || id === "all")) throw failed.error;
+      if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);
+      return json({ again });
     },
     "GET /-/registry": async (_, url) => await listRegistry(line, url.searchParams.get("service")),
     "POST /-/rpc": async (request) => await rpc(line, await bodyOf(request), request.signal),
@@ -130,9 +141,7 @@ async function rpc(line: CommandLine, body: unknown, signal: AbortSignal): Promi
 }
 
 async function bodyOf(request: Request): Promise<unknown> {
-  const length = Number(request.headers.get("content-length") ?? 0);
-  if (length > LARGEST) throw new MuonError("resource_exhausted", `the body is larger than ${LARGEST} bytes`);
-  const text = await request.text();
+  const text = looseText(await readBody(request, { limit: LARGEST, what: "input", id: "muon.web" }));
   try {
     return readJson(text);
   } catch (error) {

@@ -12,7 +12,16 @@ import type { Counted } from "./stats.ts";
 import type { Place } from "./targets.ts";
 
 /** Metadata of nodes that muon and Go Micro write; the rest are labels. */
-const NOT_LABELS = new Set(["muon", "secure", "server", "broker", "registry", "transport", "protocol"]);
+const NOT_LABELS = new Set([
+  "muon",
+  "secure",
+  "server",
+  "broker",
+  "registry",
+  "transport",
+  "protocol",
+  "sidecar",
+]);
 
 /** What one node said. */
 export interface Look extends Place {
@@ -65,6 +74,7 @@ export function nodesOf(places: readonly Place[], looks: readonly Look[]): reado
       short: names.get(node)!,
       address: node.address,
       labels: Object.fromEntries(labels),
+      ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
       ...(error === undefined ? {} : { error }),
       ...(counted === undefined ? {} : { started: counted.started, inflight: counted.inflight }),

@@ -158,11 +158,15 @@ export class StoredRecords implements PolledBackend {
     return count === 0 ? undefined : { count, age: Math.max(0, clock.wall() - latest) };
   }
 
-  async put(record: ServiceRecord, ttl: number): Promise<void> {
+  async put(
+    record: ServiceRecord,
+    ttl: number,
+    { detached = false }: { readonly detached?: boolean } = {},
+  ): Promise<void> {
     const { clock, platform: { pid, hostname }, processes } = this.#options;
     const written = clock.wall();
     const endpoints = encodeEndpoints(record);
-    const writer = { pid, hostname, process: processes?.own };
+    const writer = { pid, hostname, process: detached ? undefined : processes?.own };
     const values = record.nodes.map((node) => ({
       node,
       name: recordName(record.name, record.version, node.id),

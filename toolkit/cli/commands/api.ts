@@ -63,6 +63,7 @@ export default defineCommand({
     enable_rpc: { type: "boolean", help: "Serve Go Micro's POST /rpc" },
   },
   serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
+  logLevel: "warn",
   needs: "mesh",
   async run(io, line) {
     const [extra] = line.words;
@@ -109,6 +110,7 @@ export default defineCommand({
         details: flags.api_details,
         clock,
         handlers,
+        log: line.log,
       }), "muon help api");
     await using server = await serveGuarded(line, {
       name: "api",
@@ -120,7 +122,10 @@ export default defineCommand({
         : ["*"],
       authenticates: flags.api_auth !== undefined,
       fetch: (request, peer) => gateway.fetch(request, { peer }),
-      answer: (request, peer) => gateway.answer(request, peer),
+      // Only a Response can pass several cookies on.
+      ...(["http", "proxy", "web"].includes(name)
+        ? {}
+        : { answer: (request, peer) => gateway.answer(request, peer) }),
       sockets: gateway,
     });
     io.endWithin?.(DRAIN + 1_000);
@@ -193,13 +198,6 @@ function report(
       `  ${method.padEnd(7)}${clean(path).padEnd(width)}  ${clean(service)} ${clean(methods.join(" "))}${
         notes === "" ? "" : `  ${dim(notes)}`
       }\n`,
-    );
-  }
-  for (const { http, first, second } of routes.conflicts) {
-    io.err(
-      `${clean(http)} of ${clean(second.service)} cannot be reached: ${
-        clean(first.service)
-      } has the same route\n`,
     );
   }
 }

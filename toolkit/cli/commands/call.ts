@@ -4,7 +4,7 @@ import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision } from "../../../plugin.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { readInput, readItems } from "../input.ts";
-import { toNode } from "../nodes.ts";
+import { describeRecord, toNode } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
@@ -46,7 +46,13 @@ export default defineCommand({
     const endpoint = io.guest?.method(records, method) ?? findMethod(records, method);
     const { kind, stream } = endpoint?.metadata ?? {};
     const how = { io, type: endpoint?.request };
-    const input = kind === "client" || kind === "bidi" ? readItems(words, how) : await readInput(words, how);
+    let input = kind === "client" || kind === "bidi" ? readItems(words, how) : await readInput(words, how);
+    if (input === undefined && endpoint?.request?.values) {
+      // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
+      const { describe } = await describeRecord(line, records.at(-1)!, io.signal);
+      const found = describe?.endpoints.find(({ name }) => name === endpoint.name);
+      if (found === undefined || found.input.type === "object" && !found.inputOptional) input = {};
+    }
     let decision: Decision | undefined;
     const { clock } = line.system;
     const started = clock.now();

@@ -2,7 +2,8 @@
 import { relative, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
+import { isLoopback, parseAddress } from "../../../command_line.ts";
+import { checked, CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { changedFiles, readSources, runsService, type Sources } from "../dev/sources.ts";
 import type { DevServers } from "../dev/servers.ts";
 import { type DevEvent, Supervisor } from "../dev/supervisor.ts";
@@ -10,7 +11,9 @@ import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
 /** Time between two looks at the files, in ms. */
-const INTERVAL = 150;
+const INTERVAL = 100;
+/** How long a changed file must stay the same, in ms: an editor may still be writing. */
+const SETTLE = 20;
 
 export default defineCommand({
   summary: "Runs services, and replaces each without losing a call when its file changes",
@@ -20,12 +23,23 @@ export default defineCommand({
   details: "Without a file it runs those below this folder that import run or createService from muon.\n" +
     "Arguments for the runtime stand after --.\n" +
     "It also serves the page of muon web, and all methods as muon api does, to this machine alone.",
-  flags: { no_web: { type: "boolean", help: "Serve neither the page nor the API" } },
+  flags: {
+    no_web: { type: "boolean", help: "Serve neither the page nor the API" },
+    web_address: { type: "string", help: "Address of the page, on loopback", default: "127.0.0.1:8082" },
+    api_address: { type: "string", help: "Address of the API, on loopback", default: "127.0.0.1:8080" },
+  },
   needs: "mesh",
   async run(io, line) {
     const named = line.words.slice(0, line.words.length - line.afterDashes.length).map((word) =>
       resolve(word)
     );
+    const addresses = { web: line.flags.web_address, api: line.flags.api_address };
+    for (const [name, address] of line.flags.no_web ? [] : Object.entries(addresses)) {
+      const { hostname } = await checked(() => parseAddress(address, `--${name}_address`), "muon help dev");
+      if (!isLoopback(hostname)) {
+        throw wrongUse(`dev serves every method, so it will not listen on ${address}`, `muon help ${name}`);
+      }
+    }
     const registry = await line.registry();
     if (registry.name === "memory") {
       throw wrongUse(
@@ -57,12 +71,11 @@ export default defineCommand({
     // Loaded after the services have started: they are what counts.
     await using servers = line.flags.no_web
       ? undefined
-      : await (await import("../dev/servers.ts")).startDevServers(line);
+      : await (await import("../dev/servers.ts")).startDevServers(line, addresses);
     if (servers !== undefined) reportServers(io, servers);
     for (let last = known;;) {
-      await delay(INTERVAL, undefined, { signal: io.signal });
+      await delay(changedFiles(known, last).length > 0 ? SETTLE : INTERVAL, undefined, { signal: io.signal });
       const now = await readSources(process.cwd(), named);
-      // An editor may still be writing.
       const isSettled = changedFiles(last, now).length === 0;
       last = now;
       const changed = changedFiles(known, now);

@@ -1,15 +1,19 @@
 /** `muon doctor` */
 import type { Stats } from "../../../command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
+import { readDeadLetters } from "../../dead_letters.ts";
 import { defineCommand } from "../command.ts";
 import { failureOf } from "../errors.ts";
 import { eachNode, isAlive, type NodeAnswer } from "../nodes.ts";
 import { allServices, memberOf, methodsOf, placeOf, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
+import { fields } from "../../web/stats.ts";
 import { clean, styleOf } from "../view/style.ts";
 
 /** Seconds by which clocks may differ before records seem too old or too new. */
 const CLOCK_SKEW = 2;
+/** Share of failed calls from which a method is reported. */
+const FAILING = 0.05;
 
 interface Finding {
   /** Whether it is well; `warn`: it works, and somebody should look at it. */
@@ -65,6 +69,30 @@ export default defineCommand({
       });
     }
     findings.push(...differences(records), ...await sameRoutes(records));
+    findings.push(...failingMethods(answers));
+    try {
+      const responding = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
+      const { topics } = await readDeadLetters(line, {
+        records: responding,
+        signal: io.signal,
+        timeout: line.flags.timeout,
+        most: 1,
+      });
+      for (const { topic, count } of topics) {
+        findings.push({
+          ok: "warn",
+          what: `${topic} has ${count} dead ${count === 1 ? "letter" : "letters"}`,
+          next: "muon events",
+        });
+      }
+    } catch (error) {
+      io.signal.throwIfAborted();
+      findings.push({
+        ok: false,
+        what: `the broker cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
+        next: "check --broker_address and that its server runs",
+      });
+    }
     if (io.json) io.out(`${jsonLine(findings)}\n`);
     else {
       const { green, yellow, red, dim } = styleOf(io);
@@ -106,6 +134,26 @@ function examine(answer: NodeAnswer<Stats>, id: string, now: number): readonly F
     });
   }
   return findings;
+}
+
+/** Methods that have failed often since their nodes started. Calls that the caller canceled do not count. */
+function failingMethods(answers: readonly NodeAnswer<Stats>[]): readonly Finding[] {
+  return [...Map.groupBy(answers, ({ record }) => record.name)].flatMap(([service, nodes]) =>
+    methodsOf(nodes.map(({ record }) => record)).flatMap((method): Finding | [] => {
+      const total = (key: string) =>
+        nodes.reduce(
+          (sum, { value }) => sum + (Number(fields(value?.endpoints?.[method.name])[key]) || 0),
+          0,
+        );
+      const [calls, failed] = [total("requests"), total("errors") - total("canceled")];
+      if (failed <= 0 || failed < FAILING * calls) return [];
+      return {
+        ok: "warn",
+        what: `${service} ${memberOf(method)}: ${failed} of ${calls} calls failed`,
+        next: "muon trace",
+      };
+    })
+  );
 }
 
 /** Routes for plain HTTP that two methods declare: `muon api` serves one of them. */

@@ -1,9 +1,11 @@
 /** `muon events` */
-import type { Stats } from "../../../command_line.ts";
+import type { LetterList, Stats } from "../../../command_line.ts";
 import { processesOf } from "../../../os/nodes/places.ts";
-import type { DeadLetter, ServiceRecord } from "../../../plugin.ts";
+import type { ServiceRecord } from "../../../plugin.ts";
+import { readDeadLetters, redriveDeadLetters } from "../../dead_letters.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { eachNode } from "../nodes.ts";
+import { reportUnread } from "../recordings.ts";
 import { allServices } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { table } from "../view/table.ts";
@@ -19,7 +21,7 @@ export default defineCommand({
   flags: { again: { type: "string", help: "Deliver a dead letter again, by its event's id, or all" } },
   details:
     "PER S counts published events, on average since their services started. Dead letters are events that no handler could\n" +
-    "process. The sqlite broker keeps those of all processes.",
+    "process.",
   needs: "mesh",
   changes: ({ again }) => again !== undefined,
   async run(io, line) {
@@ -27,35 +29,29 @@ export default defineCommand({
     if (extra !== undefined) {
       throw wrongUse(`events takes no name, and ${extra} was given`, "muon help events");
     }
-    const broker = await line.broker();
-    // Other brokers keep them in the process that gave them up.
-    const kept = broker.can.durable ? broker.deadLetters : undefined;
-    const letters = kept === undefined ? undefined : await Array.fromAsync(kept);
-    const { again } = line.flags;
-    if (again === undefined) {
-      const services = await allServices(await line.registry(), io.signal);
-      const records = services.flatMap(({ records }) => records);
-      const publishers = await publishersOf(line, { records, signal: io.signal });
-      show(io, { letters, handlers: handlersOf(records), publishers, broker: broker.name });
+    const { again: id, timeout } = line.flags;
+    const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
+    const asking = { records, signal: io.signal, timeout };
+    if (id === undefined) {
+      const [letters, publishers] = await Promise.all([
+        readDeadLetters(line, { ...asking, most: io.json ? Infinity : SHOWN }),
+        publishersOf(line, asking),
+      ]);
+      show(io, { letters, handlers: handlersOf(records), publishers });
+      reportUnread(io, letters.unread, { all: false });
       return 0;
     }
-    if (kept === undefined || letters === undefined) {
-      throw new CommandError(`The ${broker.name} broker keeps dead letters in each process`, {
-        next: "deliver them again there: service.deadLetters.redrive(letter)",
-      });
+    const { again: length, unread } = await redriveDeadLetters(line, { ...asking, id });
+    reportUnread(io, unread, { all: false });
+    if (length === 0 && id !== "all") {
+      throw new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
     }
-    const chosen = letters.filter(({ message }) => again === "all" || message.id === again);
-    if (chosen.length === 0 && again !== "all") {
-      throw new CommandError(`There is no dead letter ${again}`, { next: "muon events" });
-    }
-    for (const letter of chosen) await kept.redrive(letter);
-    const { length } = chosen;
     io.out(
       io.json
         ? `${jsonLine({ again: length })}\n`
         : `Delivering ${length} ${length === 1 ? "event" : "events"} again\n`,
     );
-    return 0;
+    return id === "all" && unread.length > 0 ? 1 : 0;
   },
 });
 
@@ -102,16 +98,15 @@ async function publishersOf(
   return found;
 }
 
-function show(io: Io, { letters, handlers, publishers, broker }: {
-  readonly letters: readonly DeadLetter[] | undefined;
+function show(io: Io, { letters, handlers, publishers }: {
+  readonly letters: LetterList;
   readonly handlers: ReadonlyMap<string, ReadonlySet<string>>;
   readonly publishers: ReadonlyMap<string, Publishers>;
-  readonly broker: string;
 }): void {
   const names = new Set([
     ...handlers.keys(),
     ...publishers.keys(),
-    ...(letters ?? []).map(({ topic }) => topic),
+    ...letters.topics.map(({ topic }) => topic),
   ]);
   const topics = [...names].sort().map((topic) => ({
     topic,
@@ -119,17 +114,13 @@ function show(io: Io, { letters, handlers, publishers, broker }: {
     events: publishers.get(topic)?.events ?? 0,
     perSecond: publishers.get(topic)?.rate ?? 0,
     handledBy: [...handlers.get(topic) ?? []],
-    deadLetters: letters?.filter((letter) => letter.topic === topic).length ?? null,
+    deadLetters: letters.topics.find((each) => each.topic === topic)?.count ?? 0,
   }));
   if (io.json) {
-    const deadLetters = letters?.map(({ message: { id }, topic, queue, attempts, reason, time }) => ({
-      id,
-      topic,
-      queue,
-      attempts,
-      reason,
-      time: new Date(time).toISOString(),
-    })) ?? null;
+    const deadLetters = letters.latest.map((letter) => ({
+      ...letter,
+      time: new Date(letter.time).toISOString(),
+    }));
     return io.out(`${jsonLine({ topics, deadLetters })}\n`);
   }
   if (topics.length === 0) io.out("No service subscribes to a topic.\n");
@@ -148,21 +139,18 @@ function show(io: Io, { letters, handlers, publishers, broker }: {
       each.handledBy.join(", ") || "–",
       String(each.events),
       each.perSecond.toFixed(1),
-      String(each.deadLetters ?? "?"),
+      String(each.deadLetters),
     ]);
     io.out(table(columns, rows, { io }));
   }
-  if (letters === undefined) {
-    return io.err(`The ${broker} broker keeps dead letters in each process: service.deadLetters has them.\n`);
-  }
-  if (letters.length === 0) return;
+  const total = letters.topics.reduce((sum, { count }) => sum + count, 0);
+  if (total === 0) return;
   const columns = [{ title: "EVENT" }, { title: "TOPIC" }, { title: "QUEUE" }, {
     title: "REASON",
     flexible: true,
   }];
-  const rows = letters.slice(-SHOWN).map((
-    { message, topic, queue = "", reason },
-  ) => [message.id, topic, queue, reason]);
+  const rows = letters.latest.map(({ id, topic, queue, reason }) => [id, topic, queue, reason]);
   io.out(`\n${table(columns, rows, { io })}`);
-  if (letters.length > SHOWN) io.out(`The latest ${SHOWN} of ${letters.length}; --json has all.\n`);
+  if (total > SHOWN) io.out(`The latest ${SHOWN} of ${total}; --json has more.\n`);
+  io.out("\nTo deliver them again:  muon events --again all\n");
 }

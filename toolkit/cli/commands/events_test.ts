@@ -1,50 +1,37 @@
-/** `muon events` with the broker that keeps dead letters. */
+/** `muon events` and `muon doctor` with a broker that stores dead letters, and one that leaves them in each process. */
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { createService } from "../../../mod.ts";
-import type { Io } from "../command.ts";
-import { main } from "../main.ts";
+import { eventually, runMuon } from "../../../tests/support/command.ts";
 
-test("muon events shows the dead letters of other processes, and delivers them again", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
-  try {
-    const places = {
+for (const broker of ["sqlite", "http"]) {
+  test(`muon events shows the dead letters of other processes, and delivers them again, with ${broker}`, async () => {
+    const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+    await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+    const code = {
+      registry: "file",
       registryAddress: join(folder, "nodes"),
-      broker: "sqlite",
-      brokerAddress: join(folder, "events.db"),
+      broker,
+      ...(broker === "sqlite" ? { brokerAddress: join(folder, "events.db") } : {}),
     };
-    const muon = async (...args: readonly string[]) => {
-      const said = { out: "", err: "" };
-      const io: Io = {
-        out: (text) => void (said.out += text),
-        err: (text) => void (said.err += text),
-        json: true,
-        terminal: false,
-        width: Infinity,
-        colour: false,
-        signal: new AbortController().signal,
-        async *input() {},
-      };
-      const code = await main(["events", ...args], io, { code: { ...places, registry: "file" } });
-      assert.deepEqual([code, said.err], [0, ""]);
-      return JSON.parse(said.out);
-    };
+    const muon = (line: string) => runMuon(`${line} --timeout 30s`, { code });
     let isDown = true;
     const delivered = Promise.withResolvers<unknown>();
-    await using service = createService({ ...places, name: "mailer", registry: "file", logLevel: "error" })
+    await using service = createService({ ...code, name: "mailer", logLevel: "error" })
       .subscribe("order.placed", (event) => {
         if (isDown) return { deadLetter: "the mail server is down" };
         delivered.resolve(event);
       }, { queue: "mail" });
     await service.start();
     await service.publish("order.placed", { id: "o1" });
-    while (service.deadLetters.size === 0) await new Promise((resolve) => setImmediate(resolve));
+    await eventually(() => service.deadLetters.size);
 
-    const { topics, deadLetters: [letter] } = await muon();
-    const [{ perSecond, ...topic }] = topics;
+    const { topics: [{ perSecond, ...topic }], deadLetters: [letter] } = JSON.parse(
+      await muon("events --json"),
+    );
     assert.ok(perSecond > 0);
     assert.deepEqual(topic, {
       topic: "order.placed",
@@ -54,11 +41,10 @@ test("muon events shows the dead letters of other processes, and delivers them a
       deadLetters: 1,
     });
     assert.deepEqual([letter.queue, letter.reason], ["mail", "the mail server is down"]);
+    assert.match(await muon("doctor"), /! order.placed has 1 dead letter\n +→ muon events/);
     isDown = false;
-    assert.deepEqual(await muon("--again", letter.id), { again: 1 });
+    assert.equal(await muon(`events --again ${letter.id}`), "Delivering 1 event again\n");
     assert.deepEqual(await delivered.promise, { id: "o1" });
-    assert.deepEqual((await muon()).deadLetters, []);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
-});
+    assert.deepEqual(JSON.parse(await muon("events --json")).deadLetters, []);
+  });
+}

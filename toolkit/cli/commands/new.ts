@@ -11,7 +11,6 @@ import { styleOf } from "../view/style.ts";
 const RUNTIMES = {
   node: {
     install: "npm install",
-    start: "npm start",
     muon: "npx muon",
     scripts: { start: "tsx main.ts", test: "tsx --test main_test.ts" },
     // Node runs TypeScript, but no decorators.
@@ -19,14 +18,12 @@ const RUNTIMES = {
   },
   bun: {
     install: "bun install",
-    start: "bun start",
     muon: "bunx muon",
     scripts: { start: "bun main.ts", test: "bun test ./main_test.ts" },
     devDependencies: {},
   },
   deno: {
     install: "deno install",
-    start: "deno task start",
     muon: "deno run -A npm:@muon/muon",
     scripts: { start: "deno run -A main.ts", test: "deno test -A main_test.ts" },
     devDependencies: {},
@@ -70,8 +67,8 @@ export default defineCommand({
     const { bold } = styleOf(io);
     io.out(
       `${paths.join("  ")}\n` +
-        `Next:  ${bold(`cd ${name} && ${runtime.install} && ${runtime.start}`)}\n` +
-        `Then, in another terminal:  ${bold(`${runtime.muon} call ${name} hello name=John`)}\n`,
+        `Next:  ${bold(`cd ${name} && ${runtime.install} && ${runtime.muon} dev`)}\n` +
+        `Then open the page that it prints, or:  ${bold(`${runtime.muon} call ${name} hello name=John`)}\n`,
     );
     return 0;
   },
@@ -104,7 +101,7 @@ const HelloReply = z.object({ greeting: z.string() });
 
 @Service("${name}", { version: "0.1.0"${handler} })
 export class ${type} {
-  @Method({ input: HelloRequest, output: HelloReply, idempotent: true, description: "Greets by name" })
+  @Method({ input: HelloRequest, output: HelloReply, readOnly: true, description: "Greets by name" })
   hello({ name }: z.infer<typeof HelloRequest>) {
     return { greeting: \`Hello \${name}\` };
   }

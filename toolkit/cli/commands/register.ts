@@ -5,6 +5,8 @@ import { jsonLine } from "../view/json.ts";
 
 /** How long a record lives where nobody says it, in ms. */
 const TTL = 60_000;
+/** Registries in which a record lives only as long as the process that registered it. */
+const IN_PROCESS = new Set(["gossip", "mdns", "memory", "nats"]);
 
 export default defineCommand({
   summary: "Registers a service that cannot do so itself",
@@ -18,14 +20,14 @@ export default defineCommand({
   async run(io, line) {
     const record = await readRecord(io, { words: line.words, command: "register" });
     const registry = await line.registry();
-    if (registry.name === "mdns") {
+    if (IN_PROCESS.has(registry.name) && io.guest === undefined) {
       throw wrongUse(
-        "With mdns, a service answers for itself: a record would end with this command",
-        "use another registry: --registry file",
+        `The ${registry.name} registry stores nothing: the record would end with this command`,
+        "muon sidecar --server_name NAME --server_address HOST:PORT keeps a program registered",
       );
     }
     const ttl = line.options.registerTtl ?? TTL;
-    await checked(() => registry.register(record, { ttl }), "muon help register");
+    await checked(() => registry.register(record, { ttl, detached: true }), "muon help register");
     const until = new Date(line.system.clock.wall() + ttl).toISOString();
     io.out(io.json ? `${jsonLine({ ok: true, until })}\n` : "ok\n");
     return 0;

@@ -3,19 +3,23 @@ import type { RecordedLine, Span } from "../../../command_line.ts";
 import type { Place } from "../../../os/nodes/places.ts";
 import { linesOf, type NodeSpan, spansOf } from "../../../os/nodes/recordings.ts";
 import type { Node } from "../../../plugin.ts";
-import { CommandError, defineCommand, wrongUse } from "../command.ts";
+import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readRecordings } from "../recordings.ts";
 import { allServices, shortIds } from "../services.ts";
 import { millis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
+import { clean, styleOf } from "../view/style.ts";
 import { type Cell, table } from "../view/table.ts";
 import { textOf } from "./logs.ts";
 
+/** How many traces are listed. */
+const LISTED = 10;
+
 export default defineCommand({
-  summary: "Shows one request through all services: its calls, streams, events and log lines",
-  usage: "ID",
+  summary: "Shows one request through all services, or lists the latest failed and slow ones",
+  usage: "[ID]",
   words: ["any"],
-  examples: ["trace 4bf92f3577b34da6a3ce929d0e0e4736"],
+  examples: ["trace", "trace 4bf92f3577b34da6a3ce929d0e0e4736"],
   details:
     `Log lines and errors have the id as trace; a traceparent is taken, too. The nodes record all calls of a trace that
 begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so; of others those that failed or were slow.`,
@@ -23,11 +27,15 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
   async run(io, line) {
     const [word, extra] = line.words;
     const trace = /^(?:00-)?([\da-f]{32})(?:-[\da-f]{16}-[\da-f]{2})?$/.exec(word ?? "")?.[1];
-    if (trace === undefined || extra !== undefined) {
-      throw wrongUse("trace takes the id of a trace: 32 digits and letters from a to f", "muon logs");
+    if (word !== undefined && trace === undefined || extra !== undefined) {
+      throw wrongUse("trace takes the id of a trace: 32 digits and letters from a to f", "muon trace");
     }
     const services = await allServices(await line.registry(), io.signal);
     const records = services.flatMap(({ records }) => records);
+    if (trace === undefined) {
+      showLatest(io, spansOf(await readRecordings(line, records, { request: { what: ["calls"] }, io })));
+      return 0;
+    }
     const recordings = await readRecordings(line, records, { request: { trace }, io });
     const spans = spansOf(recordings);
     const lines = linesOf(recordings);
@@ -66,6 +74,28 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     return 0;
   },
 });
+
+/** Lists the latest traces, each by the failed call that started last: usually, the failure began there. */
+function showLatest(io: Io, spans: readonly NodeSpan[]): void {
+  const traces = Map.groupBy(spans.map(({ span }) => span), (span) => span.trace || span);
+  const origins = [...traces.values()].map((calls) =>
+    calls.findLast(({ status }) => status !== "ok") ?? calls.at(-1)!
+  );
+  // A frequent failure must not hide a rare one.
+  const kinds = Map.groupBy(origins, (span) => `${nameOf(span)} ${span.status}`);
+  const latest = [...kinds.values()].map((same) => ({ ...same.at(-1)!, count: same.length }))
+    .sort((a, b) => a.start - b.start).slice(-LISTED);
+  if (io.json) return io.out(`${jsonLine(latest)}\n`);
+  if (latest.length === 0) return io.out("No node has recorded a failed or slow call.\n");
+  const { dim, red } = styleOf(io);
+  for (const span of latest) {
+    const { start, ms, status, detail = "", trace, count } = span;
+    const more = count > 1 ? dim(`  (and ${count - 1} before)`) : "";
+    const what = status === "ok" ? `took ${millis(ms)} ms` : red(clean(`${status}: ${detail}`));
+    io.out(`${dim(new Date(start).toISOString().slice(11, 19))} ${clean(nameOf(span))}  ${what}${more}\n`);
+    if (trace !== "") io.out(`${dim(`    → muon trace ${clean(trace)}`)}\n`);
+  }
+}
 
 /** The spans as a tree: what a handler calls stands below it. */
 function rowsOf(

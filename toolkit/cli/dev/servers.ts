@@ -24,7 +24,10 @@ export interface DevServers extends AsyncDisposable {
 }
 
 /** Starts them. Only this machine can reach them: the gateway serves every method to everyone. */
-export async function startDevServers(line: CommandLine<typeof COMMON_FLAGS>): Promise<DevServers> {
+export async function startDevServers(
+  line: CommandLine<typeof COMMON_FLAGS>,
+  addresses: { readonly web: string; readonly api: string },
+): Promise<DevServers> {
   const opened: AsyncDisposable[] = [];
   const open = <T extends AsyncDisposable>(part: T): T => {
     opened.unshift(part);
@@ -45,9 +48,12 @@ export async function startDevServers(line: CommandLine<typeof COMMON_FLAGS>): P
       }),
     );
     const page = webServer({ line, monitor });
-    const web = await serveAt(8082, (address) => serveGuarded(line, { name: "web", address, fetch: page }));
+    const web = await serveAt(
+      addresses.web,
+      (address) => serveGuarded(line, { name: "web", address, fetch: page }),
+    );
     open(web);
-    const api = await serveAt(8080, (address) =>
+    const api = await serveAt(addresses.api, (address) =>
       serveGuarded(line, {
         name: "api",
         address,
@@ -66,11 +72,11 @@ export async function startDevServers(line: CommandLine<typeof COMMON_FLAGS>): P
 
 /** Listens on a port, or on a free one if another program has it: a second `muon dev`, perhaps. */
 async function serveAt(
-  port: number,
+  address: string,
   serve: (address: string) => Promise<GuardedServer>,
 ): Promise<GuardedServer> {
   try {
-    return await serve(`127.0.0.1:${port}`);
+    return await serve(address);
   } catch (error) {
     if (!/in use/.test(String(error))) throw error;
     return await serve("127.0.0.1:0");

@@ -5,10 +5,9 @@
  */
 
 import { MuonError } from "../../../mod.ts";
-import type { BareAnswer } from "../../../rest.ts";
 import { pathOfUrl } from "../../../rest.ts";
 import type { Exposure } from "../../exposure.ts";
-import type { GatewayHandler } from "../handler.ts";
+import type { GatewayHandler, HandlerAnswer } from "../handler.ts";
 import { seedService } from "./seed_paths.ts";
 import { headersOf } from "./seed_request.ts";
 
@@ -76,6 +75,7 @@ export function proxy(
   };
 }
 
-function answerOf({ status, headers, body }: Response): BareAnswer {
-  return { status, headers: Object.fromEntries([...headers].filter(([name]) => !DROPPED.has(name))), body };
+function answerOf({ status, headers, body }: Response): HandlerAnswer {
+  const single = [...headers].filter(([name]) => !DROPPED.has(name) && name !== "set-cookie");
+  return { status, headers: Object.fromEntries(single), cookies: headers.getSetCookie(), body };
 }

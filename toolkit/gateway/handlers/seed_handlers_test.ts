@@ -43,7 +43,10 @@ describe("Go Micro's handlers", () => {
         const { method, path } = c.req;
         const account = c.req.header("muon-account") ?? "nobody";
         const base = c.req.header("x-micro-web-base-path") ?? "";
-        return c.text([method, path, base, account, await c.req.text()].join("|"), 202, { "x-own": "1" });
+        return c.text([method, path, base, account, await c.req.text()].join("|"), 202, {
+          "x-own": "1",
+          "set-cookie": ["a=1", "b=2"],
+        });
       });
     });
   const greeter = createService(memory).handle(Say);
@@ -87,6 +90,7 @@ describe("Go Micro's handlers", () => {
       body: "data",
     });
     assert.deepEqual([status, headers.get("x-own"), text], [202, "1", "POST|/shop/cart||ada|data"]);
+    assert.deepEqual(headers.getSetCookie(), ["a=1", "b=2"]);
     assert.equal((await ask({ handlers: [proxy({ exposure: exposureOf("") })] }, "/shop/cart")).status, 404);
     const refused = () => {
       throw new MuonError("unauthenticated", "who are you?");

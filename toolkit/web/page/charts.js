@@ -69,6 +69,9 @@ export function Traffic({ points }) {
   const [rate, slow] = [highest(points, RATE), highest(points, P99)];
   const size = { width: 600, height: 120 };
   const calls = pathOf(points, { of: RATE, top: rate * 1.1 || 1, ...size });
+  const failed = highest(points, ERRORS) > 0
+    ? pathOf(points, { of: ERRORS, top: rate * 1.1 || 1, ...size })
+    : "";
   const start = (KEPT - points.length) / (KEPT - 1) * 600;
   return html`
     <figure class="traffic">
@@ -77,13 +80,13 @@ export function Traffic({ points }) {
         <path class="grid" d="M0 .5H600M0 60H600M0 119.5H600" />
         <path class="area" d=${`${calls}L600 120L${start} 120Z`} />
         <path class="calls" d=${calls} />
-        <path class="failed" d=${pathOf(points, { of: ERRORS, top: rate * 1.1 || 1, ...size })} />
+        <path class="failed" d=${failed} />
         <path class="slow" d=${pathOf(points, { of: P99, top: slow * 1.1 || 1, ...size })} />
       </svg>
       <figcaption>
         <span class="key calls">calls, up to ${number(rate)}/s</span>
         <span class="key slow">slowest 1%, up to ${duration(slow)}</span>
-        ${highest(points, ERRORS) > 0 && html`<span class="key failed">failed</span>`}
+        ${failed !== "" && html`<span class="key failed">failed</span>`}
         <span class="end">last 2 minutes</span>
       </figcaption>
     </figure>

@@ -61,15 +61,20 @@ export function Events({ state }) {
   `;
 }
 
+/** An event that fails again is a new dead letter with the same id. */
+const keyOf = (/** @type {{ id: string, time: number }} */ { id, time }) => `${id} ${time}`;
+
 /** @param {{ state: State }} props */
 function Letters({ state: { letters } }) {
   const [error, setError] = useState("");
   const [sent, setSent] = useState(/** @type {ReadonlySet<string>} */ (new Set()));
   const again = async (/** @type {string} */ id) => {
-    setSent((before) => new Set([...before, id]));
+    const keys = (letters ?? []).filter((letter) => id === "all" || letter.id === id).map(keyOf);
+    setSent((before) => new Set([...before, ...keys]));
     const headers = { "content-type": "application/json" };
     const response = await fetch("/-/redrive", { method: "POST", headers, body: JSON.stringify({ id }) })
       .catch(() => undefined);
+    if (!response?.ok) setSent((before) => new Set([...before].filter((key) => !keys.includes(key))));
     setError(
       response === undefined
         ? "muon web does not respond"
@@ -78,7 +83,7 @@ function Letters({ state: { letters } }) {
         : (await response.json()).detail,
     );
   };
-  const left = letters?.filter(({ id }) => !sent.has(id) && !sent.has("all")) ?? [];
+  const left = letters?.filter((letter) => !sent.has(keyOf(letter))) ?? [];
   return html`
     <section class="panel">
       <header>
@@ -90,7 +95,7 @@ function Letters({ state: { letters } }) {
       ${letters === null
         ? html`
           <p
-            class="empty">This broker keeps them in the process that could not handle them: <code>service.deadLetters</code></p>
+            class="empty">The broker or a node does not show them. <code>muon events</code> says why.</p>
         `
         : left.length === 0
         ? html`<p class="empty">None. Events that no handler can process appear here.</p>`
@@ -109,7 +114,7 @@ function Letters({ state: { letters } }) {
             <tbody>
               ${left.map(({ id, time, topic, queue, reason, event }) =>
                 html`
-                  <tr key=${`${id} ${queue}`}>
+                  <tr key=${`${id} ${queue} ${time}`}>
                     <td class="time">${clock(time)}</td>
                     <td>${topic}</td>
                     <td class="wide">${queue}</td>

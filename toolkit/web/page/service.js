@@ -48,6 +48,8 @@ export function Service({ state, name, member }) {
             <h2>Traffic</h2>
           </header>
           <${Traffic} points=${pointsOf(state, name)} />
+          ${state.nodes.some((node) => node.service === name && node.sidecar) &&
+            html`<p class="empty">Calls to a program behind a sidecar are not counted here.</p>`}
         </section>
         <${Methods} state=${state} name=${name} methods=${methods} chosen=${chosen} />
         <${Nodes} state=${state} name=${name} />

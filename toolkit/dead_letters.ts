@@ -1,0 +1,113 @@
+/**
+ * The dead letters of the mesh. A durable broker has those of all processes. With another, each process has its own.
+ *
+ * @module
+ */
+
+import {
+  type CommandLine,
+  type LetterList,
+  listLetters,
+  MuonError,
+  redriveLetters,
+} from "../command_line.ts";
+import { askEach, callTo, processesOf } from "../os/nodes/places.ts";
+import type { Unread } from "../os/nodes/recordings.ts";
+import type { ServiceRecord } from "../plugin.ts";
+
+type Line = Pick<CommandLine, "broker" | "mesh" | "proofFor">;
+
+/** The nodes to ask if the broker is not durable. */
+export interface Asking {
+  /** Their records. */
+  readonly records: readonly ServiceRecord[];
+  /** Cancels the calls. */
+  readonly signal: AbortSignal;
+  /** Timeout of each call, in ms. @default {2000} */
+  readonly timeout?: number | undefined;
+}
+
+/**
+ * Reads the dead letters. `unread` has the nodes whose letters are missing.
+ *
+ * @param how `most`: how many of the latest are described. Each node describes at most 100.
+ */
+export async function readDeadLetters(
+  line: Line,
+  how: Asking & { readonly most: number },
+): Promise<LetterList & { readonly unread: readonly Unread[] }> {
+  const { can, deadLetters } = await line.broker();
+  if (can.durable) return { ...await listLetters(deadLetters, how.most), unread: [] };
+  const { results, unread } = await askNodes(line, { ...how, endpoint: "Debug.Letters", read: asList });
+  const byTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);
+  return {
+    latest: results.flatMap(({ latest }) => latest).sort((a, b) => a.time - b.time).slice(-how.most),
+    topics: [...byTopic].map(([topic, parts]) => ({ topic, count: sum(parts.map(({ count }) => count)) })),
+    unread,
+  };
+}
+
+/**
+ * Delivers dead letters again. Returns their number, and the nodes that could not be asked.
+ *
+ * @param how `id`: that of the event, or `all`.
+ */
+export async function redriveDeadLetters(
+  line: Line,
+  { id, ...how }: Asking & { readonly id: string },
+): Promise<{ readonly again: number; readonly unread: readonly Unread[] }> {
+  const { can, deadLetters } = await line.broker();
+  if (can.durable) return { again: await redriveLetters(deadLetters, id), unread: [] };
+  const read = ({ again }: { readonly again: number }) => Number(again) || 0;
+  const { results, unread } = await askNodes(line, {
+    ...how,
+    endpoint: "Debug.Redrive",
+    input: { id },
+    read,
+  });
+  return { again: sum(results), unread };
+}
+
+async function askNodes<R, T>(
+  line: Line,
+  { records, signal, timeout = 2_000, endpoint, input, read }: Asking & {
+    readonly endpoint: string;
+    readonly input?: unknown;
+    readonly read: (response: R) => T;
+  },
+): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
+  const mesh = await line.mesh();
+  const unread: Unread[] = [];
+  const places = processesOf(records).filter(({ node }) => node.metadata.server === "muon");
+  const results = await askEach(places, async ({ record, node }) => {
+    try {
+      // A process with a client certificate needs no key file.
+      const metadata = await line.proofFor(node.id).catch(() => ({}));
+      return [
+        read(
+          await mesh.call<R>(record.name, endpoint, input, { ...callTo(node), timeout, signal, metadata }),
+        ),
+      ];
+    } catch (error) {
+      signal.throwIfAborted();
+      unread.push({ record, node, error: MuonError.from(error) });
+      return [];
+    }
+  });
+  return { results: results.flat(), unread };
+}
+
+/** Any program can be a node, and respond with anything. */
+function asList({ latest, topics }: LetterList): LetterList {
+  return {
+    topics: topics.map(({ topic, count }) => ({ topic: String(topic), count: Number(count) || 0 })),
+    latest: latest.filter(({ id, topic, queue, reason, event, time }) =>
+      [id, topic, queue, reason, event].every((text) => typeof text === "string") &&
+      new Date(time).getTime() >= 0
+    ),
+  };
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, number) => total + number, 0);
+}
