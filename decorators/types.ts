@@ -72,6 +72,8 @@ export type Got<V> = V extends (input: never, ctx: Context) => infer R
  * `never` if either type is not a plain object.
  */
 export type ExtraKeys<G, O> = G extends readonly unknown[] | undefined | null ? never
+  // A record keeps every key. `keyof` an index signature also has `number`.
+  : string extends KeyOf<Extract<O, object>> ? never
   : G extends object
     ? ([Extract<O, object>] extends [never] ? never : Exclude<keyof G, KeyOf<Extract<O, object>>>)
   : never;
