@@ -145,7 +145,7 @@ function describeMethod({ name, kind, input, output, idempotency }: MethodDeclar
 }
 
 function describeMessage(type: MessageType): Fields {
-  const oneofs = [...new Set(type.fields.flatMap(({ oneof }) => oneof ?? []))];
+  const oneofs = [...new Set(type.fields.map(({ oneof }) => oneof).filter((oneof) => oneof !== undefined))];
   const entries: Fields[] = [];
   const fields = type.fields.map((field): Fields => {
     const described = describeField(field);

@@ -57,7 +57,7 @@ export class ProtobufServices {
   #createIndex(): ReflectionIndex {
     const definitions = this.#definitions;
     return new ReflectionIndex(fullNames(definitions), [
-      ...definitions.flatMap(({ file }) => file?.() ?? []),
+      ...definitions.map(({ file }) => file?.()).filter((file) => file !== undefined),
       ...derivablePackages(definitions).keys().map((name) => compileFile(this.#derive(name).file)),
     ]);
   }
