@@ -20,6 +20,8 @@ import type { Http2Stream, StreamOwner } from "./stream.ts";
 
 /** How often a connection checks whether its peer is silent, in ms. */
 export const TICK = 5_000;
+/** Silence after which a peer with open streams gets a ping, in ms. gRPC's servers disconnect clients that ping sooner. */
+const KEEPALIVE = { muon: 10_000, client: 60_000, server: 300_000 };
 /** How long a peer has to respond to a ping, in ms. The same as in gRPC's libraries. */
 const PING_TIMEOUT = 20_000;
 /** How long a peer has to close its side, in ms. Closing both sides at once could discard our last frames. */
@@ -37,8 +39,6 @@ export interface Http2Options {
   readonly platform: Pick<Platform, "endOfTurn">;
   /** What the connection may cost. */
   readonly limits: Http2Limits;
-  /** Silence after which a connection with open streams sends a ping, in ms. */
-  readonly keepalive: number;
   /** Called if a stream's listener throws. The connection then ends with INTERNAL_ERROR. */
   readonly report: (error: unknown) => void;
 }
@@ -52,6 +52,8 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   readonly floods: FloodGuard;
   /** The open streams by id. */
   readonly streams: Map<number, Http2Stream> = new Map();
+  /** Whether the peer is muon, with no proxy in between that speaks HTTP/2 itself. */
+  peerIsMuon = false;
   /** Highest id that the client has used. */
   protected lastId = 0;
   /** Highest id of the peer's streams that this side may have processed. */
@@ -81,6 +83,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
       server ? [Setting.MAX_CONCURRENT_STREAMS, limits.maxStreams] : [Setting.ENABLE_PUSH, 0],
       [Setting.INITIAL_WINDOW_SIZE, limits.window],
       [Setting.MAX_HEADER_LIST_SIZE, limits.maxHeaders],
+      [Setting.MUON, 1],
     ]);
     this.flow = new FlowControl(this.writer, limits);
     this.#timer = clock.after(TICK, () => this.tick());
@@ -177,6 +180,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   onSettings(settings: ReadonlyMap<number, number>): void {
     this.floods.spend("SETTINGS frames", SETTINGS_COST);
     const { flow, writer } = this;
+    this.peerIsMuon ||= settings.has(Setting.MUON);
     writer.encoder.limitTable(settings.get(Setting.HEADER_TABLE_SIZE) ?? Infinity);
     const change = (settings.get(Setting.INITIAL_WINDOW_SIZE) ?? flow.initialWindow) - flow.initialWindow;
     flow.initialWindow += change;
@@ -242,8 +246,8 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
 
   /** Called every {@link TICK} ms until the connection is closed. */
   protected tick(): void {
-    const { clock, keepalive } = this.#options;
-    this.#timer = clock.after(TICK, () => this.tick());
+    const keepalive = this.peerIsMuon ? KEEPALIVE.muon : this.isServer ? KEEPALIVE.client : KEEPALIVE.server;
+    this.#timer = this.#options.clock.after(TICK, () => this.tick());
     // A call that timed out between two ticks counts, too.
     if (this.streams.size === 0 && this.lastId === this.#lastIdWhenHeard) return;
     this.#silence += TICK;

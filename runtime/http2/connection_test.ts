@@ -184,6 +184,7 @@ test("a client respects the limit of streams, and GOAWAY refuses only those abov
 
 test("a silent peer gets a ping, and the connection ends if it does not respond", async () => {
   const { peer, connection } = client();
+  peer.write(setting(Setting.MUON, 1));
   await peer.clock.advance(60_000);
   assert.equal(peer.of(Frame.PING).length, 0, "not without streams");
   const aborts = abortsOf(connection.open(OK));
@@ -193,4 +194,13 @@ test("a silent peer gets a ping, and the connection ends if it does not respond"
   assert.equal(peer.state, "open");
   await peer.clock.advance(5_000);
   assert.match(String(aborts), /did not respond to a ping/);
+});
+
+test("a server that is not muon gets its first ping after five minutes", async () => {
+  const { peer, connection } = client();
+  connection.open(OK);
+  await peer.clock.advance(300_000);
+  assert.equal(peer.of(Frame.PING).length, 0);
+  await peer.clock.advance(5_000);
+  assert.equal(peer.of(Frame.PING).length, 1);
 });

@@ -96,6 +96,13 @@ export function headerOf(fields: readonly HeaderField[], name: string): string |
   return found;
 }
 
+/** Whether two lists have the same objects. They do if a peer repeats a list from the header table. */
+export function sameFields(one: readonly HeaderField[], other: readonly HeaderField[]): boolean {
+  if (one.length !== other.length) return false;
+  for (let at = 0; at < one.length; at++) if (one[at] !== other[at]) return false;
+  return true;
+}
+
 /** Appends the value of a repeated field. */
 export function joinValues(before: string, { name, value }: HeaderField): string {
   return `${before}${name === "cookie" ? ";" : ","} ${value}`;

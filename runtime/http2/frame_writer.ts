@@ -96,7 +96,7 @@ export class FrameWriter {
   settings(settings: readonly (readonly [id: number, value: number])[] = []): void {
     this.#begin(Frame.SETTINGS, settings.length === 0 ? Flag.ACK : 0, 0, settings.length * 6);
     for (const [id, value] of settings) {
-      this.#put(Uint8Array.of(0, id));
+      this.#put(Uint8Array.of(id >> 8, id));
       this.#uint32(value);
     }
   }

@@ -45,6 +45,8 @@ export const Setting = {
   INITIAL_WINDOW_SIZE: 4,
   MAX_FRAME_SIZE: 5,
   MAX_HEADER_LIST_SIZE: 6,
+  /** The sender is muon. Other peers ignore this setting, and proxies do not forward it. */
+  MUON: 0xf06d,
 } as const;
 
 /** Reads an unsigned big-endian integer of 32 bits. */

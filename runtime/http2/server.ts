@@ -14,8 +14,6 @@ import { Http2Exchange, Http2Head } from "./exchange.ts";
 import { http2Limits } from "./limits.ts";
 import { ServerConnection } from "./server_connection.ts";
 
-/** Silence after which a client with open streams gets a ping, in ms. */
-const KEEPALIVE = 60_000;
 /** After `goAway`, how long a new connection has for its first request, in ms. */
 const NEWCOMER = 250;
 
@@ -54,7 +52,6 @@ export class Http2Server {
       clock,
       platform,
       limits: http2Limits(limits),
-      keepalive: KEEPALIVE,
       report: (error) => report(`the HTTP/2 connection of ${peer.address} failed`, error),
       serve: (stream) => {
         connection.writer.corked = false;

@@ -115,7 +115,7 @@ export function newTraceparent(entropy: Entropy, flags: "00" | "01" = "00"): str
 }
 
 /**
- * Returns the `traceparent` of a muon.v1 call that was sent without one. Client and server compute the same value, and
+ * Returns the `traceparent` of a call that was sent without one. Client and server compute the same value, and
  * only when it is needed, so that it need not be sent. The trace is not sampled: the `traceparent` of a sampled one is sent.
  *
  * @param connection The connection's 8 bytes, in hex.

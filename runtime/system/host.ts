@@ -103,6 +103,8 @@ export interface HttpStreamEvents {
 
 /** A request and its response over HTTP/2, with trailers and flow control. Writing to a closed stream does nothing. */
 export interface HttpStream {
+  /** Id of the stream on its connection. */
+  readonly id: number;
   /** The peer's headers; empty until they have arrived. */
   readonly headers: readonly HeaderField[];
   /** The peer's trailers, if it has sent any. */

@@ -128,7 +128,7 @@ export interface IncomingCall {
   /** Its `traceparent`, if its metadata has none and both sides derive the same. @default {the server creates one} */
   readonly traceparent?: string | undefined;
   /** Whether that trace is sampled. @default {the server decides, as the trace begins there} */
-  readonly sampled?: boolean;
+  readonly sampled?: boolean | undefined;
   /** The input; `undefined` if it is a stream: then read `messages`. */
   readonly body: Uint8Array | undefined;
   /** Whether a single value also arrives as a stream, as in Connect's streams. @default {false} */

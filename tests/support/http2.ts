@@ -67,7 +67,6 @@ export class ScriptedPeer implements ByteSocket {
       clock: this.clock,
       platform: { endOfTurn: (callback, ...args) => void this.#turn.push(() => callback(...args)) },
       limits: { ...http2Limits(), ...limits },
-      keepalive: 10_000,
       report(error) {
         throw error;
       },

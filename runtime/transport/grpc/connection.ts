@@ -6,23 +6,23 @@
 
 import { ClientConnection } from "../../http2/client_connection.ts";
 import { ErrorCode } from "../../http2/errors.ts";
-import { sizeOfList } from "../../http2/fields.ts";
+import { indexedField, sizeOfList } from "../../http2/fields.ts";
 import { http2Limits } from "../../http2/limits.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
 import type { Node } from "../../model/record.ts";
 import type { Timer } from "../../system/clock.ts";
-import type { ByteSocket, Peer } from "../../system/host.ts";
+import type { ByteSocket, HeaderField, Peer } from "../../system/host.ts";
 import { untilAborted } from "../../util/async.ts";
+import { toHex } from "../../util/bytes.ts";
 import { Later } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { type GrpcContext, ID } from "./context.ts";
+import { TRACE_SEED } from "./headers.ts";
 import { MessageReader } from "./messages.ts";
 import { type CallCarrier, OutboundCall } from "./outbound.ts";
 import { RequestWriter } from "./request_writer.ts";
 import type { ResponseHead } from "./response.ts";
 
-/** Silence after which the server gets a ping, in ms. gRPC's own servers disconnect clients that ping more often. */
-const KEEPALIVE = { muon: 10_000, other: 300_000 };
 /** How long a server has to send its settings, in ms. */
 const HANDSHAKE = 20_000;
 
@@ -31,9 +31,10 @@ export class GrpcConnection implements Connection, CallCarrier {
   readonly context: GrpcContext;
   readonly peer: Peer;
   readonly reader: MessageReader;
-  readonly contentType: string;
+  traceSeed: HeaderField | undefined;
   lastResponse: ResponseHead | undefined;
   inflight = 0;
+  readonly #isMuon: boolean;
   readonly #socket: ByteSocket;
   readonly #http2: ClientConnection;
   readonly #requests: RequestWriter;
@@ -47,11 +48,10 @@ export class GrpcConnection implements Connection, CallCarrier {
 
   constructor(socket: ByteSocket, { node, context }: { readonly node: Node; readonly context: GrpcContext }) {
     const { clock, platform, limits } = this.context = context;
-    const isMuon = node.metadata.server === "muon";
     this.peer = { address: node.address };
-    this.contentType = isMuon ? "application/cbor" : "application/json";
     this.reader = new MessageReader("output", limits.maxMessage);
     this.#requests = new RequestWriter(node, limits.maxMetadata);
+    this.#isMuon = node.metadata.server === "muon";
     this.#socket = socket;
     this.#handshake = clock.after(
       HANDSHAKE,
@@ -61,7 +61,6 @@ export class GrpcConnection implements Connection, CallCarrier {
       clock,
       platform,
       limits: http2Limits(limits),
-      keepalive: isMuon ? KEEPALIVE.muon : KEEPALIVE.other,
       report: (error) =>
         platform.writeError(`muon: the gRPC connection to ${node.address} failed: ${messageOf(error)}\n`),
       changed: () => this.#changed(),
@@ -76,6 +75,14 @@ export class GrpcConnection implements Connection, CallCarrier {
 
   get closed(): Promise<MuonError | undefined> {
     return this.#closed.promise;
+  }
+
+  get derivesTrace(): boolean {
+    return this.traceSeed !== undefined;
+  }
+
+  get contentType(): string {
+    return this.#isMuon || this.#http2.peerIsMuon ? "application/cbor" : "application/json";
   }
 
   get accepting(): boolean {
@@ -103,7 +110,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   #start(call: OutboundCall, timeout: number): void {
     const { maxHeaders } = this.#http2;
     try {
-      const fields = this.#requests.fields(call.head, timeout, call.hasInputStream);
+      const fields = this.#requests.fields(call, timeout, this.traceSeed);
       if (sizeOfList(fields) <= maxHeaders) return call.start(this.#http2.open(fields));
       const detail = `the headers have ${
         sizeOfList(fields)
@@ -133,6 +140,8 @@ export class GrpcConnection implements Connection, CallCarrier {
       this.#handshake.cancel();
       this.#handshake = undefined;
       this.#socket.hold?.(false);
+      // A proxy would change the ids of streams.
+      if (this.#http2.peerIsMuon) this.traceSeed = indexedField(TRACE_SEED, toHex(this.context.entropy.fill(new Uint8Array(8))));
       this.#ready.resolve();
     }
     this.#startWaiting();

@@ -8,7 +8,7 @@ import { ErrorCode } from "../../http2/errors.ts";
 import { indexedField } from "../../http2/fields.ts";
 import { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
-import { TRACEPARENT } from "../../model/trace.ts";
+import { callTraceparent, TRACEPARENT } from "../../model/trace.ts";
 import type { HeaderField, HttpStream, HttpStreamEvents, Peer } from "../../system/host.ts";
 import { rejected } from "../../util/lazy_promise.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
@@ -92,6 +92,15 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   get alwaysStream(): boolean {
     return this.head.client !== "muon";
+  }
+
+  get traceparent(): string | undefined {
+    const { traceSeed } = this.head;
+    return traceSeed && callTraceparent(traceSeed, this.#stream.id);
+  }
+
+  get sampled(): boolean | undefined {
+    return this.head.traceSeed === undefined ? undefined : false;
   }
 
   get signal(): AbortSignal {
@@ -214,7 +223,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
         endpoint,
         peer,
         error,
-        traceparent: metadata.get(TRACEPARENT),
+        traceparent: metadata.get(TRACEPARENT) ?? this.traceparent,
       });
     }
     this.fail(error);

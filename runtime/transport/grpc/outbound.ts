@@ -8,7 +8,8 @@ import { ErrorCode } from "../../http2/errors.ts";
 import { headerOf } from "../../http2/fields.ts";
 import { MuonError, withMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
-import type { HttpStream, HttpStreamEvents, Peer } from "../../system/host.ts";
+import { callTraceparent, TRACEPARENT } from "../../model/trace.ts";
+import type { HeaderField, HttpStream, HttpStreamEvents, Peer } from "../../system/host.ts";
 import { Later, rejected } from "../../util/lazy_promise.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import { abortError } from "../muon_v1/errors.ts";
@@ -31,6 +32,8 @@ export interface CallCarrier {
   readonly peer: Peer;
   /** Reads outputs. */
   readonly reader: MessageReader;
+  /** The field from which both sides derive traces, if they do. */
+  readonly traceSeed: HeaderField | undefined;
   /** The headers of the last response. */
   lastResponse: ResponseHead | undefined;
   /** Called once for each call, when it is over. */
@@ -57,6 +60,8 @@ export class OutboundCall extends WheelTimer
   readonly head: RequestHeader;
   /** Deadline of the first message, in ms on the steady clock. */
   deadline: number | undefined = undefined;
+  /** The `traceparent` that is sent besides the call's own metadata. */
+  readonly ownTrace: string | undefined;
   readonly #carrier: CallCarrier;
   #input: Uint8Array | undefined;
   #sink: ReplySink | undefined;
@@ -79,6 +84,7 @@ export class OutboundCall extends WheelTimer
     super();
     this.#carrier = carrier;
     this.head = head;
+    this.ownTrace = head.metadata.trace === undefined ? sink?.trace?.traceparent : head.metadata.get(TRACEPARENT);
     this.#input = input;
     this.#sink = sink;
     this.#inputEnded = sink !== undefined;
@@ -92,6 +98,11 @@ export class OutboundCall extends WheelTimer
   /** Before the start: whether the input is a stream. */
   get hasInputStream(): boolean {
     return this.#input === undefined;
+  }
+
+  get traceparent(): string | undefined {
+    const { traceSeed } = this.#carrier;
+    return this.ownTrace ?? (traceSeed && this.#stream && callTraceparent(traceSeed.value, this.#stream.id));
   }
 
   get header(): Promise<Metadata> {

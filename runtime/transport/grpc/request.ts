@@ -18,6 +18,7 @@ import {
   INPUT_STREAM,
   OUTPUT_STREAM,
   OUTPUT_VALUE,
+  TRACE_SEED,
   USER_AGENT,
 } from "./headers.ts";
 import { parseContentType, parseTimeout, readMetadata } from "./wire.ts";
@@ -66,6 +67,9 @@ export class GrpcRequest implements RequestHeader {
   /** Whether messages may be compressed. */
   readonly gzip: boolean;
   readonly format: Format;
+  readonly fields: readonly HeaderField[];
+  /** Start of the derived trace id, in hex. */
+  readonly traceSeed: string | undefined;
   /** Why the request must be refused. */
   readonly error: MuonError | undefined;
 
@@ -104,6 +108,9 @@ export class GrpcRequest implements RequestHeader {
         case FIRST_MESSAGE_TIMEOUT:
           firstTimeout = value;
           break;
+        case TRACE_SEED:
+          if (/^[\da-f]{16}$/.test(value)) this.traceSeed = value;
+          break;
         case INPUT_STREAM.name:
           this.inputStream = true;
           break;
@@ -111,6 +118,7 @@ export class GrpcRequest implements RequestHeader {
           (others ??= []).push(name, value);
       }
     }
+    this.fields = fields;
     const route = routeOf(path);
     // Without a package in the .proto file, the path is /Handler/Method, and the server finds the service.
     this.service = route?.service ?? "";

@@ -10,6 +10,7 @@ import type { Node } from "../../model/record.ts";
 import { TRACEPARENT } from "../../model/trace.ts";
 import type { HeaderField } from "../../system/host.ts";
 import { pathOf } from "../http/paths.ts";
+import type { OutboundCall } from "./outbound.ts";
 import type { RequestHeader } from "../transport.ts";
 import { ID } from "./context.ts";
 import {
@@ -57,7 +58,7 @@ export class RequestWriter {
    * @param timeout Time that is left, in ms; 0: no limit.
    * @throws {MuonError} If gRPC cannot carry its metadata or content type.
    */
-  fields(head: RequestHeader, timeout: number, inputStream: boolean): readonly HeaderField[] {
+  fields({ head, hasInputStream, ownTrace }: OutboundCall, timeout: number, traceSeed: HeaderField | undefined): readonly HeaderField[] {
     const template = this.#template(head);
     const fields = template.fields.slice();
     if (timeout > 0) {
@@ -66,10 +67,11 @@ export class RequestWriter {
         total ? { name: "grpc-timeout", value: formatTimeout(timeout) } : timeoutField(template, timeout),
       );
     }
-    if (inputStream) fields.push(INPUT_STREAM);
+    if (hasInputStream) fields.push(INPUT_STREAM);
     if (head.compression === "gzip") fields.push(GZIP);
-    const { bare, trace } = head.metadata;
-    if (trace !== undefined) fields.push({ name: TRACEPARENT, value: head.metadata.get(TRACEPARENT)! });
+    if (ownTrace !== undefined) fields.push({ name: TRACEPARENT, value: ownTrace });
+    else if (traceSeed !== undefined) fields.push(traceSeed);
+    const { bare } = head.metadata;
     if (bare.size === 0) return fields;
     const refusal = metadataRefusal(bare, this.#maxMetadata, "request");
     if (refusal !== undefined) throw refusal;

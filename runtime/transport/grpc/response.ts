@@ -5,7 +5,7 @@
  */
 
 import { ErrorCode } from "../../http2/errors.ts";
-import { headerOf } from "../../http2/fields.ts";
+import { headerOf, sameFields } from "../../http2/fields.ts";
 import { MuonError, type Status } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { HeaderField } from "../../system/host.ts";
@@ -41,10 +41,7 @@ export function readResponseHead(
   contentType: string,
   last?: ResponseHead,
 ): ResponseHead {
-  if (
-    last?.contentType === contentType && last.fields.length === fields.length &&
-    last.fields.every((field, at) => field === fields[at])
-  ) return last;
+  if (last?.contentType === contentType && sameFields(last.fields, fields)) return last;
   const status = Number(headerOf(fields, ":status"));
   const type = headerOf(fields, "content-type") ?? "";
   const parsed = parseContentType(type);

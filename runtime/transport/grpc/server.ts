@@ -5,6 +5,7 @@
  */
 
 import { ErrorCode } from "../../http2/errors.ts";
+import { sameFields } from "../../http2/fields.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { HttpStream, Peer } from "../../system/host.ts";
 import { untilAborted } from "../../util/async.ts";
@@ -26,6 +27,8 @@ export class GrpcServer implements CallOwner {
   readonly accept: CallHandler;
   readonly streaming: Set<InboundCall> = new Set();
   #calls = 0;
+  /** The last request. Calls in a row often have the same headers. */
+  #last: GrpcRequest | undefined;
   #tunnels: TunnelServer | undefined;
   /** Exists once the server drains. */
   #idle: PromiseWithResolvers<void> | undefined;
@@ -40,7 +43,9 @@ export class GrpcServer implements CallOwner {
   serve(stream: HttpStream, peer: Peer): void {
     // Clients retry a refused stream on another node, also if the call is not idempotent.
     if (this.#idle !== undefined) return stream.reset(ErrorCode.REFUSED_STREAM);
-    const head = new GrpcRequest(stream.headers, this.context.limits.maxMetadata);
+    const head = this.#last !== undefined && sameFields(this.#last.fields, stream.headers)
+      ? this.#last
+      : this.#last = new GrpcRequest(stream.headers, this.context.limits.maxMetadata);
     if (head.method !== "POST") return stream.writeHeaders(ONLY_POST, true);
     const owner = isTunnel(head) ? this.#tunnels ??= new TunnelServer(this) : this;
     if (owner === this) this.#calls++;

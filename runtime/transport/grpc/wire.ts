@@ -91,6 +91,7 @@ const RESERVED: ReadonlySet<string> = new Set([
   "muon-input",
   "muon-output",
   "muon-timeout",
+  "muon-trace",
   "proxy-connection",
   "te",
   "trailer",
