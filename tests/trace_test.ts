@@ -88,7 +88,10 @@ class Mail {
 }
 
 for (
-  const [transport, broker] of [["memory", "memory"], ["ws", "http"], ["http", "http"], ["mucp", "memory"], ["grpc", "memory"]]
+  const [transport, broker] of [["memory", "memory"], ["ws", "http"], ["http", "http"], ["mucp", "memory"], [
+    "grpc",
+    "memory",
+  ]]
 ) {
   test(`a trace begins at the first caller and goes through calls, streams and events, over ${transport}`, async () => {
     const lines: { message: string; trace?: string }[] = [];

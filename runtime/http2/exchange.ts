@@ -5,6 +5,7 @@
  */
 
 import { Departure } from "../system/abort_event.ts";
+import type { Clock } from "../system/clock.ts";
 import type {
   BareAnswer,
   BareHeaders,
@@ -62,6 +63,7 @@ export class Http2Head implements RequestHead, BareHeaders {
 export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamEvents {
   readonly signal: Departure = new Departure();
   readonly #stream: HttpStream;
+  readonly #clock: Clock;
   readonly #secure: boolean;
   #body: ReadableStream<Uint8Array<ArrayBuffer>> | null | undefined;
   #whole: Uint8Array | undefined;
@@ -69,10 +71,11 @@ export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamE
   #wakeReader: (() => void) | undefined;
   #wakeWriter: (() => void) | undefined;
 
-  constructor(stream: HttpStream, secure: boolean) {
+  constructor(stream: HttpStream, { secure, clock }: { readonly secure: boolean; readonly clock: Clock }) {
     super(stream.headers);
     this.#stream = stream;
     this.#secure = secure;
+    this.#clock = clock;
     stream.events = this;
     if (stream.ended && stream.available === 0) this.#body = null;
   }
@@ -192,6 +195,9 @@ export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamE
     const content = typeof body === "string" ? utf8(body) : body;
     const fields = responseFields(status, headers);
     if (content instanceof Uint8Array) fields.push({ name: "content-length", value: String(content.length) });
+    if (headerOf(fields, "date") === null) {
+      fields.push({ name: "date", value: new Date(this.#clock.wall()).toUTCString() });
+    }
     const bodiless = content === null || this.method === "HEAD" || stream.closed;
     this.#responding = true;
     stream.writeHeaders(fields, bodiless);

@@ -12,7 +12,7 @@ import { Flag, Frame, FRAME_HEADER, MAX_PAYLOAD, PREFACE, writeUint32 } from "./
 import { HpackEncoder } from "./hpack.ts";
 
 /** Most frames in one write. The peer can work on the first calls while this side prepares the next ones. */
-const BATCH = 48;
+const BATCH = 96;
 /** Streams wait while the socket buffers this many bytes, or after this many in one turn of the event loop. */
 const HIGH_WATER = 1_048_576;
 /** Size of the buffers for small frames, in bytes. */

@@ -77,7 +77,7 @@ export class Http2Server {
   }
 
   #serve(stream: HttpStream, peer: Peer): void {
-    const { mounts, secure, report } = this.#options;
+    const { mounts, report } = this.#options;
     const head = new Http2Head(stream.headers);
     const protocol = mounts.http(head);
     const refuses = this.#options.draining();
@@ -88,7 +88,7 @@ export class Http2Server {
         stream.reset(ErrorCode.INTERNAL_ERROR);
       });
     }
-    const exchange = new Http2Exchange(stream, secure);
+    const exchange = new Http2Exchange(stream, this.#options);
     if (refuses) return exchange.refuse(draining(head));
     if (protocol === undefined) return exchange.refuse(mounts.notFound(head));
     exchange.serve(protocol, peer).catch((error) => {

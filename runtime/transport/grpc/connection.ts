@@ -141,7 +141,9 @@ export class GrpcConnection implements Connection, CallCarrier {
       this.#handshake = undefined;
       this.#socket.hold?.(false);
       // A proxy would change the ids of streams.
-      if (this.#http2.peerIsMuon) this.traceSeed = indexedField(TRACE_SEED, toHex(this.context.entropy.fill(new Uint8Array(8))));
+      if (this.#http2.peerIsMuon) {
+        this.traceSeed = indexedField(TRACE_SEED, toHex(this.context.entropy.fill(new Uint8Array(8))));
+      }
       this.#ready.resolve();
     }
     this.#startWaiting();

@@ -84,7 +84,9 @@ export class OutboundCall extends WheelTimer
     super();
     this.#carrier = carrier;
     this.head = head;
-    this.ownTrace = head.metadata.trace === undefined ? sink?.trace?.traceparent : head.metadata.get(TRACEPARENT);
+    this.ownTrace = head.metadata.trace === undefined
+      ? sink?.trace?.traceparent
+      : head.metadata.get(TRACEPARENT);
     this.#input = input;
     this.#sink = sink;
     this.#inputEnded = sink !== undefined;

@@ -127,6 +127,7 @@ export class GrpcRequest implements RequestHeader {
     this.contentType = this.format.contentType;
     this.gzip = encoding === "gzip";
     if (this.client === "muon") timeout ??= firstTimeout;
+    else this.traceSeed = undefined;
     try {
       if (others !== undefined) this.metadata = checkedMetadata(others, maxMetadata);
       if (timeout !== undefined) this.timeout = parseTimeout(timeout);

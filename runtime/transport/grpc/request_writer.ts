@@ -58,7 +58,11 @@ export class RequestWriter {
    * @param timeout Time that is left, in ms; 0: no limit.
    * @throws {MuonError} If gRPC cannot carry its metadata or content type.
    */
-  fields({ head, hasInputStream, ownTrace }: OutboundCall, timeout: number, traceSeed: HeaderField | undefined): readonly HeaderField[] {
+  fields(
+    { head, hasInputStream, ownTrace }: OutboundCall,
+    timeout: number,
+    traceSeed: HeaderField | undefined,
+  ): readonly HeaderField[] {
     const template = this.#template(head);
     const fields = template.fields.slice();
     if (timeout > 0) {
