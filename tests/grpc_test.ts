@@ -1,6 +1,7 @@
 /** When a service serves gRPC, and what muon's own client can rely on. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { z } from "zod";
 import {
   connect,
@@ -16,6 +17,7 @@ import { sleep } from "../runtime/system/clock.ts";
 import { simulate } from "../testing.ts";
 import { runtime } from "../testing/conformance/own_adapter.ts";
 import { ProtoShop } from "./fixtures/proto_shop.ts";
+import { spawnOn } from "./processes.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 
@@ -78,6 +80,17 @@ test("more large messages than a connection takes at once all arrive, and gzip c
     async () => await echo.echo(new Uint8Array(5e6), gzip),
     /resource_exhausted.*more than 4194304/,
   );
+});
+
+test("a call keeps its process alive, and an idle connection does not", async () => {
+  const echo = new Echo();
+  echo.wait = () => setTimeout(100);
+  await using service = createService({ ...memory, grpc: true }).handle(echo);
+  await service.start();
+  await using caller = spawnOn(runtime, "tests/fixtures/grpc_caller.ts", {
+    args: [`grpc://${service.address}`],
+  });
+  assert.deepEqual([await caller.exited, caller.stdout], [0, "one\ntwo\n"], caller.stderr);
 });
 
 test("in a simulated network, a node that stops loses no call and finishes its stream", async () => {

@@ -95,7 +95,7 @@ describe("machines in memory", () => {
       const { clock, here, there } = machines();
       const counter = new Counter();
       const service = createService({ ...there, transport }).handle(counter);
-      await turning(clock, service.start());
+      await service.start();
       const mesh = await connect({ ...here, transport });
       const client = mesh.client<Counter>("counter");
       const started = clock.now();
@@ -145,7 +145,7 @@ describe("machines in memory", () => {
     const { clock, here, there } = machines();
     const counter = new Counter();
     const service = createService(there).handle(counter);
-    await turning(clock, service.start());
+    await service.start();
     const mesh = await connect(here);
     const receipt = await turning(clock, mesh.publish(happened, { id: "1" }));
     await clock.advance(100);

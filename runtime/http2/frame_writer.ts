@@ -11,8 +11,8 @@ import { sizeOfList } from "./fields.ts";
 import { Flag, Frame, FRAME_HEADER, MAX_PAYLOAD, PREFACE, writeUint32 } from "./frames.ts";
 import { HpackEncoder } from "./hpack.ts";
 
-/** Most frames in one write. The peer can work on the first calls while this side prepares the next ones. */
-const BATCH = 96;
+/** Most header lists in one write. The peer can work on the first calls while this side prepares the next ones. */
+const BATCH = 64;
 /** Streams wait while the socket buffers this many bytes, or after this many in one turn of the event loop. */
 const HIGH_WATER = 1_048_576;
 /** Size of the buffers for small frames, in bytes. */
@@ -41,7 +41,7 @@ export class FrameWriter {
   #buffer = EMPTY;
   #sent = 0;
   #at = 0;
-  #frames = 0;
+  #headerLists = 0;
   #scheduled = false;
   #sentThisTurn = 0;
 
@@ -58,6 +58,8 @@ export class FrameWriter {
 
   /** Writes a header list, in as many frames as it needs. */
   headers(id: number, fields: readonly HeaderField[], end: boolean): void {
+    if (this.#headerLists >= BATCH) this.flush();
+    this.#headerLists++;
     const most = sizeOfList(fields) + 3;
     const flags = end ? Flag.END_STREAM : 0;
     if (most <= MAX_PAYLOAD) {
@@ -145,7 +147,7 @@ export class FrameWriter {
     if (this.#at === this.#sent) return;
     const bytes = this.#buffer.subarray(this.#sent, this.#at);
     this.#sent = this.#at;
-    this.#frames = 0;
+    this.#headerLists = 0;
     this.#sentThisTurn += bytes.length;
     this.#socket.send(bytes);
     this.congested ||= this.#isFull();
@@ -167,7 +169,6 @@ export class FrameWriter {
   }
 
   #begin(type: number, flags: number, id: number, length: number): void {
-    if (this.#frames++ >= BATCH) this.flush();
     if (this.congested) this.backlog++;
     if (!this.#scheduled) {
       this.#scheduled = true;
