@@ -96,7 +96,8 @@ test(`no call is lost in ${RELOADS} reloads, with 1,000 calls a second from each
   for (let version = 1; version <= RELOADS; version++) {
     await writeFile(file, source.replace("`Hello ", `\`v${version} `));
     const saved = performance.now();
-    await Promise.all(callers.map((caller) => caller.ready(new RegExp(`v${version} John`))));
+    await Promise.all(callers.map((caller) => caller.ready(new RegExp(`v${version} John`))))
+      .catch((error) => assert.fail(`${error}\n${dev.stdout}\n${dev.stderr}`));
     times.push(since(saved));
     await eventually(() => dev.stdout.match(/^ready/gm)!.length > version);
   }
@@ -104,8 +105,8 @@ test(`no call is lost in ${RELOADS} reloads, with 1,000 calls a second from each
   report(`new code responds ${times[RELOADS / 2]} ms after saving (median; ${times[0]} to ${times.at(-1)})`);
   for (const caller of callers) caller.endInput();
   for (const [at, caller] of callers.entries()) {
-    const { calls, lost, errors } = JSON.parse((await caller.ready(/^\{.*\n/m))[0]);
+    const { calls, lost } = JSON.parse((await caller.ready(/^\{.*\n/m))[0]);
     report(`${lost} of ${calls} calls from ${RUNTIMES[at]} lost`);
-    assert.deepEqual(errors, []);
+    assert.equal(lost, 0, caller.stderr);
   }
 });
