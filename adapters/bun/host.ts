@@ -98,6 +98,7 @@ export function serveBun(options: HostOptions, { clock }: { readonly clock: Cloc
 class BunSocket extends EventSocket implements MessageSocket {
   readonly protocol: string;
   readonly copies = true;
+  readonly closesEarly = true;
   readonly #socket: NativeSocket;
   #open = true;
   /** Whether this end refused a message and is closing. Later messages are ignored. */

@@ -40,6 +40,7 @@ export class WebMessageSocket extends EventSocket implements MessageSocket {
   readonly protocol: string;
   // Both runtimes copy the bytes: Deno into its send queue, Bun when it masks them.
   readonly copies = true;
+  readonly closesEarly = true;
   readonly #socket: WebSocket;
   readonly #options: WebMessageSocketOptions;
   /** Why this end is closing. Later messages are ignored. */

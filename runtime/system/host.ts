@@ -35,6 +35,13 @@ export interface MessageSocket {
    * it after each `send`.
    */
   readonly copies: boolean;
+  /**
+   * Whether `close` closes the TCP connection without waiting for the peer's close frame. If the peer then writes, the
+   * connection is reset, and the peer loses the messages that it has not read yet.
+   *
+   * @default {false}
+   */
+  readonly closesEarly?: boolean;
   /** Sets the event listener. Call it once, in the same turn of the event loop in which you receive the socket. */
   listen(events: MessageSocketEvents): void;
   /**

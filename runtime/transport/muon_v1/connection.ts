@@ -105,7 +105,9 @@ export class MuonConnection implements Connection {
   }
 
   async drain(signal?: AbortSignal): Promise<void> {
-    const drained = this.#session.drain();
+    let drained = this.#session.drain();
+    // A busy caller must read GOAWAY and its last responses before the connection can be reset.
+    if (this.#wire.closesEarly) drained = drained.then(() => this.#session.confirm());
     if (signal === undefined) return await drained;
     const aborted = new Later<void>();
     const abort = () => aborted.resolve();
@@ -179,6 +181,10 @@ class SocketWire implements Wire, MessageSocketEvents {
 
   get buffered(): number {
     return this.#socket.buffered;
+  }
+
+  get closesEarly(): boolean {
+    return this.#socket.closesEarly === true;
   }
 
   get copies(): boolean {

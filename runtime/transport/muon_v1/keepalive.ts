@@ -44,6 +44,8 @@ const NEAR = 50;
 const LATE = 1_000;
 /** How long to wait for a response to a probe, in ms. */
 const PROBE = 1_000;
+/** How long {@link Keepalive.confirm} waits, in ms. */
+const CONFIRM = 2_000;
 
 /** Reports the peer as dead if it sends no HELLO, or nothing at all for too long. */
 export class Keepalive extends WheelTimer {
@@ -63,6 +65,7 @@ export class Keepalive extends WheelTimer {
    */
   #ahead = 0;
   #probing = false;
+  #confirming: PromiseWithResolvers<void> | undefined;
 
   constructor(context: KeepaliveContext) {
     super();
@@ -90,6 +93,15 @@ export class Keepalive extends WheelTimer {
     this.#ping(PROBE);
   }
 
+  /** Resolves when the peer has read everything that was sent so far, after 2 s, or when the connection is over. */
+  confirm(): Promise<void> {
+    if (this.#confirming === undefined) {
+      this.#confirming = Promise.withResolvers();
+      this.#ping();
+    }
+    return this.#confirming.promise;
+  }
+
   /** Called when HELLO arrives. */
   greet(): void {
     this.#ping();
@@ -98,6 +110,7 @@ export class Keepalive extends WheelTimer {
   /** Called when a PONG arrives. */
   pong(payload: Uint8Array, now: number): void {
     if (new DataView(payload.buffer, payload.byteOffset).getUint32(4) !== this.#pings) return;
+    this.#confirming?.resolve();
     const sample = Math.max(0, now - this.#pinged);
     // Smoothed like TCP's round-trip time, see RFC 6298 §2.
     this.rtt = this.rtt === undefined ? sample : this.rtt + (sample - this.rtt) / 8;
@@ -106,10 +119,12 @@ export class Keepalive extends WheelTimer {
   /** Called when the connection is over. */
   stop(): void {
     this.#context.wheel.cancel(this);
+    this.#confirming?.resolve();
   }
 
   /** Sends a PING, or reports the peer as dead. */
   fire(): void {
+    this.#confirming?.resolve();
     const { clock, options, greeted } = this.#context;
     if (!greeted) return this.#context.dead(`no HELLO came within ${options.patience} ms`);
     // The timer is late, so this machine was asleep. New calls wait until it is clear that the connection still works.
@@ -126,7 +141,7 @@ export class Keepalive extends WheelTimer {
     this.#ping();
   }
 
-  #ping(wait = this.#context.options.ping): void {
+  #ping(wait = this.#confirming === undefined ? this.#context.options.ping : CONFIRM): void {
     const { clock, wheel, sender } = this.#context;
     sender.trim();
     const payload = new Uint8Array(8);

@@ -331,6 +331,11 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     return drained.promise;
   }
 
+  /** Waits, for a limited time, until the peer has read everything that was sent. */
+  async confirm(): Promise<void> {
+    if (this.#over === undefined) await this.#keepalive.confirm();
+  }
+
   /** Whether an id belongs to a call that this side made. */
   owns(id: number): boolean {
     return (id & 1) === (this.first & 1);
