@@ -11,7 +11,6 @@
  */
 
 import type { Socket } from "node:net";
-import process from "node:process";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
@@ -142,7 +141,7 @@ class ShortRequestReader implements FastPath {
   /** @throws {TypeError} If HTTP does not allow a header of the answer. Nothing is sent then. */
   #send({ status, headers, body }: BareAnswer): void {
     const socket = this.#socket;
-    let head = `HTTP/1.1 ${status} ${reason(status)}\r\n`;
+    let head = `HTTP/1.1 ${status} ${REASONS[status] ?? ""}\r\n`;
     for (const name in headers) {
       const value = headers[name]!;
       if (!NAME.test(name) || NO_VALUE.test(value)) {
@@ -245,10 +244,29 @@ class ShortRequestReader implements FastPath {
   };
 }
 
-/** Returns the reason phrase of a status. `node:http` is loaded only for those other than 200. */
-function reason(status: number): string {
-  return status === 200 ? "OK" : process.getBuiltinModule("node:http").STATUS_CODES[status] ?? "Unknown";
-}
+/**
+ * Reason phrases of the statuses that muon sends; HTTP allows an empty one for others. They do not come from `node:http`:
+ * Deno runs microtasks while it loads that module, and a response in one of them could not load it again.
+ */
+const REASONS: Readonly<Record<number, string>> = {
+  200: "OK",
+  201: "Created",
+  204: "No Content",
+  400: "Bad Request",
+  401: "Unauthorized",
+  403: "Forbidden",
+  404: "Not Found",
+  405: "Method Not Allowed",
+  409: "Conflict",
+  413: "Payload Too Large",
+  415: "Unsupported Media Type",
+  429: "Too Many Requests",
+  500: "Internal Server Error",
+  501: "Not Implemented",
+  502: "Bad Gateway",
+  503: "Service Unavailable",
+  504: "Gateway Timeout",
+};
 
 function latin1(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
