@@ -36,7 +36,7 @@ const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 test("maxConcurrentCalls limits all transports together, and refused calls go to another node", async () => {
   const narrow = new Door("narrow");
   const wide = new Door("wide");
-  await using first = createService({ ...memory, maxConcurrentCalls: 2 }).handle(narrow);
+  await using first = createService({ ...memory, maxConcurrentCalls: 2, grpc: true }).handle(narrow);
   await first.start();
   await using mesh = await connect({ ...memory, policy: { retries: 1, backoff: 0 } });
 

@@ -231,7 +231,7 @@ export interface Protocol {
    */
   readonly text?: boolean;
   /** Handles an HTTP/2 request instead of `fetch`, on a host with {@link HostOptions.http2}. */
-  stream?(stream: HttpStream, peer: Peer): Promise<void> | void;
+  stream?(stream: HttpStream, peer: Peer): Promise<void> | undefined;
 }
 
 /** Where and how a {@link Host} listens. */

@@ -86,8 +86,8 @@ class GrpcProtocol implements ServedProtocol {
     return head.path !== "/" && CONTENT_TYPE.test(head.header("content-type") ?? "");
   }
 
-  stream(stream: HttpStream, peer: Peer): Promise<void> | void {
-    if (this.#server !== undefined) return this.#server.serve(stream, peer);
+  stream(stream: HttpStream, peer: Peer): Promise<void> | undefined {
+    if (this.#server !== undefined) return void this.#server.serve(stream, peer);
     const drained = this.#drained;
     return (this.#loading ??= this.#load()).then((server) => {
       this.#server = server;

@@ -96,7 +96,7 @@ export class RequestWriter {
     const path = head.package === "" ? `/${endpoint.replace(".", "/")}` : pathOf(head);
     const own = [indexedField(":path", path), indexedField("content-type", type)];
     const fields = [...this.#origin, ...own, TRAILERS, USER_AGENT, ACCEPT_GZIP];
-    const template = { service, contentType, kind, fields, timeout: 0, timeoutField: undefined };
+    const template: Template = { service, contentType, kind, fields, timeout: 0, timeoutField: undefined };
     if (this.#templates.size >= MAX_ENDPOINTS) this.#templates.clear();
     this.#templates.set(endpoint, template);
     return template;

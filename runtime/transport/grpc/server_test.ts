@@ -33,7 +33,7 @@ function serve({ leaving = false } = {}) {
     name: "grpc",
     matches: () => true,
     fetch: () => assert.fail(),
-    stream: (one, from) => server.serve(one, from),
+    stream: (one, from) => void server.serve(one, from),
   });
   const http2 = new Http2Server({
     clock,
