@@ -101,6 +101,7 @@ export class Store {
   #opening: Promise<Kv> | undefined;
   #kv: Kv | undefined;
   #outbox: Publishing | undefined;
+  #leavesEvents = false;
 
   constructor(context: ResourceContext, url: string, kind: StoreKind = KV) {
     this.#kind = kind;
@@ -118,10 +119,20 @@ export class Store {
     });
   }
 
+  /**
+   * Leaves the events in the outbox to other processes. A tool calls this before it uses the store: it may have another
+   * broker than the services, and their events would be lost there.
+   */
+  leaveEvents(): void {
+    this.#leavesEvents = true;
+  }
+
   /** Returns the step that adds an event to a commit. Call {@link Store.committed} after it. */
   publication(event: EventToPublish, parent: Parent | undefined): KvStep {
     const { entropy } = this.#context.system;
-    const { codecs } = this.#publishing();
+    // In a store without transactions, services have no events, and do not look for any.
+    const leaves = this.#leavesEvents && this.#kv?.can.steps !== 1;
+    const codecs = leaves ? createCodecs([], LIMITS) : this.#publishing().codecs;
     return KvOutbox.step(encodeWaiting(event, { codecs, newId: () => uuid(entropy), parent }));
   }
 
@@ -136,7 +147,7 @@ export class Store {
       // A server that is down is no wrong setting, so it must not end the start.
       throw isUnavailable(error?.cause) ? error.cause : error;
     });
-    if (kv.can.durable && kv.can.steps > 1) void this.#adoptEvents(kv);
+    if (kv.can.durable && kv.can.steps > 1 && !this.#leavesEvents) void this.#adoptEvents(kv);
     return this.#kv = kv;
   }
 

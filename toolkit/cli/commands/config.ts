@@ -47,8 +47,10 @@ export default defineCommand({
     const { comment, author = platform.env("USER") || platform.env("USERNAME") || platform.hostname } =
       line.flags;
     const mesh = await line.mesh();
+    const kv = mesh.use(stores).of(BUCKET);
+    kv.leaveEvents();
     const store = mesh.use(
-      /^muon:?$/.test(mesh.use(stores).of(BUCKET).url) ? remoteConfigStore : configStore,
+      /^muon:?$/.test(kv.url) ? remoteConfigStore : configStore,
     );
     await checked(async () => {
       if (action === undefined) {
