@@ -58,8 +58,8 @@ test("maxConcurrentCalls limits all transports together, and refused calls go to
   }
   const answer = await fetch(`http://${first.address}/door.Door/Who`, { method: "POST" });
   assert.equal(answer.status, 429);
-  const { code, notProcessed } = await answer.json();
-  assert.deepEqual({ code, notProcessed }, { code: "resource_exhausted", notProcessed: true });
+  assert.equal((await answer.json()).code, "resource_exhausted");
+  assert.match(answer.headers.get("muon-error")!, /notProcessed=true/);
 
   await using second = createService(memory).handle(wide);
   await second.start();
