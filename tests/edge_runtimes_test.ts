@@ -1,6 +1,6 @@
 /**
  * Services on the edge where they run: on workerd (in Node's suite, as workerd is a program of its own), `Deno.serve`
- * (in Deno's) and `Bun.serve` (in Bun's). They register in a registry of this process over HTTP, are called by this
+ * (in Deno's) and `Bun.serve` (in Bun's). They register with `muon.discovery` in this process, are called by this
  * process, and call it; and the bundle for workerd stays small.
  */
 import { build, stop } from "esbuild";
@@ -12,13 +12,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { connect, createService, type Mesh, type MuonError, type Service } from "../mod.ts";
+import { auth } from "../os/mod.ts";
+import { serveOs } from "../os/services.ts";
 import { SILENT } from "../runtime/system/log.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../runtime/registry/memory.ts";
 import { createHttpTransport } from "../runtime/transport/http/http.ts";
 import { currentRuntime, ROOT } from "../tools/runtimes.ts";
 import { ownSystem } from "../testing/conformance/own_adapter.ts";
 import { type Clock, type Environment, type Greeter, serve } from "./fixtures/edge/greeter.ts";
-import { registryServer } from "./fixtures/edge/remote_registry.ts";
 import { ShopService } from "./fixtures/proto_shop.ts";
 import { GOOD_VISIT, visitShop } from "./fixtures/shop_page.ts";
 import { spawnProgram } from "./processes.ts";
@@ -145,10 +146,21 @@ describe(`the edge on ${place.name}`, () => {
     });
 
   before(async () => {
-    const host = stack.use(await system.platform.serve({}));
-    host.mount({ name: "registry", matches: () => true, fetch: registryServer(registry) });
-
     const broker = "memory";
+    const os = stack.use(
+      serveOs(createService({ registry, broker, settings: { kv: "memory:" }, log: SILENT }), ["discovery"]),
+    );
+    await os.start();
+    await os.use(auth).setRule({
+      id: "edge",
+      scope: "edge",
+      service: "muon.discovery",
+      endpoint: "*",
+      access: "granted",
+      priority: 0,
+    });
+    const TOKEN = await os.use(auth).issue({ id: "greeter", scopes: ["edge"] });
+
     phrases = stack.use(
       createService({ name: "phrases", registry, broker, transport: http(), log: SILENT }).handle({
         name: "phrases",
@@ -164,7 +176,7 @@ describe(`the edge on ${place.name}`, () => {
 
     const port = await freePort();
     url = `http://127.0.0.1:${port}`;
-    stack.use(await place.serve(port, { REGISTRY: `http://${host.addresses[0]}`, ADVERTISE: url }));
+    stack.use(await place.serve(port, { REGISTRY: os.address!, TOKEN, ADVERTISE: url }));
     mesh = stack.use(await connect({ registry, broker, transport: http(), log: SILENT }));
   });
   after(async () => {
@@ -195,7 +207,7 @@ describe(`the edge on ${place.name}`, () => {
     const [record] = await registry.getService("greeter");
     const { address, metadata } = record!.nodes[0]!;
     assert.equal(address, new URL(url).host);
-    assert.deepEqual([metadata.secure, metadata.registry, metadata.server], ["false", "remote", "muon"]);
+    assert.deepEqual([metadata.secure, metadata.registry, metadata.server], ["false", "muon", "muon"]);
     const greeter = mesh.client<Greeter>("greeter");
     assert.deepEqual(await greeter.hello({ name: "mesh" }), { greeting: "Hello mesh" });
     // @ts-expect-error What has no input takes none, here as elsewhere.

@@ -5,14 +5,16 @@
  */
 
 import { type CommandLine, MuonError, type ResourceReport } from "../command_line.ts";
+import { callTo } from "../os/nodes/places.ts";
 import type { ServiceRecord } from "../plugin.ts";
-import { toNode } from "./cli/nodes.ts";
 
 /** How long a node has to respond, in ms. It gives its resources one second. */
 const TIMEOUT = 2_000;
 
 /** What one node of a service uses. */
 export interface Usage {
+  /** Version of the service. */
+  readonly version: string;
   /** Id of the node that responded. Another node may have other variables or files. */
   readonly node?: string;
   /** Its resources. */
@@ -28,15 +30,16 @@ export async function readUsage(
   signal: AbortSignal,
 ): Promise<Usage> {
   const mesh = await line.mesh();
-  let usage: Usage = { resources: [] };
+  const { version } = record;
+  let usage: Usage = { version, resources: [] };
   for (const node of record.nodes.filter(({ metadata }) => metadata.server === "muon").slice(0, 3)) {
     try {
-      const options = { ...toNode(node), timeout: TIMEOUT, signal, metadata: await line.proofFor(node.id) };
+      const options = { ...callTo(node), timeout: TIMEOUT, signal, metadata: await line.proofFor(node.id) };
       const { resources } = await mesh.call<Usage>(record.name, "Debug.Resources", undefined, options);
-      return { node: node.id, resources: resources.map(asReport) };
+      return { version, node: node.id, resources: resources.map(asReport) };
     } catch (error) {
       signal.throwIfAborted();
-      usage = { resources: [], error: MuonError.from(error).detail };
+      usage = { version, resources: [], error: MuonError.from(error).detail };
     }
   }
   return usage;

@@ -1,9 +1,7 @@
 /** The registry `muon` with the service `muon.discovery`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { z } from "zod";
-import { edge } from "../../edge.ts";
-import { type Context, Method, type Registry, Service, type ServiceOptions } from "../../mod.ts";
+import type { Registry, ServiceOptions } from "../../mod.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { createMuonRegistry } from "../../runtime/registry/muon/muon.ts";
 import { eventually, serving } from "../../testing/conformance/part.ts";
@@ -62,7 +60,7 @@ testRegistry({
   },
 });
 
-test("services and the edge find each other, and get events, with the user's key file over a real network", async () => {
+test("services find each other, and get events, with the user's key file over a real network", async () => {
   await using cluster = await realCluster(() => ({}));
   const os = await cluster.start((service) => serveOs(service, ["discovery"]));
   const registry = `muon://${os.address}`;
@@ -74,19 +72,6 @@ test("services and the edge find each other, and get events, with the user's key
   assert.equal(await mesh.call("shop", "Test.Run"), "hi");
   await mesh.publish("paid", 7);
   assert.equal(await got.promise, 7);
-
-  @Service("front")
-  class Front {
-    @Method({ output: z.string() })
-    async ask(_: void, ctx: Context) {
-      return await ctx.call<string>("shop", "Test.Run");
-    }
-  }
-  const request = new Request("http://edge/front.Front/Ask", {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-  });
-  assert.equal(await (await edge(Front, { registry: mesh.registry }).fetch(request)).json(), "hi");
 });
 
 test("calls go on while muon.discovery is down, and after it has restarted empty", async () => {
@@ -193,6 +178,29 @@ test("a process without the key file needs a token that a rule admits", async ()
   await assert.rejects(list(), { status: "unauthenticated" });
   await assert.rejects(list(["other"]), { status: "permission_denied" });
   assert.equal((await list(["node"])).length, 1);
+});
+
+test("an account logs in at muon.auth, and again when its token has expired", async () => {
+  await using cluster = new VirtualCluster();
+  await (await cluster.connect()).use(auth).setRule({ ...RULE, scope: "node" });
+  const os = await cluster.start((service) => serveOs(service, ["discovery", "auth"]));
+  const { secret } = await os.call<{ secret: string }>("muon.auth", "Account.Create", {
+    id: "shop",
+    scopes: ["node"],
+  }, { credentials: os.use(osCredentials) });
+  const logIn = (MUON_DISCOVERY_SECRET: string) =>
+    cluster.connect({
+      system: container(cluster, { MUON_DISCOVERY_ID: "shop", MUON_DISCOVERY_SECRET }),
+      registry: `muon://${os.address}`,
+    });
+  await assert.rejects(
+    (await logIn("wrong")).registry.listServices(),
+    /issues no token for "shop": invalid_client/,
+  );
+  const { registry } = await logIn(secret);
+  assert.equal((await registry.listServices()).length, 2);
+  await cluster.advance(4_000_000);
+  assert.equal((await registry.listServices()).length, 2);
 });
 
 test("a missing or wrong address fails the start, without showing a password", async () => {

@@ -196,3 +196,5 @@ export interface SubscriptionDetails {
   /** An event as a type. */
   readonly type: string;
 }
+
+export type { Usage } from "../resources.ts";

@@ -6,6 +6,9 @@ import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import type { Browser, Page } from "puppeteer-core";
 import { launchChromium, withoutChromium as skip } from "../../tests/support/chromium.ts";
+import { z } from "zod";
+import { createService } from "../../mod.ts";
+import { config, configStore, kv, lock } from "../../os/mod.ts";
 import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
 import { bundlePage } from "../../tools/build_page.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -18,6 +21,7 @@ describe("the page of muon web", { skip }, () => {
   let web: Awaited<ReturnType<typeof startWeb>>;
   let browser: Browser;
   let page: Page;
+  const added = new AsyncDisposableStack();
   /** What no page may do: write errors, or load from elsewhere. */
   const wrong: string[] = [];
 
@@ -42,6 +46,7 @@ describe("the page of muon web", { skip }, () => {
   after(async () => {
     await browser?.close();
     await web?.[Symbol.asyncDispose]();
+    await added.disposeAsync();
     await shop?.[Symbol.asyncDispose]();
   });
 
@@ -125,10 +130,43 @@ describe("the page of muon web", { skip }, () => {
     await shows("there is no template for 9 items");
   });
 
+  test("shows settings and who set each, locks and their holders, and buckets, as they change", async () => {
+    const settings = config(
+      "billing",
+      z.object({ discount: z.number().default(0), apiKey: z.string().default("hunter2") }),
+    );
+    const nightly = lock("nightly");
+    const sql = { name: "sql", open: () => {}, ready: () => assert.fail("connection refused") };
+    const uses = [settings, nightly, kv("invoices", z.number()), sql];
+    const billing = createService({
+      ...shop.options,
+      name: "shop.billing",
+      settings: { kv: "memory:" },
+      uses,
+    });
+    await added.use(billing).start();
+    await open("/services/shop.billing");
+    for (const text of ["kv invoices", "nobody", "[redacted]", "not ready: connection refused"]) {
+      await shows(text);
+    }
+    await billing.use(nightly).acquire();
+    await billing.use(configStore).update("billing", { discount: 0.25 }, { author: "Ada" });
+    for (const text of ["0.25", "Ada", (await billing.use(nightly).holder())!.node]) await shows(text);
+    await page.screenshot({ path: "/tmp/w/observe.png", fullPage: true });
+  });
+
   test("has no finding of axe on any page, in light and dark, on a desktop and a phone", async () => {
     const axe = await readFile(join(ROOT, "node_modules", "axe-core", "axe.min.js"), "utf8");
     await page.evaluate(axe);
-    const pages = ["/", "/services", "/services/shop.users/list", "/calls", "/events", "/logs"];
+    const pages = [
+      "/",
+      "/services",
+      "/services/shop.users/list",
+      "/services/shop.billing",
+      "/calls",
+      "/events",
+      "/logs",
+    ];
     for (const [theme, size] of [["light", DESKTOP], ["dark", PHONE]] as const) {
       await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: theme }]);
       await page.setViewport(size);

@@ -12,6 +12,7 @@ import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { redriveDeadLetters } from "../dead_letters.ts";
+import { readUsage } from "../resources.ts";
 import { tryCall } from "./call.ts";
 import type { Monitor } from "./monitor.ts";
 import { pageFile } from "./page.ts";
@@ -37,6 +38,7 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | --- | --- |
  * | `GET /-/live` | an event stream of {@link Update}s |
  * | `GET /-/service?name=` | what the service takes and returns |
+ * | `GET /-/resources?name=` | the state of its resources, for each version |
  * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
  * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
@@ -46,6 +48,12 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
     "GET /-/live": (request) => live(monitor, request.signal),
     "GET /-/service": async (_, url) =>
       json(await monitor.descriptions.of(url.searchParams.get("name") ?? "")),
+    "GET /-/resources": async ({ signal }, url) => {
+      const records = await (await line.registry()).getService(url.searchParams.get("name") ?? "", {
+        signal,
+      });
+      return json(await Promise.all(records.map((record) => readUsage(line, record, signal))));
+    },
     "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
     "POST /-/redrive": async (request) => {
       const { id } = fields(await bodyOf(request));

@@ -8,6 +8,7 @@ import { CallPanel } from "./call_panel.js";
 import { Spark, Traffic } from "./charts.js";
 import { age, duration, number, percent } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
+import { Resources } from "./resources.js";
 import { nodesOf, pointsOf, summary } from "./state.js";
 
 /** @import { MethodDetails, VersionDetails } from "../model.ts" */
@@ -53,7 +54,8 @@ export function Service({ state, name, member }) {
         </section>
         <${Methods} state=${state} name=${name} methods=${methods} chosen=${chosen} />
         <${Nodes} state=${state} name=${name} />
-        <${Uses} state=${state} name=${name} resources=${[
+        <${Uses} state=${state} name=${name} />
+        <${Resources} key=${name} name=${name} listed=${[
           ...new Set(versions.flatMap(({ uses }) => uses)),
         ]} />
       </div>
@@ -182,8 +184,8 @@ function Nodes({ state, name }) {
   `;
 }
 
-/** @param {{ state: State, name: string, resources: readonly string[] }} props */
-function Uses({ state, name, resources }) {
+/** @param {{ state: State, name: string }} props */
+function Uses({ state, name }) {
   const { edges, prefix, topics } = state;
   const other = (/** @type {"from" | "to"} */ side) => {
     const own = side === "to" ? "from" : "to";
@@ -207,7 +209,6 @@ function Uses({ state, name, resources }) {
   const rows = [
     ["Calls", services(other("to"))],
     ["Called by", services(other("from"))],
-    ["Stores", resources.map((each) => html`<li key=${each}>${each}</li>`)],
     ["Publishes", events(topics.filter(({ publishers }) => publishers.includes(name)))],
     ["Handles", events(topics.filter(({ handlers }) => handlers.some(({ service }) => service === name)))],
   ].filter(([, items]) => items.length > 0);
