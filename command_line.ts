@@ -55,8 +55,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   readonly log: Logger;
   /** Opens the registry, once. It loads nothing that calls. */
   registry(): Promise<Registry>;
-  /** Opens a mesh, once. */
-  mesh(): Promise<Mesh>;
+  /** Opens a mesh, once. Only the options of the first call apply. */
+  mesh(options?: Pick<MeshOptions, "callInterceptors">): Promise<Mesh>;
   /**
    * Returns the metadata that proves to a node that this process and the node belong to the same user. `Debug.Recent` and
    * `Debug.Explain` ask for it.
@@ -140,12 +140,12 @@ export async function readCommandLine<const F extends OwnFlags>(
   const opened: AsyncDisposable[] = [];
   let registry: Promise<Registry> | undefined;
   let mesh: ReturnType<typeof openMesh> | undefined;
-  const openMesh = async () => {
+  const openMesh = async (own?: MeshOptions) => {
     const [{ assembler }, { openMesh }] = await Promise.all([
       import("./assembler.ts"),
       import("./runtime/service/connect.ts"),
     ]);
-    const made = await openMesh(assembler, { system, options, settings });
+    const made = await openMesh(assembler, { system, options: { ...options, ...own }, settings });
     opened.unshift(made);
     return made;
   };
@@ -186,7 +186,7 @@ export async function readCommandLine<const F extends OwnFlags>(
           if (closing !== undefined) opened.push(closing);
           return registry;
         }),
-    mesh: () => mesh ??= openMesh(),
+    mesh: (own) => mesh ??= openMesh(own),
     broker: async () => (await (mesh ??= openMesh())).broker,
     explain: async (call) => await (await (mesh ??= openMesh())).explain(call),
     async proofFor(node) {
@@ -234,7 +234,6 @@ export { UsageError } from "./runtime/config/usage_error.ts";
 export { checkServiceName, endpointOf, handlerOf } from "./runtime/model/definition.ts";
 export { MuonError } from "./runtime/model/errors.ts";
 export { BROKER_SERVICE, parseRecord } from "./runtime/model/record.ts";
-export type { ResourceReport } from "./runtime/model/resource.ts";
 export { applyChange } from "./runtime/model/record_set.ts";
 export type { ProtoSource } from "./runtime/protobuf/print.ts";
 export { type CachedRegistry, createCachedRegistry } from "./runtime/registry/cache.ts";

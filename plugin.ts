@@ -117,3 +117,4 @@ export { Metadata, type MetadataInit } from "./runtime/model/metadata.ts";
 export type { Files, Platform, System } from "./runtime/system/platform.ts";
 export type { CallPolicy, Limits, PolicyProvider } from "./runtime/model/policy.ts";
 export type { AnySchema, StandardSchemaV1 } from "./runtime/model/schema.ts";
+export type { ResourceFact, ResourceReport } from "./runtime/model/resource.ts";

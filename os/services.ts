@@ -9,13 +9,13 @@ import { oauthRoutes } from "./auth/oauth_routes.ts";
 import { authDefinition, authService } from "./auth/service.ts";
 import { configDefinition, configService } from "./config/service.ts";
 import { dbDefinition, dbService } from "./db/service.ts";
-import { kvDefinition, kvService } from "./kv/service.ts";
-import { syncDefinition, syncService } from "./sync/service.ts";
 import { discoveryDefinition, discoveryService } from "./discovery/service.ts";
 import { eventDefinition, eventService } from "./event/service.ts";
+import { kvDefinition, kvService } from "./kv/service.ts";
 import { logDefinition, logService } from "./log/service.ts";
 import { monitorDefinition, monitorRoutes, monitorService } from "./monitor/service.ts";
 import { routerDefinition, routerService } from "./router/service.ts";
+import { syncDefinition, syncService } from "./sync/service.ts";
 import { traceDefinition, traceService } from "./trace/service.ts";
 
 /** For each part, what adds its service `muon.<part>` to a process. */
@@ -23,13 +23,13 @@ const SERVICES = {
   auth: (service) => service.handle(authDefinition, authService).app(oauthRoutes(service)),
   config: (service) => service.handle(configDefinition, configService),
   db: (service) => service.handle(dbDefinition, dbService),
-  kv: (service) => service.handle(kvDefinition, kvService),
-  sync: (service) => service.handle(syncDefinition, syncService),
   discovery: (service) => service.handle(discoveryDefinition, discoveryService(service)),
   event: (service) => service.handle(eventDefinition, eventService),
+  kv: (service) => service.handle(kvDefinition, kvService),
   log: (service) => service.handle(logDefinition, logService),
   monitor: (service) => service.handle(monitorDefinition, monitorService).app(monitorRoutes),
   router: (service) => service.handle(routerDefinition, routerService),
+  sync: (service) => service.handle(syncDefinition, syncService),
   trace: (service) => service.handle(traceDefinition, traceService),
 } satisfies Record<string, (service: Service) => unknown>;
 

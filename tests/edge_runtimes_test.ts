@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { connect, createService, type Mesh, type MuonError, type Service } from "../mod.ts";
-import { auth } from "../os/mod.ts";
+import { auth, osCredentials } from "../os/mod.ts";
 import { serveOs } from "../os/services.ts";
 import { SILENT } from "../runtime/system/log.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../runtime/registry/memory.ts";
@@ -148,7 +148,10 @@ describe(`the edge on ${place.name}`, () => {
   before(async () => {
     const broker = "memory";
     const os = stack.use(
-      serveOs(createService({ registry, broker, settings: { kv: "memory:" }, log: SILENT }), ["discovery"]),
+      serveOs(createService({ registry, broker, settings: { kv: "memory:" }, log: SILENT }), [
+        "auth",
+        "discovery",
+      ]),
     );
     await os.start();
     await os.use(auth).setRule({
@@ -159,7 +162,10 @@ describe(`the edge on ${place.name}`, () => {
       access: "granted",
       priority: 0,
     });
-    const TOKEN = await os.use(auth).issue({ id: "greeter", scopes: ["edge"] });
+    const { secret: SECRET } = await os.call<{ secret: string }>("muon.auth", "Account.Create", {
+      id: "greeter",
+      scopes: ["edge"],
+    }, { credentials: os.use(osCredentials) });
 
     phrases = stack.use(
       createService({ name: "phrases", registry, broker, transport: http(), log: SILENT }).handle({
@@ -176,7 +182,7 @@ describe(`the edge on ${place.name}`, () => {
 
     const port = await freePort();
     url = `http://127.0.0.1:${port}`;
-    stack.use(await place.serve(port, { REGISTRY: os.address!, TOKEN, ADVERTISE: url }));
+    stack.use(await place.serve(port, { REGISTRY: os.address!, SECRET, ADVERTISE: url }));
     mesh = stack.use(await connect({ registry, broker, transport: http(), log: SILENT }));
   });
   after(async () => {

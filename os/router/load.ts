@@ -30,36 +30,41 @@ const STEPS = 6;
 /** The counters of a node, and when they were read, in ms on the steady clock. */
 export type Sample = NodeStats & { readonly at: number };
 
+/** What is known of one node. */
+interface Metered {
+  /** Its latest sample with counters. */
+  readonly sample: Sample | undefined;
+  /** Calls a second that it could handle with a whole core. */
+  capacity: number | undefined;
+  /** Highest weight after missed samples: an overloaded node does not even report its counters. */
+  readonly ceiling: number | undefined;
+}
+
 /** Computes the weights of one service from successive samples. */
 export class LoadMeter {
-  #samples: ReadonlyMap<string, Sample> = new Map();
-  /** Calls a second that each node could handle with a whole core. */
-  #capacities: ReadonlyMap<string, number> = new Map();
+  #nodes: ReadonlyMap<string, Metered> = new Map();
 
-  /** Takes a sample of each node. Returns `undefined` if there is too little load to compare them. */
+  /** Takes a sample of each node. Returns `undefined` if all respond, and there is too little load to compare them. */
   add(samples: readonly Sample[]): Load | undefined {
-    const capacities = new Map<string, number>();
-    let busiest = 0;
-    for (const sample of samples) {
-      const measured = measure(this.#samples.get(sample.node), sample);
-      const old = this.#capacities.get(sample.node);
-      if (measured !== undefined) {
-        busiest = Math.max(busiest, measured.utilization);
-        capacities.set(sample.node, ((old ?? measured.capacity) + measured.capacity) / 2);
-      } else if (old !== undefined && sample.stats === undefined) {
-        // A node that is too busy to respond must not get more calls for it.
-        capacities.set(sample.node, old);
+    let busy = false;
+    this.#nodes = new Map(samples.map((sample): [string, Metered] => {
+      const { sample: before, capacity: old, ceiling = 1 } = this.#nodes.get(sample.node) ?? {};
+      if (sample.stats === undefined) {
+        return [sample.node, { sample: before, capacity: old, ceiling: rounded(ceiling / 2) }];
       }
-    }
-    this.#samples = new Map(samples.map((sample) => [sample.node, sample]));
-    this.#capacities = busiest < BUSY ? new Map() : capacities;
-    if (this.#capacities.size < 2) return undefined;
-    const median = [...capacities.values()].sort((a, b) => a - b)[capacities.size >> 1]!;
-    return {
-      weights: Object.fromEntries(
-        Array.from(capacities, ([node, capacity]) => [node, rounded(capacity / median)]),
-      ),
-    };
+      const measured = measure(before, sample);
+      busy ||= measured !== undefined && measured.utilization >= BUSY;
+      const capacity = measured && ((old ?? measured.capacity) + measured.capacity) / 2;
+      return [sample.node, { sample, capacity, ceiling: ceiling < 1 ? 2 * ceiling : undefined }];
+    }));
+    const nodes = [...this.#nodes.values()];
+    if (!busy) { for (const node of nodes) node.capacity = undefined; }
+    const capacities = nodes.flatMap(({ capacity }) => capacity ?? []).sort((a, b) => a - b);
+    if (capacities.length < 2 && nodes.every(({ ceiling }) => ceiling === undefined)) return undefined;
+    const median = capacities[capacities.length >> 1] ?? 1;
+    const weightOf = ({ capacity = median, ceiling = Infinity }: Metered) =>
+      rounded(Math.min(ceiling, capacity / median));
+    return { weights: Object.fromEntries(Array.from(this.#nodes, ([id, node]) => [id, weightOf(node)])) };
   }
 }
 

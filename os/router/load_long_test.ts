@@ -27,11 +27,11 @@ test("with muon os running, the node that needs four times the CPU gets fewer ca
   const mesh = stack.use(
     await connect({ registryAddress, broker: "memory", settings: { kv }, callInterceptors: [routed] }),
   );
-  /** Makes up to 100 calls a second without waiting for responses, and returns the slow node's share. */
+  /** Makes up to 50 calls a second without waiting for responses, and returns the slow node's share. */
   const load = async (title: string) => {
     const times: number[] = [];
     const calls: Promise<number>[] = [];
-    for (; calls.length < 1_200; await setTimeout(10)) {
+    for (; calls.length < 800; await setTimeout(20)) {
       const start = performance.now();
       calls.push(
         mesh.call<number>("worker", "Worker.Run", undefined, { timeout: 120_000 }).finally(() =>

@@ -35,7 +35,9 @@ test("a slow node gets fewer calls; without the store, routes stay and weights e
   };
   await slowGets(0.5);
   await cluster.advance(5_000);
-  assert.deepEqual(await os.use(router).stats("shop"), { weights: { "shop-fast": 1, "shop-slow": 0.25 } });
+  assert.deepEqual(await os.use(router).stats("shop"), {
+    weights: { "shop-dark": 1, "shop-fast": 1, "shop-slow": 0.25 },
+  });
   await slowGets(0.2);
   await os.stop();
   await cluster.advance(29_000);
@@ -105,6 +107,21 @@ test("load weights ignore noise, idle services and restarts, and do not favor a 
     "half old, half new",
   );
   assert.deepEqual(weightsAfter(slowB, { a: [2000, 2], b: undefined }), { a: 1, b: 0.25 });
+});
+
+test("the weight of a node halves with each sample that it misses, and recovers as slowly", () => {
+  const [silent, back] = [{ a: [], b: undefined }, { a: [], b: [] }];
+  const rounds = [silent, silent, silent, silent, back, back, back, back];
+  assert.deepEqual(rounds.map((_, at) => weightsAfter(...rounds.slice(0, at + 1))?.b), [
+    0.5,
+    0.25,
+    0.125,
+    0.125,
+    0.25,
+    0.5,
+    1,
+    undefined,
+  ]);
 });
 
 test("limit admits a burst and then the rate, for each key, and says how long to wait", async () => {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Decision } from "../../plugin.ts";
+import type { Decision, ResourceReport } from "../../plugin.ts";
 
 /**
  * One message to the pages, each second. A part that has not changed since the message before is left out; the first
@@ -197,4 +197,14 @@ export interface SubscriptionDetails {
   readonly type: string;
 }
 
-export type { Usage } from "../resources.ts";
+/** What one node of a service uses. */
+export interface Usage {
+  /** Version of the service. */
+  readonly version: string;
+  /** Id of the node that responded. Another node may have other variables or files. */
+  readonly node?: string;
+  /** Its resources. */
+  readonly resources: readonly ResourceReport[];
+  /** Why no node shows them. */
+  readonly error?: string;
+}

@@ -152,7 +152,6 @@ describe("the page of muon web", { skip }, () => {
     await billing.use(nightly).acquire();
     await billing.use(configStore).update("billing", { discount: 0.25 }, { author: "Ada" });
     for (const text of ["0.25", "Ada", (await billing.use(nightly).holder())!.node]) await shows(text);
-    await page.screenshot({ path: "/tmp/w/observe.png", fullPage: true });
   });
 
   test("has no finding of axe on any page, in light and dark, on a desktop and a phone", async () => {

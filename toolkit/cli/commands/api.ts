@@ -44,6 +44,7 @@ export default defineCommand({
     api_audience: { type: "string", help: "For whom tokens must be issued (with jwks:)" },
     api_cors: { type: "string", help: "Origins whose pages may call, separated by commas" },
     api_rate: { type: "string", help: "Requests that each client may send: 50/s, 300/m or 1000/h" },
+    api_routed: { type: "boolean", help: "Apply the routes and load weights in the store of --kv" },
     api_trusted_proxies: {
       type: "number",
       help: "Number of proxies in front, to know the client's address",
@@ -88,7 +89,9 @@ export default defineCommand({
         "muon help api",
       );
     }
-    const mesh: Mesh = await line.mesh();
+    const mesh: Mesh = await line.mesh(
+      flags.api_routed ? { callInterceptors: [(await import("../../../os/mod.ts")).routed] } : {},
+    );
     const hosts = listOf(flags.api_host);
     const origins = await checked(
       () => listOf(flags.api_cors).map((origin) => parseOrigin(origin, "--api_cors")),

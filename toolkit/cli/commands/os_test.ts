@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import type { Resource } from "../../../mod.ts";
-import { kv } from "../../../os/mod.ts";
+import { kv, router } from "../../../os/mod.ts";
 import { OS_PARTS } from "../../../os/services.ts";
 import { VirtualFiles } from "../../../testing.ts";
+import { eventually, serving } from "../../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../../tests/support/virtual_cluster.ts";
 
 const orders = kv("orders", z.number());
@@ -45,6 +46,30 @@ test("muon os does not start with an unknown store", async () => {
   const { code, err } = await new VirtualCluster().muon("os kv", { machine: { env: { MUON_KV: "rediz:" } } });
   assert.match(err, /rediz.*MUON_KV/s);
   assert.equal(code, 1);
+});
+
+test("muon api --api_routed follows the routes", async () => {
+  await using cluster = new VirtualCluster();
+  for (const major of [1, 2]) await cluster.start(serving("shop", () => major, `${major}.0.0`));
+  await (await cluster.connect()).use(router).create({ service: "shop", id: "all", version: "^2" });
+  const stop = new AbortController();
+  const started = Promise.withResolvers<string>();
+  let ended = false;
+  const running = cluster.muon("api --expose shop --api_routed", {
+    signal: stop.signal,
+    printed: started.resolve,
+  }).finally(() => ended = true);
+  await Promise.race([started.promise, running]);
+  const request = {
+    method: "POST",
+    headers: { host: "127.0.0.1:8080", "content-type": "application/json" },
+    body: "{}",
+  };
+  for (let call = 0; call < 20; call++) {
+    assert.equal(await (await cluster.network.fetch("http://127.0.0.1:8080/shop/run", request)).json(), 2);
+  }
+  stop.abort();
+  await eventually(cluster, () => ended);
 });
 
 const resource = (name: string, more: Partial<Resource<number>> = {}): Resource<number> => ({

@@ -52,7 +52,7 @@ function rowsOf({ name, problem, facts }) {
     <tbody>
       <tr>
         <th scope="rowgroup">${name}</th>
-        <td class=${problem === undefined ? "quiet" : "broken"}>${problem === undefined
+        <td class=${problem === undefined ? "ready" : "broken"}>${problem === undefined
           ? "ready"
           : `not ready: ${problem}`}</td>
       </tr>
