@@ -22,10 +22,11 @@ export const WORLDS: Readonly<Record<string, World>> = {
   gossip,
 };
 
-/** Runs a world. A failure names the command that repeats it. */
+/** Runs a world. A failure names the command that repeats it. `worlds_test.ts` checks that runs repeat. */
 export function runWorld(name: string, options: SimulateOptions): Promise<SimulationResult[]> {
   return simulate(WORLDS[name]!, {
     ...options,
+    verify: false,
     command: (seed) => `deno task simulate ${name} --seed ${seed}`,
   });
 }

@@ -17,7 +17,7 @@ test("each world passes, with the same packets and results as on Bun", async () 
     : spawnOn("bun", "tools/simulate.ts", { args: ["--seeds", `${SEEDS}`] });
   let summaries = "";
   for (const name of Object.keys(WORLDS)) {
-    summaries += `${summaryOf(name, await runWorld(name, { seeds: SEEDS, verify: false }))}\n`;
+    summaries += `${summaryOf(name, await runWorld(name, { seeds: SEEDS }))}\n`;
   }
   if (bun === undefined) return;
   assert.equal(await bun.exited, 0, bun.stderr);
@@ -25,5 +25,5 @@ test("each world passes, with the same packets and results as on Bun", async () 
 });
 
 for (const [world, seed, title] of REGRESSIONS) {
-  test(title, async () => void await runWorld(world, { seeds: [seed], verify: false }));
+  test(title, async () => void await runWorld(world, { seeds: [seed] }));
 }

@@ -21,6 +21,8 @@ export async function allServices(registry: Registry, signal?: AbortSignal): Pro
   // The first event has all records, which a registry reads at once.
   for await (const event of registry.watch({ signal })) {
     if (event.type !== "sync") continue;
+    // A watch continues while the registry is away. A lookup fails, and says why.
+    if (event.services.length === 0 && registry.away) await registry.listServices({ signal });
     const byName = Map.groupBy(event.services, ({ name }) => name);
     return [...byName]
       .filter(([name]) => name !== BROKER_SERVICE)

@@ -124,7 +124,7 @@ export class RingRegistry implements GossipRegistry {
   }
 
   get away(): number {
-    return this.#seeds.away;
+    return this.#seeds.outage?.ms ?? 0;
   }
 
   members(): GossipMember[] {
@@ -165,12 +165,12 @@ export class RingRegistry implements GossipRegistry {
 
   async getService(name: string, options: Lookup = {}): Promise<ServiceRecord[]> {
     await this.#refresh("getService", options);
-    return this.#hub.get(name);
+    return this.#unlessAlone(this.#hub.get(name));
   }
 
   async listServices(options: Lookup = {}): Promise<{ name: string; version: string }[]> {
     await this.#refresh("listServices", options);
-    return this.#hub.list();
+    return this.#unlessAlone(this.#hub.list());
   }
 
   watch(options: WatchOptions = {}): AsyncIterable<RegistryEvent> {
@@ -252,6 +252,15 @@ export class RingRegistry implements GossipRegistry {
     this.#mustBeOpen(operation);
     await untilAborted(this.#waitFor(this.#replicator.fetches), signal);
     this.#flush();
+  }
+
+  /** A member that cannot join must not say that nothing is registered. */
+  #unlessAlone<T>(found: T[]): T[] {
+    const { outage } = this.#seeds;
+    if (found.length > 0 || outage === undefined) return found;
+    throw new MuonError("unavailable", `Cannot join the gossip ring: ${outage.reason}`, {
+      id: "muon.registry",
+    });
   }
 
   /** Waits for at most `ms`, and keeps the process alive meanwhile. The ring's own sockets and timers do not. */

@@ -52,13 +52,14 @@ simulated("variables are enough for a call and an event between two machines", a
     @Method()
     tick() {}
   }
-  const env = { MUON_REGISTRY: "gossip://a,b", MUON_GOSSIP_KEY: KEY };
+  const env = { MUON_REGISTRY: "gossip://b,c", MUON_GOSSIP_KEY: KEY };
   await sim.spawn("server", (system) => {
     const service = createService({ system, address: "0.0.0.0:80", insecure: true }).handle(Clock);
     service.subscribe("ticks", () => {});
     return service.start();
   }, { machine: "a", env }).result;
   const mesh = await sim.spawn("client", (system) => connect({ system }), { machine: "b", env }).result;
+  await sim.sleep(4_000); // The server has started before its seed.
   await mesh.client<Clock>("clock").tick();
   assert.equal((await mesh.publish("ticks", {})).accepted, 1);
   assert.match(await mesh.metrics(), /^muon_gossip_members 2$/m);
@@ -85,6 +86,7 @@ simulated("processes that start together on one host form one ring without setti
 
 simulated("a member that starts before its seed warns once, is away, and joins later", async (sim) => {
   const b = await start(sim, "b");
+  await assert.rejects(b.registry.listServices(), /Cannot join the gossip ring: .*no member listens there/);
   await b.registry.register(node("b"), { ttl });
   await sim.sleep(10_000);
   assert.equal(b.process.stderr.match(/cannot join.*no member listens there/g)?.length, 1);

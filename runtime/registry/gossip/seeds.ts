@@ -47,17 +47,21 @@ const PER_NAME = 8;
 export class Seeds {
   readonly #options: SeedsOptions;
   #aloneSince: number | undefined;
+  #reason = "no seed has responded yet";
+  #isSeed = false;
   #warned = false;
   #stopped = false;
 
   constructor(options: SeedsOptions) {
     this.#options = options;
+    this.#aloneSince = options.clock.now();
   }
 
-  /** How long this member has been alone while no seed responds, in ms. A member that is a seed itself reports 0. */
-  get away(): number {
+  /** For how many ms, and why, this member has been alone. `undefined` if it is not, or if it is a seed itself. */
+  get outage(): { readonly ms: number; readonly reason: string } | undefined {
     const { swim, clock } = this.#options;
-    return this.#aloneSince === undefined || swim.size > 1 ? 0 : clock.now() - this.#aloneSince;
+    if (this.#aloneSince === undefined || this.#isSeed || swim.size > 1) return undefined;
+    return { ms: clock.now() - this.#aloneSince, reason: this.#reason };
   }
 
   /** Resolves with the first seed that responds, or with `undefined` when all have failed. */
@@ -76,15 +80,14 @@ export class Seeds {
     const members = new Set(swim.members.ring.filter(isLive).map(({ info }) => formatPeer(info)));
     const errors: string[] = [];
     const failed = (error: unknown) => void errors.push(messageOf(error));
-    let isSeed = false;
     const join = async (seed: PeerAddress) => {
       const address = formatPeer(seed);
-      if (address === formatPeer(swim.self)) return void (isSeed = true);
+      if (address === formatPeer(swim.self)) return void (this.#isSeed = true);
       if (members.has(address)) return;
       const reply = await swim.join(seed);
       if (reply.type === "pushPull") {
         // The seed may be this member, under another address.
-        if (reply.members[0]?.info.name === swim.self.name) isSeed = true;
+        if (reply.members[0]?.info.name === swim.self.name) this.#isSeed = true;
         else joined?.(seed);
       } else if (reply.type === "refused" && source.remove !== undefined) await source.remove(seed);
       else errors.push(`${address}: ${reply.type === "error" ? reply.error : "no member listens there"}`);
@@ -94,7 +97,7 @@ export class Seeds {
       seeds.map((seed) => this.#resolve(seed).then((all) => Promise.all(all.map(join))).catch(failed)),
     );
     if (this.#stopped) return;
-    this.#report(errors, isSeed);
+    this.#report(errors);
     clock.after(INTERVAL * swim.size * (0.5 + random.next()), () => void this.#round());
   }
 
@@ -105,12 +108,13 @@ export class Seeds {
     return ips.map((ip) => ({ ip, port }));
   }
 
-  #report(errors: readonly string[], isSeed: boolean): void {
+  #report(errors: readonly string[]): void {
     const { swim, clock, log } = this.#options;
     const alone = swim.size === 1 && errors.length > 0;
-    this.#aloneSince = alone && !isSeed ? this.#aloneSince ?? clock.now() : undefined;
+    this.#aloneSince = alone ? this.#aloneSince ?? clock.now() : undefined;
+    this.#reason = errors.join("; ");
     if (alone && !this.#warned) {
-      log.warn("cannot join the gossip ring, still trying", { errors: errors.join("; ") });
+      log.warn("cannot join the gossip ring, still trying", { reason: this.#reason });
     }
     if (swim.size > 1 && this.#warned) log.info("joined the gossip ring", { members: swim.size });
     this.#warned = alone;

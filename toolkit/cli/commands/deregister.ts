@@ -1,5 +1,5 @@
 /** `muon deregister` */
-import { checked, defineCommand } from "../command.ts";
+import { checked, defineCommand, wrongUse } from "../command.ts";
 import { EXAMPLE, readRecord } from "../record.ts";
 import { jsonLine } from "../view/json.ts";
 
@@ -14,6 +14,9 @@ export default defineCommand({
   async run(io, line) {
     const record = await readRecord(io, { words: line.words, command: "deregister" });
     const registry = await line.registry();
+    if (registry.name === "gossip") {
+      throw wrongUse("With gossip, only a node's own process can deregister it", "stop that process");
+    }
     await checked(() => registry.deregister(record), "muon help deregister");
     io.out(io.json ? `${jsonLine({ ok: true })}\n` : "ok\n");
     return 0;
