@@ -81,7 +81,14 @@ export async function httpQueue(sim: Simulation): Promise<void> {
   ]);
   sim.setNetwork({ loss: 0 });
   await sim.sleep(30_000);
-  assert.equal((await mesh.publish(placed, 100)).accepted, 1, "the queue did not recover");
+  const burst = [100, 101, 102];
+  await Promise.all(burst.map((id) => mesh.publish(placed, id)));
+  await sim.sleep(1_000);
+  assert.deepEqual(
+    burst.filter((id) => !handled.includes(id)),
+    [],
+    "events were lost after the faults had ended",
+  );
   assert.deepEqual(accepted.filter((id) => !handled.includes(id)), [], "accepted events were lost");
 }
 

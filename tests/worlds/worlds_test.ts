@@ -9,6 +9,7 @@ const SEEDS = 2;
 /** Seeds that have failed before. */
 const REGRESSIONS: readonly (readonly [world: string, seed: number, title: string])[] = [
   ["drain", 14, "a virtual host that stops waits for the requests of connections that it has accepted"],
+  ["http_queue", 463, "the http broker loses no event for a queue that was slow a long time ago"],
 ];
 
 test("each world passes, with the same packets and results as on Bun", async () => {

@@ -156,9 +156,13 @@ export class Sender {
     return this.#away.has(id);
   }
 
-  /** Whether a subscription did not respond last time. Publishers do not wait for it. */
+  /** Whether a subscription has recently failed to respond. Publishers do not wait for it. */
   isSilent(id: string): boolean {
-    return this.#silent.size > 0 && this.#silent.has(id);
+    const probeAt = this.#silent.size > 0 ? this.#silent.get(id) : undefined;
+    if (probeAt === undefined) return false;
+    // Without messages, nothing is probed. It may be back, and would lose all but the first message of a burst.
+    if (this.#options.clock.now() > probeAt + PROBE) this.#silent.delete(id);
+    return this.#silent.has(id);
   }
 
   /** Returns how many more ms a publisher waits. A busy subscription that responds to other requests is not silent. */
