@@ -225,7 +225,8 @@ export async function readCommandLine<const F extends OwnFlags>(
   return line;
 }
 
-export { advertisedAddress, isLoopback, parseAddress } from "./runtime/config/address.ts";
+export { advertisedAddress } from "./runtime/config/address.ts";
+export { isLoopback, parseAddress } from "./runtime/system/host_port.ts";
 export { asksForHelp, takesValue } from "./runtime/config/command_line.ts";
 export { FLAGS, seconds } from "./runtime/config/flag_table.ts";
 export { parseValue } from "./runtime/config/flag_values.ts";

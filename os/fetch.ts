@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isLoopback } from "../runtime/config/address.ts";
+import { isLoopback } from "../runtime/system/host_port.ts";
 import { messageOf, MuonError } from "../runtime/model/errors.ts";
 import { deadlineIn } from "../runtime/service/phases.ts";
 import { fetchOf } from "../runtime/system/fetch.ts";

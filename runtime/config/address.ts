@@ -9,8 +9,6 @@ import type { Logger } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
 
-export { type HostPort, isLoopback, parseAddress } from "../system/host_port.ts";
-
 /** Matches `0.0.0.0:port` and `[::]:port`: a service can listen on all addresses, but nobody can call them. */
 export const EVERY_ADDRESS = /^(?:0\.0\.0\.0|\[[0:]+\]):/;
 

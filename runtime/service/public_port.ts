@@ -8,7 +8,7 @@ import type { Host, Protocol, TlsOptions } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
-import { type HostPort, parseAddress } from "../config/address.ts";
+import { type HostPort, parseAddress } from "../system/host_port.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
 import { notFoundLogger } from "./not_found.ts";

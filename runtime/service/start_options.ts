@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type HostPort, parseAddress } from "../config/address.ts";
+import { type HostPort, parseAddress } from "../system/host_port.ts";
 import { type Settings, withSettings } from "../config/flags.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";

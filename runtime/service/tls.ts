@@ -8,7 +8,7 @@ import { MuonError } from "../model/errors.ts";
 import type { TlsOptions } from "../system/host.ts";
 import type { System, TlsFault } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
-import { isLoopback } from "../config/address.ts";
+import { isLoopback } from "../system/host_port.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
 import { Origins, type Setting } from "../config/setting_source.ts";
 

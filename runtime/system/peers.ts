@@ -50,7 +50,7 @@ export interface PeerPort {
 
 /** Parameters of AES-GCM. */
 export interface CipherParameters {
-  /** 16, 24 or 32 bytes. */
+  /** 16 or 32 bytes. */
   readonly key: Uint8Array;
   /** 12 bytes. */
   readonly nonce: Uint8Array;

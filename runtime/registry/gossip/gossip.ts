@@ -44,7 +44,7 @@ export interface GossipRegistryOptions {
   readonly address?: string | undefined;
   /** `host` or `host:port` at which others reach this member. @default {where it listens, or the machine's address} */
   readonly advertise?: string | undefined;
-  /** Keys of 16, 24 or 32 bytes, in base64. The first one encrypts, and all decrypt. @default {none} */
+  /** Keys of 16 or 32 bytes, in base64. The first one encrypts, and all decrypt. @default {none} */
   readonly keys?: readonly string[] | undefined;
   /** Name of the ring, up to 255 bytes. Messages with another label are rejected. @default {none} */
   readonly label?: string | undefined;
@@ -142,10 +142,10 @@ function ownIp(listens: string, platform: Platform): string {
   throw new StartError("Cannot find an address at which other hosts reach this one: set --gossip_advertise");
 }
 
-/** The error does not show the key. */
+/** memberlist also takes 24 bytes, but Deno has no AES-192-GCM. The error does not show the key. */
 function parseKey(encoded: string, index: number): Uint8Array {
-  if (/^(?:[a-z\d+/]{22}(?:==)?|[a-z\d+/]{32}|[a-z\d+/]{43}=?)$/i.test(encoded)) return fromBase64(encoded);
-  throw new StartError(`Key ${index + 1} of --gossip_key must be 16, 24 or 32 bytes in base64; ${MAKE_KEY}`);
+  if (/^(?:[a-z\d+/]{22}(?:==)?|[a-z\d+/]{43}=?)$/i.test(encoded)) return fromBase64(encoded);
+  throw new StartError(`Key ${index + 1} of --gossip_key must be 16 or 32 bytes in base64; ${MAKE_KEY}`);
 }
 
 async function open(

@@ -70,5 +70,6 @@ test("invalid settings fail the start, and the error shows no key", async () => 
   await assert.rejects(startMember({ keys: [], address: "10.0.0.1" }), /needs a key/);
   await assert.rejects(startMember({ keys: [KEY, "hunter2"] }), /Key 2 of --gossip_key must be(?!.*hunter2)/);
   await assert.rejects(startMember({ seeds: ["7946"] }), /Each seed in --registry_address must be host:port/);
+  await assert.rejects(startMember({ keys: [btoa("k".repeat(24))] }), /must be 16 or 32 bytes/);
   await assert.rejects(startMember({ label: "x".repeat(256) }), /at most 255 bytes/);
 });

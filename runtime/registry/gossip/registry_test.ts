@@ -107,7 +107,7 @@ simulated("a process that restarts on its port replaces its old member at once",
 simulated("members with an old and a new key work together while keys are rotated", async (sim) => {
   const a = await start(sim, "a", { keys: [KEY, OTHER_KEY] });
   await (await start(sim, "b", { keys: [OTHER_KEY, KEY] })).registry.register(node("b"), { ttl });
-  const c = await start(sim, "c", { keys: [btoa("c".repeat(24))] });
+  const c = await start(sim, "c", { keys: [btoa("c".repeat(32))] });
   await c.registry.register(node("c"), { ttl });
   assert.equal(await ids(a.registry), "b");
   for (const { process } of [a, c]) assert.match(process.stderr, /all members need the same --gossip_key/);

@@ -79,8 +79,8 @@ export class Seeds {
     const { swim, source, clock, random } = this.#options;
     const members = new Set(swim.members.ring.filter(isLive).map(({ info }) => formatPeer(info)));
     const errors: string[] = [];
-    const failed = (error: unknown) => void errors.push(messageOf(error));
-    const join = async (seed: PeerAddress) => {
+    const failed = (error: unknown): undefined => void errors.push(messageOf(error));
+    const join = async (seed: PeerAddress): Promise<void> => {
       const address = formatPeer(seed);
       if (address === formatPeer(swim.self)) return void (this.#isSeed = true);
       if (members.has(address)) return;

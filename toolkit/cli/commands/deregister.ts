@@ -14,7 +14,7 @@ export default defineCommand({
   async run(io, line) {
     const record = await readRecord(io, { words: line.words, command: "deregister" });
     const registry = await line.registry();
-    if (registry.name === "gossip") {
+    if (registry.name === "gossip" && io.guest === undefined) {
       throw wrongUse("With gossip, only a node's own process can deregister it", "stop that process");
     }
     await checked(() => registry.deregister(record), "muon help deregister");

@@ -56,8 +56,8 @@ const MAX_USER_MESSAGES = 64;
 const RECONNECT = { interval: 10_000, latest: 64 };
 /** Shortest time between two push/pulls that are not scheduled, in ms. */
 const EXTRA_PUSH_PULL = 2_000;
-/** Members that get a goodbye directly. */
-const GOODBYES = 8;
+/** Members that get this member's own changes directly, without waiting for a round of gossip. */
+const DIRECT = 8;
 
 /** One member of a ring. */
 export class Swim implements MessageHandler {
@@ -148,20 +148,14 @@ export class Swim implements MessageHandler {
     const { name, incarnation } = this.#self;
     const goodbye: Accusation = { type: "dead", name, incarnation, from: name };
     this.#broadcast(goodbye);
-    await Promise.all(
-      this.members.pick(GOODBYES, isLive).map(({ info }) => this.#prober.deliver([goodbye], info)),
-    );
+    await this.#announce([goodbye], () => true);
   }
 
   /** Changes this member's meta and gossips a user message. Resolves like {@link leave}. */
   async update(meta: Uint8Array, data: Uint8Array): Promise<void> {
     this.#self = { ...this.#self, meta, incarnation: this.#self.incarnation + 1 };
     const messages = [{ type: "alive", info: this.#self }, { type: "user", data }] as const;
-    const peers = this.members.pick(
-      LAN.fanOut,
-      (it) => isLive(it) && this.#options.takesUserMessages(it.info),
-    );
-    const delivered = Promise.all(peers.map(({ info }) => this.#prober.deliver(messages, info)));
+    const delivered = this.#announce(messages, this.#options.takesUserMessages);
     this.#broadcast(messages[0]);
     this.spread(this.#self.name, data);
     await delivered;
@@ -199,6 +193,16 @@ export class Swim implements MessageHandler {
     if (request.type !== "pushPull") return undefined;
     this.merge(request.members);
     return this.#state(request.join);
+  }
+
+  /** Sends messages to some members. Resolves after three acks, so that one dead member delays nothing. */
+  #announce(messages: readonly Message[], wanted: (member: MemberInfo) => boolean): Promise<unknown> {
+    const enough = Promise.withResolvers<void>();
+    let acks = 0;
+    const all = this.members.pick(DIRECT, (it) => isLive(it) && wanted(it.info)).map(async ({ info }) => {
+      if (await this.#prober.deliver(messages, info) && ++acks === LAN.fanOut) enough.resolve();
+    });
+    return Promise.race([enough.promise, Promise.all(all)]);
   }
 
   #state(join: boolean): Message {
