@@ -105,8 +105,8 @@ test(`no call is lost in ${RELOADS} reloads, with 1,000 calls a second from each
   report(`new code responds ${times[RELOADS / 2]} ms after saving (median; ${times[0]} to ${times.at(-1)})`);
   for (const caller of callers) caller.endInput();
   for (const [at, caller] of callers.entries()) {
-    const { calls, lost } = JSON.parse((await caller.ready(/^\{.*\n/m))[0]);
-    report(`${lost} of ${calls} calls from ${RUNTIMES[at]} lost`);
+    const { calls, lost, rate } = JSON.parse((await caller.ready(/^\{.*\n/m))[0]);
+    report(`${lost} of ${calls} calls from ${RUNTIMES[at]} lost, at ${rate} a second`);
     assert.equal(lost, 0, caller.stderr);
   }
 });
