@@ -82,6 +82,21 @@ test("more large messages than a connection takes at once all arrive, and gzip c
   );
 });
 
+test("a canceled stream yields no further item, even if all of them have arrived", async () => {
+  await using service = createService({ ...memory, grpc: true }).handle(new Echo());
+  await service.start();
+  for (const [transport, by] of [["grpc", "signal"], ["grpc", "cancel"], ["ws", "signal"]] as const) {
+    const abort = new AbortController();
+    const ticks = service.client<Echo>("echo").ticks(3, { transport, signal: abort.signal });
+    await ticks.trailer;
+    const items = ticks[Symbol.asyncIterator]();
+    await items.next();
+    if (by === "signal") abort.abort();
+    else ticks.cancel();
+    await assert.rejects(items.next(), { status: "canceled" });
+  }
+});
+
 test("a call keeps its process alive, and an idle connection does not", async () => {
   const echo = new Echo();
   echo.wait = () => setTimeout(100);

@@ -8,18 +8,18 @@ import type { Marshal } from "../codec/codec.ts";
 import { MuonError } from "../model/errors.ts";
 import { Items } from "../util/map_stream.ts";
 import type { ClientStream } from "../transport/transport.ts";
-import type { Answers } from "./pending_call.ts";
+import { type Answers, canceled } from "./pending_call.ts";
 
 /**
  * Decodes the messages of a response stream.
  *
  * @param exchange The stream on the wire.
- * @param marshal Decodes the items.
+ * @param options `marshal`: decodes the items. `signal`: the caller's.
  * @param place Adds to an error where it happened.
  */
 export function decodeAnswers(
   exchange: ClientStream,
-  marshal: Marshal,
+  { marshal, signal }: { readonly marshal: Marshal; readonly signal: AbortSignal | undefined },
   place: (error: unknown, job?: unknown) => MuonError,
 ): Answers {
   const trailer = exchange.trailer.catch((error) => {
@@ -28,12 +28,15 @@ export function decodeAnswers(
   // Code that iterates over the stream gets the error. Not all callers read the trailer, so its rejection must not
   // count as unhandled.
   trailer.catch(() => {});
+  let stopped: MuonError | undefined;
   return {
     header: () => exchange.header,
     trailer,
-    cancel: (error) => exchange.cancel(error),
+    cancel: (error) => exchange.cancel(stopped ??= error),
     [Symbol.asyncIterator]: () =>
       new Items(exchange.messages, (body) => {
+        // If the whole response has arrived, the transport has nothing left to cancel.
+        if (stopped !== undefined || signal?.aborted) throw stopped ?? canceled(signal?.reason);
         try {
           return marshal.decode(body);
         } catch (error) {

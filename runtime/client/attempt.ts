@@ -274,7 +274,8 @@ export class Attempt implements ReplySink {
     const { client: { callers, calls }, target, site } = this.#plan;
     if (calls.verbose) this.#keepTrace(exchange);
     const where = whereOf(target, this.node);
-    return this.answers = decodeAnswers(exchange, this.#marshal!, (thrown, job) => {
+    const reading = { marshal: this.#marshal!, signal: this.#plan.options?.signal };
+    return this.answers = decodeAnswers(exchange, reading, (thrown, job) => {
       const error = errorForCaller(thrown, { where, callers, site });
       if (callers === "await") addAwaiting(error, job);
       return ofCall(error);
