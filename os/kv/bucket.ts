@@ -173,8 +173,9 @@ export class BucketCore implements Bucket<unknown> {
 
   async entry(key: string): Promise<Entry<unknown> | undefined> {
     const full = this.#key(key);
+    // Without a signal, which is expensive: a read after the timeout does no harm.
     const found = await this.#options.store.use(
-      (kv, options) => kv.get(full, options),
+      (kv) => kv.get(full),
       this.#call,
       `get ${this.#options.name}`,
     );
