@@ -53,7 +53,8 @@ export class LoadMeter {
         return [sample.node, { sample: before, capacity: old, ceiling: rounded(ceiling / 2) }];
       }
       const measured = measure(before, sample);
-      busy ||= measured !== undefined && measured.utilization >= BUSY;
+      // On a crowded machine, a node can be overloaded with less than that share of a core.
+      busy ||= measured !== undefined && (measured.utilization >= BUSY || ceiling < 1);
       const capacity = measured && ((old ?? measured.capacity) + measured.capacity) / 2;
       return [sample.node, { sample, capacity, ceiling: ceiling < 1 ? 2 * ceiling : undefined }];
     }));

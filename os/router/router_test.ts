@@ -111,6 +111,11 @@ test("load weights ignore noise, idle services and restarts, and do not favor a 
 
 test("the weight of a node halves with each sample that it misses, and recovers as slowly", () => {
   const [silent, back] = [{ a: [], b: undefined }, { a: [], b: [] }];
+  assert.equal(
+    weightsAfter(silent, { a: [100, 0.1], b: [100, 0.4] })?.b,
+    0.25,
+    "it is busy even with little CPU",
+  );
   const rounds = [silent, silent, silent, silent, back, back, back, back];
   assert.deepEqual(rounds.map((_, at) => weightsAfter(...rounds.slice(0, at + 1))?.b), [
     0.5,
