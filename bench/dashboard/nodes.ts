@@ -27,10 +27,11 @@ setInterval(async () => {
 }, 100);
 
 const page = new AbortController();
-const { body } = await fetch(`http://${address}/-/live`, { signal: page.signal });
+const { body } = await fetch(`http://${address}/-/live`);
 await new Promise<void>((resolve, reject) => {
   const write = (update: string) => void (update.includes("bench0.node") && resolve());
-  body!.pipeThrough(new TextDecoderStream()).pipeTo(new WritableStream({ write })).catch(reject);
+  body!.pipeThrough(new TextDecoderStream()).pipeTo(new WritableStream({ write }), { signal: page.signal })
+    .catch(reject);
 });
 if (process.argv[2] === "closed") page.abort();
 await sleep(time);

@@ -40,6 +40,13 @@ describe("behind a sidecar", { skip }, () => {
     assert.deepEqual(await scorer.score({ text: "good café" }), { score: 0.5 });
   });
 
+  test("a Python program accepts a call that is not idempotent, which Deno sends in chunks", async () => {
+    const address = `http://${await registered(python, "ml.scorer")}`;
+    assert.deepEqual(await world.mesh.call("ml.scorer", "Scorer.Score", { text: "good" }, { address }), {
+      score: 1,
+    });
+  });
+
   test("commands show a Python program like any other service", async () => {
     let text = `$ muon sidecar --server_name ml.scorer … -- python3 scorer.py\n${python.output}\n`;
     for (

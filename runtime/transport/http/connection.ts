@@ -113,8 +113,7 @@ export class HttpConnection implements Connection, OutboundHost {
       const { detail, id } = errorOfBody(body, response, where);
       throw new MuonError("unavailable", detail, { id, where, notProcessed: true });
     }
-    // Read the body to its end. On Deno, canceling it can close the connection after the first call has taken it.
-    if (response.body !== null) await readBody(response, ERROR_BODY).catch(() => signal?.throwIfAborted());
+    await response.body?.cancel();
     const limit = (name: string) => {
       const said = response.headers.get(name);
       return said === null ? undefined : Number(said);
