@@ -253,10 +253,12 @@ function unknown(
   { name, from, names }: { readonly name: string; readonly from: string; readonly names: readonly string[] },
 ): TypeError {
   const meant = didYouMean(name, names);
+  // A plain word, such as "consul", is most likely an unrelated package on npm.
+  const install = /^@|muon/.test(name) ? `: npm install ${name}` : "";
   const hint = name === "https"
     ? `. "https:" is reserved: muon loads no code from the network`
     : PACKAGE.test(name)
-    ? `. If it is the package of a plugin, install it: npm install ${name}. Otherwise pass the plugin to the option ` +
+    ? `. If it is the package of a plugin, install it${install}. Otherwise pass the plugin to the option ` +
       "plugins, or write the path of its file instead of its name"
     : "";
   const message = `Unknown ${kind} ${JSON.stringify(name)} (${from}); there is ${names.join(", ")}${
