@@ -17,12 +17,15 @@ export function testRedelivery(run: Run): void {
   run("what one member of a queue cannot handle goes to another", async (harness) => {
     const { here, there, other } = harness;
     let failed = 0;
-    await there.subscribe(TOPIC, () => {
+    const joined = Promise.withResolvers<void>();
+    await there.subscribe(TOPIC, async () => {
+      await joined.promise;
       failed++;
       return fails();
     }, { queue });
     await here.publish(TOPIC, messageOf("1", "whole"));
     const got = await collect(other, TOPIC, queue);
+    joined.resolve();
     await until(harness, () => got.length === 1);
     await harness.advance(500);
     // In-memory brokers use up the attempts of one member before they try another.
