@@ -1,14 +1,18 @@
 /**
- * The store `nats`: the bucket `muon` of NATS KV, with the package `@nats-io/kv`. A commit has one step.
+ * The store `nats`: the bucket `muon` of NATS KV, with the package `@nats-io/kv`. NATS writes one key at a time,
+ * so commits go through a {@link Journal}.
  *
  * @module
  */
 
 import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
+import type { Msg } from "@nats-io/transport-node";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { plainBytes } from "../../runtime/util/bytes.ts";
 import { connectNats, isNatsDown, loadPackage, type Nats } from "../../runtime/util/nats.ts";
+import { Journal } from "./journal.ts";
 import { bucketOf, type KvAbilities } from "./kv.ts";
 import {
   type Backend,
@@ -20,6 +24,10 @@ import {
   VersionedKv,
 } from "./versioned.ts";
 
+const BUCKET = "muon";
+const OUTBOX = `${escapeKey("muon.outbox")}.`;
+/** How long the delete marker of an event stays, in ms. */
+const MARKER = 5_000;
 /** JetStream's codes for "wrong last sequence". */
 const CONFLICTS: readonly unknown[] = [10_071, 10_164];
 /** Room for the headers of a message, in bytes. */
@@ -29,14 +37,16 @@ class NatsBackend implements Backend {
   readonly name = "nats";
   readonly can: KvAbilities;
   readonly #nats: Nats;
+  readonly #clock: Clock;
   readonly #manager: Kvm;
   readonly #unlisten: () => void;
   #bucket: Promise<KV> | undefined;
 
-  constructor(nats: Nats, manager: Kvm) {
+  constructor(nats: Nats, manager: Kvm, clock: Clock) {
     const maxValue = (nats.connection.info?.max_payload ?? 2 ** 20) - HEADERS - HEADER;
     this.can = { steps: 1, durable: true, minTtl: 1, maxValue };
     this.#nats = nats;
+    this.#clock = clock;
     this.#manager = manager;
     // The server may come back without the bucket.
     this.#unlisten = nats.onReconnect(() => this.#bucket = undefined);
@@ -54,7 +64,14 @@ class NatsBackend implements Backend {
       // Otherwise the list would end early without an error.
       const unlisten = this.#nats.onDisconnect(() => entries.stop(new Error("the connection was lost")));
       try {
-        for await (const entry of entries) latest.set(entry.key, versionedOf(entry));
+        let end = 0;
+        for await (const entry of entries) {
+          latest.set(entry.key, versionedOf(entry));
+          this.#dropOldMarker(entry);
+          // If keys are overwritten meanwhile, the server counts too many pending entries, and the client waits for them.
+          if (entry.revision >= end) end = await this.#lastVersion(filterOf(prefix));
+          if (entry.revision >= end) break;
+        }
       } finally {
         unlisten();
       }
@@ -104,13 +121,36 @@ class NatsBackend implements Backend {
     await this.#nats[Symbol.asyncDispose]();
   }
 
+  /** Returns the version of the last write to the keys that match a filter. */
+  async #lastVersion(filter: string): Promise<number> {
+    const response = await this.#request("MSG.GET", { last_by_subj: `$KV.${BUCKET}.${filter}` });
+    return response.json<{ message?: { seq: number } }>().message?.seq ?? Infinity;
+  }
+
+  /**
+   * Removes the delete marker of a published event, so that the outbox stays quick to list. Other markers stay: they keep
+   * a frozen writer from creating the key again. For an event, that only means one more delivery.
+   */
+  #dropOldMarker({ key, operation, created, revision }: NatsEntry): void {
+    if (operation === "PUT" || !key.startsWith(OUTBOX) || this.#clock.wall() - created.getTime() < MARKER) {
+      return;
+    }
+    // After a failure, the next list tries again.
+    this.#request("PURGE", { filter: `$KV.${BUCKET}.${key}`, seq: revision + 1 }).catch(() => {});
+  }
+
+  #request(operation: string, body: object): Promise<Msg> {
+    const subject = `$JS.API.STREAM.${operation}.KV_${BUCKET}`;
+    return this.#nats.connection.request(subject, JSON.stringify(body), { timeout: 5_000 });
+  }
+
   async #use<T>(doing: string, work: (bucket: KV) => Promise<T>): Promise<T> {
     try {
       // The client would buffer the request.
       if (!this.#nats.connected) throw new Error("the connection is lost");
       // With direct reads, a replica may return an old value.
       return await work(
-        await (this.#bucket ??= this.#manager.create("muon", { history: 1, allow_direct: false })),
+        await (this.#bucket ??= this.#manager.create(BUCKET, { history: 1, allow_direct: false })),
       );
     } catch (error) {
       this.#bucket = undefined;
@@ -147,6 +187,9 @@ export default definePlugin({
     const nats = await connectNats({ address, tls, log, clock }).catch((cause) => {
       throw isNatsDown(cause) ? new MuonError("unavailable", cause.message, { id: "muon.kv", cause }) : cause;
     });
-    return new VersionedKv(new NatsBackend(nats, new library.Kvm(nats.connection)), clock);
+    return new VersionedKv(
+      new Journal(new NatsBackend(nats, new library.Kvm(nats.connection), clock)),
+      clock,
+    );
   },
 });

@@ -1,4 +1,6 @@
 /** The conformance suites, for the stores with a server that Debian has. */
+import { Kvm } from "@nats-io/kv";
+import { connect as connectNats } from "@nats-io/transport-node";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import postgres from "postgres";
@@ -57,6 +59,23 @@ test("postgres: a refused write does not fail its batch, and a sorted range uses
   } finally {
     await sql.end();
   }
+});
+
+test("nats: published events leave no delete markers", { skip: withoutServer("nats") }, async () => {
+  await using harness = await suiteOf("nats").create();
+  await using nats = await connectNats({ servers: (await serverOf("nats")).address });
+  const bucket = await new Kvm(nats).open("muon");
+  const marker = () => bucket.get("muon=2Eoutbox.sent");
+  await harness.here.commit(
+    ["sent", "waiting"].map((id) => ({ key: `muon.outbox/${id}`, value: Uint8Array.of(1) })),
+  );
+  await harness.here.commit([{ key: "muon.outbox/sent", value: null }]);
+  assert.equal((await marker())?.operation, "DEL");
+  await harness.advance(3_600_000);
+  while (await marker() !== null) {
+    assert.equal((await Array.fromAsync(harness.there.list("muon.outbox/"))).length, 1);
+  }
+  assert.ok(await harness.here.get("muon.outbox/waiting"));
 });
 
 test("nats: a watch continues after the server was killed", { skip: withoutServer("nats") }, async () => {

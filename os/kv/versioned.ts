@@ -57,7 +57,7 @@ export interface Backend extends AsyncDisposable {
   /** Reads the entries with a prefix, in any order. It may return others, too. */
   scan(prefix: string): Promise<Versioned[]>;
   /** Performs all steps or none. Returns the version of the written entries, or `undefined` if a version differs. */
-  swap(steps: readonly Swap[]): Promise<number | undefined>;
+  swap(steps: readonly Swap[], options?: KvOptions): Promise<number | undefined>;
   /**
    * Yields the key of each change, or `undefined` if any key may have changed. The first is `undefined`, as soon as no
    * change can be missed. Ends or throws after an interruption.
@@ -105,7 +105,7 @@ export class VersionedKv implements Kv {
     for (;;) {
       const swaps = await untilAborted(Promise.all(steps.map((step) => this.#plan(step))), signal);
       if (!swaps.every((swap) => swap !== undefined)) return undefined;
-      const version = await untilAborted(this.#backend.swap(swaps), signal);
+      const version = await untilAborted(this.#backend.swap(swaps, { signal }), signal);
       if (version !== undefined) return version;
     }
   }
@@ -218,12 +218,12 @@ function* update(
   for (const key of keys) if (known.delete(key)) yield { type: "delete", key };
 }
 
-/** A value that expires follows a zero byte and a line of JSON. Other values stay readable for the backend's tools. */
+/** A value with an expiry or a revision follows a zero byte and a line of JSON. Other values stay readable for the backend's tools. */
 function encode(
   value: Uint8Array,
   header: { readonly expires: number | undefined; readonly revision?: number },
 ): Uint8Array {
-  if (header.expires === undefined && value[0] !== 0) return value;
+  if (header.expires === undefined && header.revision === undefined && value[0] !== 0) return value;
   return concat([utf8(`\0${JSON.stringify(header)}\n`), value]);
 }
 
@@ -234,6 +234,12 @@ function decode({ key, data, version }: Versioned): Stored | undefined {
     ? {}
     : JSON.parse(text(data.subarray(1, start)));
   return { key, value: data.subarray(start), revision, version, expires };
+}
+
+/** Adds a revision to stored bytes, unless they have one. It then counts instead of the backend's version. */
+export function withRevision(data: Uint8Array, version: number): Uint8Array {
+  const { value, revision, expires } = decode({ key: "", data, version })!;
+  return encode(value, { revision, expires: expires === Infinity ? undefined : expires });
 }
 
 function entryOf({ key, value, revision }: Stored): KvEntry {

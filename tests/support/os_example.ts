@@ -34,46 +34,43 @@ export function testShopOn(
       await rm(home, { recursive: true, force: true });
     });
 
-    // The shop needs transactions, which NATS lacks.
-    if (name !== "nats") {
-      test("the shop checks a token, follows a setting, charges an order and reports", async () => {
-        const env = {
-          XDG_STATE_HOME: home,
-          MICRO_REGISTRY_ADDRESS: join(home, "registry"),
-          MICRO_KV: url() ?? "",
-        };
-        const run = async (script: string, line = "", more = {}) => {
-          await using program = spawnOn(here, script, { args: line.split(" "), env: { ...env, ...more } });
-          assert.equal(await program.exited, 0, program.stderr);
-          return program.stdout;
-        };
-        const muon = (line: string, more = {}) => run("toolkit/cli/muon.ts", line, more);
-        await using shop = spawnOn(here, "examples/os/shop.ts", { env });
-        await shop.ready(/^muon: shop/m);
-        await muon("config set shop discount=0.2 --author grace --broker memory");
-        await shop.ready(/settings changed/);
-        assert.equal(
-          await run("examples/os/client.ts"),
-          "without a token: unauthenticated\nada ordered for 800 cents\npaid; all orders: 800 cents\n",
+    test("the shop checks a token, follows a setting, charges an order and reports", async () => {
+      const env = {
+        XDG_STATE_HOME: home,
+        MICRO_REGISTRY_ADDRESS: join(home, "registry"),
+        MICRO_KV: url() ?? "",
+      };
+      const run = async (script: string, line = "", more = {}) => {
+        await using program = spawnOn(here, script, { args: line.split(" "), env: { ...env, ...more } });
+        assert.equal(await program.exited, 0, program.stderr);
+        return program.stdout;
+      };
+      const muon = (line: string, more = {}) => run("toolkit/cli/muon.ts", line, more);
+      await using shop = spawnOn(here, "examples/os/shop.ts", { env });
+      await shop.ready(/^muon: shop/m);
+      await muon("config set shop discount=0.2 --author grace --broker memory");
+      await shop.ready(/settings changed/);
+      assert.equal(
+        await run("examples/os/client.ts"),
+        "without a token: unauthenticated\nada ordered for 800 cents\npaid; all orders: 800 cents\n",
+      );
+      if (name === "sqlite") {
+        // The command had another broker, so it must have left the outbox to the shop.
+        await using mesh = await connect({
+          environment: false,
+          log: SILENT,
+          registryAddress: env.MICRO_REGISTRY_ADDRESS,
+        });
+        assert.equal((await Array.fromAsync(mesh.read(configChanged)))[0]?.event.author, "grace");
+        const MUON_AUTH_TOKEN = await muon("token bob orders:write");
+        assert.match(
+          await muon("call shop place id=o1 cents=500", { MUON_AUTH_TOKEN }),
+          /"bob","cents":400/,
         );
-        if (name === "sqlite") {
-          // The command had another broker, so it must have left the outbox to the shop.
-          await using mesh = await connect({
-            environment: false,
-            log: SILENT,
-            registryAddress: env.MICRO_REGISTRY_ADDRESS,
-          });
-          assert.equal((await Array.fromAsync(mesh.read(configChanged)))[0]?.event.author, "grace");
-          const MUON_AUTH_TOKEN = await muon("token bob orders:write");
-          assert.match(
-            await muon("call shop place id=o1 cents=500", { MUON_AUTH_TOKEN }),
-            /"bob","cents":400/,
-          );
-          assert.match(await muon("get shop"), /discount +0\.2 +kv muon.config\/shop, by grace/);
-        }
-        assert.equal(await shop.stop(), 0, shop.stderr);
-      });
-    }
+        assert.match(await muon("get shop"), /discount +0\.2 +kv muon.config\/shop, by grace/);
+      }
+      assert.equal(await shop.stop(), 0, shop.stderr);
+    });
 
     if (outage) {
       test("settings, tokens and rules work while the store is dead, and follow it after its restart", async () => {
