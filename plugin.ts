@@ -115,6 +115,7 @@ export { type ErrorDetail, MuonError, type MuonErrorOptions, type Status } from 
 export type { LogFields, Logger } from "./runtime/system/log.ts";
 export { Metadata, type MetadataInit } from "./runtime/model/metadata.ts";
 export type { Files, Platform, System } from "./runtime/system/platform.ts";
-export type { CallPolicy, Limits, PolicyProvider } from "./runtime/model/policy.ts";
+export type { CallPolicy, Limits } from "./runtime/model/policy.ts";
+export type { PolicyProvider } from "./runtime/model/policy_provider.ts";
 export type { AnySchema, StandardSchemaV1 } from "./runtime/model/schema.ts";
 export type { ResourceFact, ResourceReport } from "./runtime/model/resource.ts";

@@ -5,7 +5,8 @@
  */
 
 import { messageOf } from "../../runtime/model/errors.ts";
-import { type CallPolicy, callPolicyOf, type PolicyProvider } from "../../runtime/model/policy.ts";
+import { type CallPolicy, callPolicyOf } from "../../runtime/model/policy.ts";
+import type { PolicyProvider } from "../../runtime/model/policy_provider.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import { sleep } from "../../runtime/system/clock.ts";

@@ -13,7 +13,7 @@ import type { PickContext } from "../model/selection.ts";
 import { intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { RunInContext, System } from "../system/platform.ts";
-import type { PolicyProvider } from "../model/policy.ts";
+import type { PolicyProvider } from "../model/policy_provider.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { Selector } from "../selector/selector.ts";
 import { TimerWheel } from "../util/timer_wheel.ts";

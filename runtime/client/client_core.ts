@@ -10,7 +10,7 @@ import type { Decision, PickContext } from "../model/selection.ts";
 import type { Handler, Invocation } from "../model/interceptor.ts";
 import type { Metadata } from "../model/metadata.ts";
 import type { Platform, System } from "../system/platform.ts";
-import type { PolicyProvider } from "../model/policy.ts";
+import type { PolicyProvider } from "../model/policy_provider.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
 import type { TimerWheel } from "../util/timer_wheel.ts";
 import type { Connection } from "../transport/transport.ts";

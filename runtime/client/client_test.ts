@@ -8,7 +8,7 @@ import type { Interceptor } from "../model/interceptor.ts";
 import { lineLogger } from "../system/log.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { Platform } from "../system/platform.ts";
-import { fixedPolicy } from "../model/policy.ts";
+import { fixedPolicy } from "../model/policy_provider.ts";
 import { seeded } from "../system/random.ts";
 import type { Node, ServiceRecord } from "../model/record.ts";
 import type { Outcome, Selector } from "../selector/selector.ts";

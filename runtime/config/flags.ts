@@ -9,7 +9,8 @@
  */
 
 import type { Platform } from "../system/platform.ts";
-import { type CallPolicy, fixedPolicy, type PolicyProvider } from "../model/policy.ts";
+import type { CallPolicy } from "../model/policy.ts";
+import { fixedPolicy, type PolicyProvider } from "../model/policy_provider.ts";
 import { chooseParts, type Written } from "./choices.ts";
 import { EMPTY_LINE, findFlag, findFlags, type Line, parseLine } from "./command_line.ts";
 import { checkConfig, readConfig, readPem, textIn } from "./config_file.ts";

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../util/bytes.ts";
-import { CALL_POLICY, type PolicyProvider } from "../model/policy.ts";
+import { CALL_POLICY } from "../model/policy.ts";
+import type { PolicyProvider } from "../model/policy_provider.ts";
 import { byVersion } from "../selector/filters.ts";
 import { byOwnWeight } from "../selector/weights.ts";
 import { createVirtualSystem, type VirtualSystemOptions } from "../../testing/virtual_platform.ts";

@@ -1,15 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "./errors.ts";
-import {
-  backoff,
-  CALL_POLICY,
-  type CallPolicy,
-  checkedPolicy,
-  fixedPolicy,
-  LIMITS,
-  limitsOf,
-} from "./policy.ts";
+import { backoff, CALL_POLICY, type CallPolicy, LIMITS, limitsOf } from "./policy.ts";
+import { checkedPolicy, fixedPolicy } from "./policy_provider.ts";
 
 test("the backoff doubles up to its maximum, with full jitter", () => {
   const policy = { backoff: 20, maxBackoff: 1_000 };
