@@ -1,4 +1,4 @@
-/** The gossip registry on real sockets, for minutes. */
+/** The gossip registry on real sockets, for minutes. 60 members in two processes need a machine that is not overloaded. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";

@@ -66,7 +66,7 @@ export async function gossip(sim: Simulation): Promise<void> {
       members.map(async ({ registry }) =>
         JSON.stringify([
           registry.members().map(({ name }) => name).sort(),
-          nodesOf(await registry.getService("shop")),
+          registry.away ? "no ring" : nodesOf(await registry.getService("shop")),
         ])
       ),
     );
