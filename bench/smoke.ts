@@ -12,7 +12,7 @@ import { judge, plain, table } from "./report.ts";
 import { run } from "./run.ts";
 
 /**
- * Tests a question; for the `question_test.ts` beside it.
+ * Tests a question; for the test file beside it.
  *
  * @param question The question.
  */
