@@ -15,7 +15,7 @@ import type {
   Protocol,
   RequestHead,
 } from "../runtime/system/host.ts";
-import { draining, failed, Mounts, toResponse } from "../runtime/system/protocol_router.ts";
+import { draining, failed, ProtocolRouter, toResponse } from "../runtime/system/protocol_router.ts";
 import type { DialSocketOptions, DialWebSocketOptions } from "../runtime/system/platform.ts";
 import { LIMITS } from "../runtime/model/policy.ts";
 import { StartError } from "../runtime/system/start_error.ts";
@@ -237,7 +237,7 @@ function addressOf({ hostname, port, protocol }: URL): string {
 class VirtualHost implements Host {
   readonly addresses: readonly string[];
   readonly maxMessage: number;
-  readonly mounts: Mounts;
+  readonly mounts: ProtocolRouter;
   draining = false;
   http2: Http2Server | undefined;
   readonly #closed: () => void;
@@ -251,7 +251,7 @@ class VirtualHost implements Host {
       & { readonly address: string; readonly maxMessage: number; readonly closed: () => void }
       & Pick<HostOptions, "onUnserved">,
   ) {
-    this.mounts = new Mounts({ onUnserved: options.onUnserved });
+    this.mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
     this.addresses = [options.address];
     this.maxMessage = options.maxMessage;
     this.#closed = options.closed;

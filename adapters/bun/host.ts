@@ -21,7 +21,7 @@ import type {
 import {
   asksForSocket,
   draining,
-  Mounts,
+  ProtocolRouter,
   type SocketProtocol,
   toResponse,
 } from "../../runtime/system/protocol_router.ts";
@@ -211,7 +211,7 @@ class BunRequest extends WebRequest {
 class BunHost implements Host {
   addresses: readonly string[] = [];
   readonly #clock: Clock;
-  readonly #mounts: Mounts;
+  readonly #mounts: ProtocolRouter;
   #server: BunServer<Data> | undefined;
   readonly #report: Report;
   #draining = false;
@@ -221,7 +221,7 @@ class BunHost implements Host {
   constructor(clock: Clock, options: HostOptions) {
     this.#clock = clock;
     this.#report = reporter(options);
-    this.#mounts = new Mounts({ onUnserved: options.onUnserved });
+    this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
   }
 
   listensOn(server: BunServer<Data>): void {

@@ -18,7 +18,7 @@ import {
   asksForSocket,
   draining,
   type FetchProtocol,
-  Mounts,
+  ProtocolRouter,
   type SocketProtocol,
   toResponse,
 } from "../../runtime/system/protocol_router.ts";
@@ -107,7 +107,7 @@ class DenoHost implements Host {
   readonly #clock: Clock;
   readonly #maxMessage: number;
   readonly #report: Report;
-  readonly #mounts: Mounts;
+  readonly #mounts: ProtocolRouter;
   readonly #end = new AbortController();
   readonly #sockets = new Set<WebMessageSocket>();
   #server: Server | undefined;
@@ -129,7 +129,7 @@ class DenoHost implements Host {
     readonly report: Report;
     readonly onUnserved: HostOptions["onUnserved"];
   }) {
-    this.#mounts = new Mounts({ onUnserved: options.onUnserved });
+    this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
     this.#report = options.report;
     this.#clock = options.clock;
     this.#maxMessage = options.maxMessage;

@@ -16,7 +16,7 @@ import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtim
 import {
   type AnswerProtocol,
   draining,
-  Mounts,
+  ProtocolRouter,
   type Refusal,
   toResponse,
 } from "../../runtime/system/protocol_router.ts";
@@ -123,7 +123,7 @@ class NetHost implements Host {
   readonly #options: HostOptions;
   readonly #clock: Clock;
   readonly #report: Report;
-  readonly #mounts: Mounts;
+  readonly #mounts: ProtocolRouter;
   #http: HttpServer | undefined;
   readonly #fastPath: FastPathHost;
   readonly #http2: NetHttp2;
@@ -144,7 +144,7 @@ class NetHost implements Host {
     this.#options = options;
     this.#clock = clock;
     this.#report = reporter(options);
-    this.#mounts = new Mounts({ onUnserved: options.onUnserved });
+    this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
     const draining = () => this.#draining;
     const { limits, tls } = options;
     this.#http2 = new NetHttp2({

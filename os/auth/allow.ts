@@ -8,7 +8,7 @@ import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
-import { Items } from "../../runtime/util/map_stream.ts";
+import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
 import { authenticator, withRules } from "./authenticator.ts";
 import { OWNER, OWNER_PROOF } from "./owner.ts";
@@ -66,7 +66,7 @@ function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
     const stream: Handler = async (call) => {
       const output = await next(call);
       return isStream(output)
-        ? new Items(output, async (item) => authorize(await byToken(call), call, () => item))
+        ? new MappedStream(output, async (item) => authorize(await byToken(call), call, () => item))
         : output;
     };
     const enter = (account: Account | undefined, call: Invocation) => {

@@ -6,7 +6,7 @@
 
 import type { Marshal } from "../codec/codec.ts";
 import { MuonError } from "../model/errors.ts";
-import { Items } from "../util/map_stream.ts";
+import { MappedStream } from "../util/map_stream.ts";
 import type { ClientStream } from "../transport/transport.ts";
 import { type Answers, canceled } from "./pending_call.ts";
 
@@ -34,7 +34,7 @@ export function decodeAnswers(
     trailer,
     cancel: (error) => exchange.cancel(stopped ??= error),
     [Symbol.asyncIterator]: () =>
-      new Items(exchange.messages, (body) => {
+      new MappedStream(exchange.messages, (body) => {
         // If the whole response has arrived, the transport has nothing left to cancel.
         if (stopped !== undefined || signal?.aborted) throw stopped ?? canceled(signal?.reason);
         try {

@@ -7,7 +7,7 @@
 
 import type { Stream, UntypedCall } from "../model/call.ts";
 import { isError, MuonError, ofCall } from "../model/errors.ts";
-import { Items } from "../util/map_stream.ts";
+import { MappedStream } from "../util/map_stream.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { CallHandle } from "../transport/transport.ts";
 import { addAwaiting } from "./callers.ts";
@@ -196,7 +196,7 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
  */
 class CallItems<T> implements AsyncIterableIterator<T, undefined> {
   readonly #call: PendingCall<T>;
-  #items: Items<T, T> | undefined = undefined;
+  #items: MappedStream<T, T> | undefined = undefined;
   #over = false;
 
   constructor(call: PendingCall<T>) {
@@ -243,16 +243,18 @@ class CallItems<T> implements AsyncIterableIterator<T, undefined> {
     throw error;
   };
 
-  #itemsOf(stream: AnswerStream): Items<T, T> {
+  #itemsOf(stream: AnswerStream): MappedStream<T, T> {
     const items = stream[Symbol.asyncIterator]();
-    if (items instanceof Items) return items;
+    if (items instanceof MappedStream) return items;
     // The iterable comes from an interceptor. If it fails, the call is canceled, because nothing reads its stream any
     // more.
     const place = (error: unknown) => {
       this.#call.cancel();
       return error;
     };
-    return new Items({ [Symbol.asyncIterator]: () => items as AsyncIterator<T> }, (item) => item, { place });
+    return new MappedStream({ [Symbol.asyncIterator]: () => items as AsyncIterator<T> }, (item) => item, {
+      place,
+    });
   }
 }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { describe, test } from "node:test";
 import { MuonError } from "../model/errors.ts";
-import { Items } from "../util/map_stream.ts";
+import { MappedStream } from "../util/map_stream.ts";
 import { Metadata } from "../model/metadata.ts";
 import { type Answers, PendingCall } from "./pending_call.ts";
 
@@ -24,7 +24,7 @@ function answers(source: AsyncIterable<number>, options: { readonly plain?: bool
     trailer: Promise.resolve(Metadata.EMPTY),
     cancel: (error) => canceled.push(error),
     [Symbol.asyncIterator]: () =>
-      options.plain ? source[Symbol.asyncIterator]() : new Items(source, (item) => item),
+      options.plain ? source[Symbol.asyncIterator]() : new MappedStream(source, (item) => item),
   };
   return { answers: made, canceled };
 }

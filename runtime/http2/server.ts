@@ -8,7 +8,7 @@ import type { Limits } from "../model/policy.ts";
 import type { Clock } from "../system/clock.ts";
 import type { ByteSocket, HttpStream, Peer } from "../system/host.ts";
 import type { Platform } from "../system/platform.ts";
-import { draining, failed, type Mounts } from "../system/protocol_router.ts";
+import { draining, failed, type ProtocolRouter } from "../system/protocol_router.ts";
 import { ErrorCode } from "./errors.ts";
 import { Http2Exchange, Http2Head } from "./exchange.ts";
 import { http2Limits } from "./limits.ts";
@@ -24,7 +24,7 @@ export interface Http2ServerOptions {
   /** Runs code at the end of the event loop's turn. */
   readonly platform: Pick<Platform, "endOfTurn">;
   /** The host's protocols. */
-  readonly mounts: Mounts;
+  readonly mounts: ProtocolRouter;
   /** Limits of the process. */
   readonly limits: Limits | undefined;
   /** Whether the host refuses new requests. */

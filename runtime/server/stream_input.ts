@@ -8,9 +8,9 @@ import type { Marshal } from "../codec/codec.ts";
 import type { Kind } from "../model/endpoint.ts";
 import { MuonError } from "../model/errors.ts";
 import type { IncomingCall } from "../transport/transport.ts";
-import { Items } from "../util/map_stream.ts";
+import { MappedStream } from "../util/map_stream.ts";
 
-type Stream = Items<unknown, unknown>;
+type Stream = MappedStream<unknown, unknown>;
 
 /** The members that are needed to read a stream. */
 const METHODS: ReadonlySet<PropertyKey> = new Set(["next", "return", "throw", Symbol.asyncDispose]);
@@ -72,7 +72,7 @@ function notOne(endpoint: string, sent: string): MuonError {
 
 /** Decodes the items of an input stream. */
 export function decodedStream(call: IncomingCall, marshal: Marshal): AsyncIterable<unknown> {
-  return new Items(call.messages, (item) => marshal.decode(item));
+  return new MappedStream(call.messages, (item) => marshal.decode(item));
 }
 
 /** Returns a single value as the method takes it: if that takes a stream, as a stream of one item. */

@@ -8,7 +8,7 @@ import type { Marshal } from "../codec/codec.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import { isPromise } from "../util/async.ts";
-import { Items } from "../util/map_stream.ts";
+import { MappedStream } from "../util/map_stream.ts";
 import { giveBack } from "../util/message_buffer.ts";
 import type { ServerCall } from "./server_call.ts";
 
@@ -51,9 +51,11 @@ export async function sendStream(
   try {
     items = output[Symbol.asyncIterator]();
     if (signal.aborted) void stop();
-    // Reads the source of `Items` directly and transforms the items here, which saves a promise for each item. `stop`
-    // still closes the `Items`.
-    const mapped = items instanceof Items && !items.places ? items as Items<unknown, unknown> : undefined;
+    // Reads the source of `MappedStream` directly and transforms the items here, which saves a promise for each item. `stop`
+    // still closes the `MappedStream`.
+    const mapped = items instanceof MappedStream && !items.places
+      ? items as MappedStream<unknown, unknown>
+      : undefined;
     const source = mapped === undefined ? items : mapped.source;
     let sent = 0;
     while (!finished) {

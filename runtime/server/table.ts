@@ -15,7 +15,7 @@ import { typeOf } from "../codec/codec.ts";
 import { CallStats } from "../model/call_stats.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import { isPromise, isStream } from "../util/async.ts";
-import { Items } from "../util/map_stream.ts";
+import { MappedStream } from "../util/map_stream.ts";
 import { validate } from "../model/schema.ts";
 import type { Context } from "../model/context.ts";
 import type { Platform } from "../system/platform.ts";
@@ -146,7 +146,7 @@ function checked(
     (context as ServerCall).streamContext = platform.captureContext?.();
     return output === undefined
       ? value
-      : new Items(value, (item) => validate(output, item, outputName, "internal"));
+      : new MappedStream(value, (item) => validate(output, item, outputName, "internal"));
   };
 
   const run = (value: unknown, context: Context): unknown => {
@@ -161,7 +161,7 @@ function checked(
   return (invocation: Invocation) => {
     const context = invocation.context!;
     if (isStream(invocation.input)) {
-      const items = new Items(invocation.input, (item) => validate(input, item, inputName));
+      const items = new MappedStream(invocation.input, (item) => validate(input, item, inputName));
       return run(takesStream ? items : streamInput(items, endpoint.name), context);
     }
     const value = validate(input, invocation.input, inputName);

@@ -7,7 +7,7 @@
 import type { ServiceOptions } from "../config/options.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import { redact } from "../system/log.ts";
-import type { Parts } from "./service_runtime.ts";
+import type { ServiceRuntime } from "./service_runtime.ts";
 
 /** Contents of the banner. */
 export interface Banner {
@@ -57,7 +57,7 @@ export function banner(what: Banner): string {
 }
 
 /** Returns the banner of a running service. */
-export function bannerOf(parts: Parts, options: ServiceOptions): string {
+export function bannerOf(parts: ServiceRuntime, options: ServiceOptions): string {
   const { registry, broker } = parts.components;
   return banner({
     definitions: parts.server.services.map(({ definition }) => definition),

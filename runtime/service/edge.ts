@@ -24,7 +24,7 @@ import { uuid } from "../system/entropy.ts";
 import type { Peer, RequestHead } from "../system/host.ts";
 import type { Handler, Interceptor } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
-import { failed, Mounts, toResponse } from "../system/protocol_router.ts";
+import { failed, ProtocolRouter, toResponse } from "../system/protocol_router.ts";
 import type { System } from "../system/platform.ts";
 import type { ServiceRecord } from "../model/record.ts";
 import type { Resource } from "../model/resource.ts";
@@ -162,7 +162,7 @@ const REGISTER_TTL = 86_400_000;
 export class EdgeCore {
   readonly #parts: EdgeParts;
   readonly #options: EdgeOptions;
-  readonly #mounts: Mounts;
+  readonly #mounts: ProtocolRouter;
   readonly #records: readonly ServiceRecord[];
   #due = -Infinity;
 
@@ -187,7 +187,7 @@ export class EdgeCore {
     const parts = assembler.parts(options);
     const { clock, entropy } = parts.system;
     this.#parts = parts;
-    this.#mounts = new Mounts({ onUnserved: notFoundLogger(parts.log) });
+    this.#mounts = new ProtocolRouter({ onUnserved: notFoundLogger(parts.log) });
     this.#options = options;
     const outgoing = new MeshOfEachCall(() => new MeshCore(assembler.assemble(options, parts), options));
     const place = placeOf(options.advertise);

@@ -13,10 +13,10 @@ import { memberOf } from "../server/table.ts";
 import { untilAborted } from "../util/async.ts";
 import type { MeshCore } from "./mesh.ts";
 import type { Handled } from "./served.ts";
-import type { PartsOptions } from "./start_options.ts";
+import type { ServiceRuntimeOptions } from "./start_options.ts";
 
 /** Options of {@link runJobs}. */
-export interface JobsOptions extends Pick<PartsOptions, "system" | "components" | "handled"> {
+export interface JobsOptions extends Pick<ServiceRuntimeOptions, "system" | "components" | "handled"> {
   /** Makes the calls of the jobs, and opens their resources. */
   readonly mesh: MeshCore;
   /** Aborted when the service stops. */

@@ -14,7 +14,7 @@ import { type Declared, startOptions } from "./start_options.ts";
 import { readSettings, type Settings } from "../config/flags.ts";
 import { NOTHING_SERVED, servesNothing } from "./served.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
-import { Parts } from "./service_runtime.ts";
+import { ServiceRuntime } from "./service_runtime.ts";
 import { type Deadline, deadlineIn, Phases, until } from "./phases.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { waitForServices } from "./wait_for.ts";
@@ -41,7 +41,7 @@ export class Lifecycle {
   readonly #halt = new AbortController();
   readonly #ended = Promise.withResolvers<void>();
   #state: State = "idle";
-  #parts: Parts | undefined;
+  #parts: ServiceRuntime | undefined;
   /** Options with the settings of flags and variables applied. */
   #settled: ServiceOptions = {};
   #starting: Promise<void> | undefined;
@@ -60,7 +60,7 @@ export class Lifecycle {
   }
 
   /** The parts of the service; `undefined` until a start has created them. They remain after a stop. */
-  get parts(): Parts | undefined {
+  get parts(): ServiceRuntime | undefined {
     return this.#parts;
   }
 
@@ -138,7 +138,7 @@ export class Lifecycle {
       origins,
       signal: halted,
     });
-    const parts = new Parts({
+    const parts = new ServiceRuntime({
       ...partsOptions,
       system,
       components: { ...components, resources: settings.resources },

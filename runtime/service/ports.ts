@@ -17,12 +17,12 @@ import { drainAll, until } from "./phases.ts";
 import { type PublicPort, servePublic } from "./public_port.ts";
 import { createRoutes } from "./routes.ts";
 
-import type { PartsOptions } from "./start_options.ts";
+import type { ServiceRuntimeOptions } from "./start_options.ts";
 
 /** Options of {@link Ports}. */
 export interface PortsOptions {
   /** Where to listen, and what to serve there. */
-  readonly how: Omit<PartsOptions, "health">;
+  readonly how: Omit<ServiceRuntimeOptions, "health">;
   /** Handles the calls. */
   readonly accept: CallHandler;
   /** Returns the options of `/healthz`, `/readyz` and `/metrics`. */

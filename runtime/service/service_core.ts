@@ -41,7 +41,7 @@ import { formatAsked, giveUp } from "./startup_failure.ts";
 import { type Handled, type Subscribed } from "./served.ts";
 import { unobservedErrors } from "./mesh.ts";
 import { SERVICE_OPTIONS, type ServiceOptions } from "../config/options.ts";
-import { Parts } from "./service_runtime.ts";
+import { ServiceRuntime } from "./service_runtime.ts";
 import { isConfigured } from "../plugin/plugin.ts";
 import { UsageError } from "../config/usage_error.ts";
 import type { Routes } from "./routes.ts";
@@ -267,7 +267,7 @@ export class ServiceCore implements Service {
     });
   }
 
-  #parts(): Parts {
+  #parts(): ServiceRuntime {
     if (!this.#life.isOpen) throw this.#notOpen();
     return this.#life.parts!;
   }

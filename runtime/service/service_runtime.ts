@@ -26,7 +26,7 @@ import { warnOfOtherBrokers } from "./other_brokers.ts";
 import { Records } from "./debug_records.ts";
 import { recordOf } from "./records.ts";
 import { Registration } from "./registration.ts";
-import type { PartsOptions } from "./start_options.ts";
+import type { ServiceRuntimeOptions } from "./start_options.ts";
 import { Ports } from "./ports.ts";
 import { Subscriptions } from "./subscriptions.ts";
 
@@ -49,11 +49,11 @@ const LAST_WORDS = 200;
 const FAILED_START = 1_000;
 
 /** The parts of one service: server, mesh, listeners, subscriptions and registration. */
-export class Parts {
+export class ServiceRuntime {
   readonly components: Components;
   readonly mesh: MeshCore;
   readonly server: Server;
-  readonly #how: PartsOptions;
+  readonly #how: ServiceRuntimeOptions;
   readonly #id: string;
   readonly #uses: readonly AnyResource[];
   readonly #closing: AsyncDisposable[] = [];
@@ -71,7 +71,7 @@ export class Parts {
    *
    * @throws {TypeError} If the broker cannot do what a subscription needs, or an implementation lacks a member.
    */
-  constructor(how: PartsOptions) {
+  constructor(how: ServiceRuntimeOptions) {
     this.#how = how;
     const { system, components, options, handled } = how;
     const { clock } = system;
@@ -169,7 +169,7 @@ export class Parts {
   /**
    * Listens, subscribes and registers.
    *
-   * @param signal Cancels the start. After that, or if a step fails, close everything with {@link Parts.close}.
+   * @param signal Cancels the start. After that, or if a step fails, close everything with {@link ServiceRuntime.close}.
    */
   async start(signal: AbortSignal): Promise<void> {
     const phases = new Phases({ clock: this.#how.system.clock, log: this.components.log });

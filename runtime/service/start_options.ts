@@ -21,7 +21,7 @@ import { tlsReader } from "./tls_renewal.ts";
 import { checkOthers } from "./wait_for.ts";
 
 /** Options of the parts of a service. */
-export interface PartsOptions {
+export interface ServiceRuntimeOptions {
   /** Clock, random numbers and platform. */
   readonly system: System;
   /** The registry, selector, transports, broker and codecs. Those that muon created are closed with the parts. */
@@ -61,7 +61,7 @@ export interface Declared {
 /** What a service starts with. */
 export interface StartOptions {
   /** For the parts of the service. */
-  readonly parts: Omit<PartsOptions, "system" | "components" | "health">;
+  readonly parts: Omit<ServiceRuntimeOptions, "system" | "components" | "health">;
   /** Problems of the keys and certificates that do not prevent the start. */
   readonly warnings: readonly string[];
 }

@@ -13,12 +13,12 @@ import { type ServiceOptions } from "../config/options.ts";
 import { drainAll, until } from "./phases.ts";
 
 import type { Outgoing } from "../server/server_call.ts";
-import type { PartsOptions } from "./start_options.ts";
+import type { ServiceRuntimeOptions } from "./start_options.ts";
 
 /** Options of {@link Subscriptions}. */
 export interface SubscriptionsOptions {
   /** The topics, and what handles their events. */
-  readonly how: Pick<PartsOptions, "system" | "components" | "options" | "handled">;
+  readonly how: Pick<ServiceRuntimeOptions, "system" | "components" | "options" | "handled">;
   /** Makes the calls of handlers, and publishes their events. */
   readonly outgoing: Outgoing;
   /** Aborted when the service stops. */

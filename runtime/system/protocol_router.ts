@@ -29,12 +29,12 @@ export interface Refusal {
  *
  * @example
  * ```ts
- * const mounts = new Mounts({});
+ * const mounts = new ProtocolRouter({});
  * using mounted = mounts.mount(protocol);
  * mounts.http({ method: "GET", path: "/healthz", header: () => null })?.fetch(request, peer);
  * ```
  */
-export class Mounts {
+export class ProtocolRouter {
   #protocols: readonly Protocol[] = [];
   readonly #onUnserved: HostOptions["onUnserved"];
 

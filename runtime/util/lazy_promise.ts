@@ -8,7 +8,7 @@
  * A value that arrives later. Most calls never read their header or trailer, so no promise is created for them, and an
  * error causes no unhandled rejection.
  */
-export class Later<T> {
+export class LazyPromise<T> {
   #state: "waits" | "has" | "failed" = "waits";
   #value: unknown;
   #promise: Promise<T> | undefined;

@@ -20,8 +20,8 @@ export interface Takeable<T> {
   [TAKE](): T | typeof NOTHING;
 }
 
-/** Options of {@link Items}. */
-export interface ItemsOptions {
+/** Options of {@link MappedStream}. */
+export interface MappedStreamOptions {
   /** Converts errors of the source and the transformation before the reader gets them. @default {the error itself} */
   readonly place?: ((error: unknown, job?: unknown) => unknown) | undefined;
 }
@@ -36,16 +36,16 @@ export interface ItemsOptions {
  *
  * @example
  * ```ts
- * for await (const value of new Items(exchange.messages, (body) => marshal.decode(body))) console.log(value);
+ * for await (const value of new MappedStream(exchange.messages, (body) => marshal.decode(body))) console.log(value);
  * ```
  */
-export class Items<S, T> implements AsyncIterableIterator<T, undefined>, AsyncDisposable, Takeable<T> {
+export class MappedStream<S, T> implements AsyncIterableIterator<T, undefined>, AsyncDisposable, Takeable<T> {
   /** Iterator of the original items. A reader may read it directly and apply {@link transform} itself. */
   readonly source: AsyncIterator<S>;
   /** Converts an item of the source. */
   readonly transform: (item: S) => T | Promise<T>;
   readonly #takeable: Takeable<S> | undefined;
-  readonly #place: ItemsOptions["place"];
+  readonly #place: MappedStreamOptions["place"];
   /** Whether a `next` is pending, or the source is being closed. */
   #busy = false;
   #over = false;
@@ -61,7 +61,7 @@ export class Items<S, T> implements AsyncIterableIterator<T, undefined>, AsyncDi
   constructor(
     source: AsyncIterable<S>,
     transform: (item: S) => T | Promise<T>,
-    options: ItemsOptions = {},
+    options: MappedStreamOptions = {},
   ) {
     this.source = source[Symbol.asyncIterator]();
     this.#takeable = TAKE in this.source ? this.source as AsyncIterator<S> & Takeable<S> : undefined;

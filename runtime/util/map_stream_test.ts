@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { Items, NOTHING, TAKE } from "./map_stream.ts";
+import { MappedStream, NOTHING, TAKE } from "./map_stream.ts";
 
 const END = { done: true, value: undefined };
 
@@ -62,18 +62,18 @@ async function* numbers(...values: number[]): AsyncGenerator<number, string> {
   return "not an item";
 }
 
-describe("Items", () => {
+describe("MappedStream", () => {
   test("a function transforms each item, synchronously or asynchronously", async () => {
-    assert.deepEqual(await all(new Items(numbers(1, 2), (n) => n * 2)), [2, 4]);
-    assert.deepEqual(await all(new Items(numbers(1, 2), (n) => Promise.resolve(n * 2))), [2, 4]);
-    assert.deepEqual(await all(new Items(numbers(1, 2), () => undefined)), [undefined, undefined]);
-    assert.deepEqual(await all(new Items(numbers(), (n) => n)), []);
+    assert.deepEqual(await all(new MappedStream(numbers(1, 2), (n) => n * 2)), [2, 4]);
+    assert.deepEqual(await all(new MappedStream(numbers(1, 2), (n) => Promise.resolve(n * 2))), [2, 4]);
+    assert.deepEqual(await all(new MappedStream(numbers(1, 2), () => undefined)), [undefined, undefined]);
+    assert.deepEqual(await all(new MappedStream(numbers(), (n) => n)), []);
   });
 
   test("items that are ready are taken without calling the source, and the others are awaited", async () => {
     const source = new Ready();
     source.there.push(1, 0);
-    const items = new Items(source, (n) => n === 0 ? undefined : n);
+    const items = new MappedStream(source, (n) => n === 0 ? undefined : n);
     assert.deepEqual(await items.next(), { done: false, value: 1 });
     assert.deepEqual(await items.next(), { done: false, value: undefined });
     assert.equal(source.asked, 0);
@@ -92,17 +92,17 @@ describe("Items", () => {
   test("nested streams apply both functions, synchronous or asynchronous", async () => {
     const source = new Ready();
     source.there.push(1, 2, 3, 4);
-    const inner = new Items(source, (n) => n === 2 ? undefined : n === 3 ? Promise.resolve(30) : n);
-    const outer = new Items(inner, (n) => n === undefined ? Promise.resolve("none") : `${n}`);
+    const inner = new MappedStream(source, (n) => n === 2 ? undefined : n === 3 ? Promise.resolve(30) : n);
+    const outer = new MappedStream(inner, (n) => n === undefined ? Promise.resolve("none") : `${n}`);
     source.end();
     assert.deepEqual(await all(outer), ["1", "none", "30", "4"]);
     const broken = new Ready();
     broken.there.push(1, 2, 3);
-    const odd = new Items(broken, (n) => {
+    const odd = new MappedStream(broken, (n) => {
       if (n === 2) throw new Error("even");
       return n;
     });
-    const read = new Items(odd, (n) => n);
+    const read = new MappedStream(odd, (n) => n);
     assert.equal((await read.next()).value, 1);
     await assert.rejects(read.next(), /even/);
     assert.deepEqual(await read.next(), END);
@@ -111,7 +111,7 @@ describe("Items", () => {
 
   test("concurrent reads get the items in order", async () => {
     const source = new Source();
-    const items = new Items(source, (n) => n === 2 ? Promise.resolve(n) : n);
+    const items = new MappedStream(source, (n) => n === 2 ? Promise.resolve(n) : n);
     const asked = [items.next(), items.next(), items.next(), items.next(), items.next()];
     assert.equal(source.asked, 1, "the source is asked by one at a time");
     for (const n of [1, 2, 3]) source.give(n);
@@ -122,7 +122,9 @@ describe("Items", () => {
 
   test("an error of the source is thrown once, with its place, and then the stream ends", async () => {
     const source = new Source();
-    const items = new Items(source, (n) => n, { place: (error) => new Error("there", { cause: error }) });
+    const items = new MappedStream(source, (n) => n, {
+      place: (error) => new Error("there", { cause: error }),
+    });
     const asked = [items.next(), items.next(), items.next()];
     source.give(1);
     source.fail(new Error("gone"));
@@ -143,7 +145,7 @@ describe("Items", () => {
       for (const source of [new Source(), new Ready()]) {
         if (source instanceof Ready) source.there.push(1, 2);
         else source.give(1);
-        const items = new Items(source, transform, { place: (error) => ["there", error] });
+        const items = new MappedStream(source, transform, { place: (error) => ["there", error] });
         const [first, second] = await Promise.allSettled([items.next(), items.next()]);
         assert.match(String((first as PromiseRejectedResult).reason), /there,Error: bad item/);
         assert.deepEqual((second as PromiseFulfilledResult<unknown>).value, END);
@@ -158,7 +160,7 @@ describe("Items", () => {
     const source = new Source();
     source.return = () => Promise.reject(new Error("cannot close"));
     source.give(1);
-    const items = new Items(source, () => {
+    const items = new MappedStream(source, () => {
       throw new Error("bad item");
     });
     await assert.rejects(items.next(), /bad item/);
@@ -167,7 +169,7 @@ describe("Items", () => {
 
   test("return() closes the source at once and only once, and ends pending reads", async () => {
     const source = new Source();
-    const items = new Items(source, (n) => n);
+    const items = new MappedStream(source, (n) => n);
     const asked = [items.next(), items.next()];
     assert.deepEqual(await items.return(), END);
     assert.deepEqual(await Promise.all(asked), [END, END]);
@@ -177,13 +179,13 @@ describe("Items", () => {
 
     const left = new Source();
     left.give(1);
-    for await (const _ of new Items(left, (n) => n)) break;
+    for await (const _ of new MappedStream(left, (n) => n)) break;
     assert.equal(left.closed, 1);
     const thrown = new Source();
-    await assert.rejects(new Items(thrown, (n) => n).throw(new Error("mine")), /mine/);
+    await assert.rejects(new MappedStream(thrown, (n) => n).throw(new Error("mine")), /mine/);
     assert.equal(thrown.closed, 1);
     const disposed = new Source();
-    await new Items(disposed, (n) => n)[Symbol.asyncDispose]();
+    await new MappedStream(disposed, (n) => n)[Symbol.asyncDispose]();
     assert.equal(disposed.closed, 1);
   });
 
@@ -197,12 +199,15 @@ describe("Items", () => {
         },
       }),
     };
-    const items = new Items(source, (value) => value * 10);
+    const items = new MappedStream(source, (value) => value * 10);
     assert.deepEqual([(await items.next()).value, (await items.next()).value], [10, 20]);
     await assert.rejects(items.next(), /thrown, not rejected/);
     assert.deepEqual(await items.next(), END);
     for await (
-      const _ of new Items({ [Symbol.asyncIterator]: () => ({ next: () => numbers(1).next() }) }, String)
+      const _ of new MappedStream(
+        { [Symbol.asyncIterator]: () => ({ next: () => numbers(1).next() }) },
+        String,
+      )
     ) {
       break;
     }
@@ -218,9 +223,9 @@ describe("Items", () => {
         closed++;
       }
     }
-    await assert.rejects(all(new Items(source(), () => Promise.reject(new Error("x")))), /x/);
+    await assert.rejects(all(new MappedStream(source(), () => Promise.reject(new Error("x")))), /x/);
     assert.equal(closed, 1);
-    for await (const _ of new Items(source(), (item) => item)) break;
+    for await (const _ of new MappedStream(source(), (item) => item)) break;
     assert.equal(closed, 2);
   });
 });

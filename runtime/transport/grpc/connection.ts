@@ -14,7 +14,7 @@ import type { Timer } from "../../system/clock.ts";
 import type { ByteSocket, HeaderField, Peer } from "../../system/host.ts";
 import { untilAborted } from "../../util/async.ts";
 import { toHex } from "../../util/bytes.ts";
-import { Later } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { type GrpcContext, ID } from "./context.ts";
 import { TRACE_SEED } from "./headers.ts";
@@ -39,11 +39,11 @@ export class GrpcConnection implements Connection, CallCarrier {
   readonly #http2: ClientConnection;
   readonly #requests: RequestWriter;
   readonly #waiting = new Set<OutboundCall>();
-  readonly #ready = new Later<void>();
-  readonly #closed = new Later<MuonError | undefined>();
+  readonly #ready = new LazyPromise<void>();
+  readonly #closed = new LazyPromise<MuonError | undefined>();
   #handshake: Timer | undefined;
   /** Exists once the connection drains. */
-  #idle: Later<void> | undefined;
+  #idle: LazyPromise<void> | undefined;
   #scheduled = false;
 
   constructor(socket: ByteSocket, { node, context }: { readonly node: Node; readonly context: GrpcContext }) {
@@ -174,7 +174,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   async drain(signal?: AbortSignal): Promise<void> {
-    this.#idle ??= new Later();
+    this.#idle ??= new LazyPromise();
     if (this.inflight > 0) await untilAborted(this.#idle.promise, signal).catch(() => {});
   }
 

@@ -10,7 +10,7 @@ import type { HeaderField, HttpStream } from "../../system/host.ts";
 import { type Reading, tooLarge } from "../../util/body.ts";
 import { EMPTY } from "../../util/bytes.ts";
 import { gunzip, gzip } from "../../util/compression.ts";
-import { Later } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../util/lazy_promise.ts";
 import { ID } from "./context.ts";
 
 /** Bytes of a message before its content. */
@@ -136,7 +136,7 @@ export class MessageWriter {
   readonly #stream: HttpStream;
   /** The last write, if messages are compressed. */
   #compressing: Promise<void> | undefined;
-  #room: Later<void> | undefined;
+  #room: LazyPromise<void> | undefined;
 
   constructor(stream: HttpStream, compress: boolean) {
     this.#stream = stream;
@@ -158,7 +158,7 @@ export class MessageWriter {
   #write(content: Uint8Array, flag: number, end: boolean): Promise<void> | undefined {
     prefix[0] = flag;
     writeUint32(prefix, 1, content.length);
-    return this.#stream.write(content, end, prefix) ? undefined : (this.#room ??= new Later()).promise;
+    return this.#stream.write(content, end, prefix) ? undefined : (this.#room ??= new LazyPromise()).promise;
   }
 
   /** Ends this side of the stream, after the messages. */

@@ -10,7 +10,7 @@ import { MuonError, withMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { callTraceparent, TRACEPARENT } from "../../model/trace.ts";
 import type { HeaderField, HttpStream, HttpStreamEvents, Peer } from "../../system/host.ts";
-import { Later, rejected } from "../../util/lazy_promise.ts";
+import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import { abortError } from "../muon_v1/errors.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
@@ -42,11 +42,11 @@ export interface CallCarrier {
 
 /** The results that only a call with a stream needs. */
 class StreamResults {
-  readonly header = new Later<Metadata>();
-  readonly trailer = new Later<Metadata>();
-  readonly streaming = new Later<boolean>();
+  readonly header = new LazyPromise<Metadata>();
+  readonly trailer = new LazyPromise<Metadata>();
+  readonly streaming = new LazyPromise<boolean>();
   /** Resolves when the call has its HTTP/2 stream. */
-  readonly started = new Later<void>();
+  readonly started = new LazyPromise<void>();
   readonly messages: MessageIterator;
 
   constructor(source: MessageSource) {

@@ -8,7 +8,7 @@ import { Flag, Frame, PREFACE } from "../../http2/frames.ts";
 import { HpackDecoder } from "../../http2/hpack.ts";
 import { Http2Server } from "../../http2/server.ts";
 import { LIMITS } from "../../model/policy.ts";
-import { Mounts } from "../../system/protocol_router.ts";
+import { ProtocolRouter } from "../../system/protocol_router.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import type { IncomingCall } from "../transport.ts";
 import { GrpcServer } from "./server.ts";
@@ -28,7 +28,7 @@ function serve({ leaving = false } = {}) {
     tls: undefined,
   };
   const server = new GrpcServer(context, accept);
-  const mounts = new Mounts({});
+  const mounts = new ProtocolRouter({});
   mounts.mount({
     name: "grpc",
     matches: () => true,

@@ -11,7 +11,7 @@ import { neverConnected } from "../../system/fetch.ts";
 import type { Peer } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
 import { headersRefusal } from "../metadata_limit.ts";
-import { Later } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
 import { writeMetadata } from "./headers.ts";
@@ -50,8 +50,8 @@ export class HttpConnection implements Connection, OutboundHost {
   readonly #context: HttpConnectionContext;
   readonly #base: string;
   readonly #calls = new Set<Outbound>();
-  readonly #closed = new Later<MuonError | undefined>();
-  readonly #idle = new Later<void>();
+  readonly #closed = new LazyPromise<MuonError | undefined>();
+  readonly #idle = new LazyPromise<void>();
   /** Largest message that the server accepts, in bytes; `undefined` if it did not say. */
   readonly #maxMessage: number | undefined;
   /** Most metadata that the server accepts, in bytes. If it did not say, the limit of this process applies. */
@@ -225,7 +225,7 @@ export class HttpConnection implements Connection, OutboundHost {
   async drain(signal?: AbortSignal): Promise<void> {
     this.#stop(undefined);
     if (this.#calls.size === 0 || signal?.aborted) return;
-    const aborted = new Later<void>();
+    const aborted = new LazyPromise<void>();
     const abort = () => aborted.resolve();
     signal?.addEventListener("abort", abort, { once: true });
     await Promise.race([this.#idle.promise, aborted.promise]);

@@ -9,7 +9,7 @@ import { EMPTY } from "../../util/bytes.ts";
 import { MuonError, withMetadata } from "../../model/errors.ts";
 import { gzip } from "../../util/compression.ts";
 import { Metadata } from "../../model/metadata.ts";
-import { Later, rejected } from "../../util/lazy_promise.ts";
+import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
 import type { ClientStream } from "../transport.ts";
 import { COMPRESSED, EnvelopeReader, EnvelopeWriter, NOTHING } from "./envelope.ts";
 import { answerMetadata, isGzip } from "./headers.ts";
@@ -19,10 +19,10 @@ import { endOfTrailers, GRPC_WEB, type StreamEnd } from "./stream_protocol.ts";
 
 /** A call with a stream of inputs, of outputs, or both. */
 export class HttpStream extends Outbound implements ClientStream {
-  readonly #header = new Later<Metadata>();
-  readonly #trailer = new Later<Metadata>();
-  readonly #streaming = new Later<boolean>();
-  readonly #answer = new Later<Answers>();
+  readonly #header = new LazyPromise<Metadata>();
+  readonly #trailer = new LazyPromise<Metadata>();
+  readonly #streaming = new LazyPromise<boolean>();
+  readonly #answer = new LazyPromise<Answers>();
   #writer: EnvelopeWriter | undefined;
   #ended = false;
   /** Headers of the response, once they have arrived. */

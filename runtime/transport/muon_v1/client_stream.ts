@@ -10,7 +10,7 @@ import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
 import { abortError, late, tooLarge, unrun } from "./errors.ts";
 import { Inbox, type InboxContext } from "./receive_stream.ts";
-import { Later } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../util/lazy_promise.ts";
 import { Outbox } from "./send_stream.ts";
 import { ProtocolError } from "./reader.ts";
 
@@ -210,9 +210,9 @@ export class UnaryCall extends Outbound implements CallHandle {
 /** A call with a stream on at least one side. */
 export class OpenCall extends Outbound implements ClientStream {
   readonly #inbox: Inbox;
-  readonly #header = new Later<Metadata>();
-  readonly #trailer = new Later<Metadata>();
-  readonly #streaming = new Later<boolean>();
+  readonly #header = new LazyPromise<Metadata>();
+  readonly #trailer = new LazyPromise<Metadata>();
+  readonly #streaming = new LazyPromise<boolean>();
   #answer: "none" | "items" | "reply" = "none";
   #ended = false;
   #signal: AbortSignal | undefined;

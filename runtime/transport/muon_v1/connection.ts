@@ -11,7 +11,7 @@ import { WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { statusNumber } from "./frames.ts";
 import { Idle, type IdleContext } from "./idle.ts";
-import { Later } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { Wire } from "./sender.ts";
 import { Session, type SessionOptions } from "./session.ts";
 
@@ -109,7 +109,7 @@ export class MuonConnection implements Connection {
     // A busy caller must read GOAWAY and its last responses before the connection can be reset.
     if (this.#wire.closesEarly) drained = drained.then(() => this.#session.confirm());
     if (signal === undefined) return await drained;
-    const aborted = new Later<void>();
+    const aborted = new LazyPromise<void>();
     const abort = () => aborted.resolve();
     if (signal.aborted) abort();
     signal.addEventListener("abort", abort);
@@ -152,7 +152,7 @@ class SocketWire implements Wire, MessageSocketEvents {
   #connection: MuonConnection | undefined;
   /** `undefined` before `listen`, and after the socket is closed. */
   #session: Session | undefined;
-  #gone: Later<void> | undefined;
+  #gone: LazyPromise<void> | undefined;
   /** Started when this side closes the socket. */
   #patience: Patience | undefined;
 
@@ -174,7 +174,7 @@ class SocketWire implements Wire, MessageSocketEvents {
 
   /** Resolves when the socket is closed. */
   get gone(): Promise<void> {
-    this.#gone ??= new Later();
+    this.#gone ??= new LazyPromise();
     if (this.#session === undefined) this.#gone.resolve();
     return this.#gone.promise;
   }

@@ -15,7 +15,7 @@ const SHARE = 4;
  * Joins the parts of a message. Long parts are copied once, when all parts have arrived. Short parts are copied
  * immediately, so that they do not keep larger buffers in memory.
  */
-export class Parts {
+export class Reassembly {
   /** Size of all parts so far, in bytes. */
   length = 0;
   readonly #long: Uint8Array[] = [];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { Parts } from "./reassembly.ts";
+import { Reassembly } from "./reassembly.ts";
 
 /** Bytes that follow from where they stand in the message. */
 function bytes(from: number, length: number): Uint8Array {
@@ -9,7 +9,7 @@ function bytes(from: number, length: number): Uint8Array {
 
 /** A message of parts of these lengths. */
 function gathered(lengths: readonly number[]): Uint8Array {
-  const parts = new Parts();
+  const parts = new Reassembly();
   let at = 0;
   for (const length of lengths) {
     parts.add(bytes(at, length));
@@ -42,7 +42,7 @@ describe("parts of a message", () => {
 
   test("a long part waits as it came; several are one buffer of their size at the end", () => {
     const part = bytes(0, 8_192);
-    const parts = new Parts();
+    const parts = new Reassembly();
     parts.add(part);
     assert.equal(parts.take().buffer, part.buffer);
 
@@ -52,7 +52,7 @@ describe("parts of a message", () => {
 
   test("a part of a much longer buffer does not keep that alive", () => {
     const message = bytes(0, 1_000_000);
-    const parts = new Parts();
+    const parts = new Reassembly();
     parts.add(message.subarray(0, 8_192));
     const whole = parts.take();
     assert.notEqual(whole.buffer, message.buffer);

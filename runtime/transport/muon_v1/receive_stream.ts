@@ -9,7 +9,7 @@ import type { MuonError } from "../../model/errors.ts";
 import { NOTHING, TAKE, type Takeable } from "../../util/map_stream.ts";
 import { exhausted } from "./errors.ts";
 import { OVERHEAD, type WireOptions } from "./limits.ts";
-import { Parts } from "./reassembly.ts";
+import { Reassembly } from "./reassembly.ts";
 import type { Sender } from "./sender.ts";
 
 /**
@@ -129,7 +129,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   /** Credit to give back that was not sent yet. */
   #owed = 0;
   /** Parts of an incomplete message. */
-  #parts: Parts | undefined;
+  #parts: Reassembly | undefined;
 
   constructor(context: InboxContext, id: number, owner?: { left(): void }) {
     this.#context = context;
@@ -189,7 +189,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     if (more) {
       const refusal = holdings.gather(body.length);
       if (refusal !== undefined) return refusal;
-      (this.#parts ??= new Parts()).add(body);
+      (this.#parts ??= new Reassembly()).add(body);
       return undefined;
     }
     const parts = this.#parts!;

@@ -7,7 +7,7 @@
 import type { MuonError } from "../../model/errors.ts";
 import type { Metadata } from "../../model/metadata.ts";
 import { giveBack } from "../../util/message_buffer.ts";
-import { Later, rejected } from "../../util/lazy_promise.ts";
+import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
 import { OVERHEAD } from "./limits.ts";
 import type { Large } from "./admission.ts";
 import type { Sendable, Sender } from "./sender.ts";
@@ -45,7 +45,7 @@ export class Outbox implements Large, Sendable {
   #large = 0;
   /** Whether that chunk must still wait. */
   #barred = false;
-  #room: Later<void> | undefined;
+  #room: LazyPromise<void> | undefined;
   #error: MuonError | undefined;
   /** Whether everything waits because the call itself is not sent yet. */
   #held = false;
@@ -101,7 +101,7 @@ export class Outbox implements Large, Sendable {
       this.#credit -= body.length + OVERHEAD;
       if (this.#credit > 0) return undefined;
     }
-    return (this.#room ??= new Later()).promise;
+    return (this.#room ??= new LazyPromise()).promise;
   }
 
   /** Sends the single input. */

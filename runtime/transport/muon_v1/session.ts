@@ -27,7 +27,7 @@ import { Holdings, type InboxContext } from "./receive_stream.ts";
 import { tooMuchMetadata } from "../metadata_limit.ts";
 import { KeysIn, RoutesIn } from "./header_table.ts";
 import { Keepalive, type KeepaliveContext } from "./keepalive.ts";
-import { Later } from "../../util/lazy_promise.ts";
+import { LazyPromise } from "../../util/lazy_promise.ts";
 import { SLACK, type WireOptions } from "./limits.ts";
 import type { Outbound } from "./client_stream.ts";
 import { Outgoing } from "./client_calls.ts";
@@ -106,8 +106,8 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   #routes: RoutesIn | undefined;
   #keys: KeysIn | undefined;
   #holdings: Holdings | undefined;
-  #closed: Later<MuonError | undefined> | undefined;
-  #drained: Later<void> | undefined;
+  #closed: LazyPromise<MuonError | undefined> | undefined;
+  #drained: LazyPromise<void> | undefined;
   /** Id of the last CALL received. */
   #lastIn = 0;
   /** Whether this side accepts no more calls. */
@@ -158,7 +158,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
 
   /** Resolves when the connection is over: with the error, or with `undefined` if it was closed on purpose. */
   get closed(): Promise<MuonError | undefined> {
-    this.#closed ??= new Later();
+    this.#closed ??= new LazyPromise();
     if (this.#over !== undefined) this.#closed.resolve(this.#asked ? undefined : this.#over);
     return this.#closed.promise;
   }
@@ -321,7 +321,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
    * @param why The reason for the peer: a status number, or 0 for an orderly shutdown, and a text.
    */
   drain(why = { status: 0, text: "stops" }): Promise<void> {
-    const drained = this.#drained ??= new Later();
+    const drained = this.#drained ??= new LazyPromise();
     if (this.#over !== undefined) drained.resolve();
     else if (!this.#leaving) {
       this.sender.goaway(this.#lastIn, why.status, why.text);

@@ -11,7 +11,7 @@ import type { Clock, Timer } from "../../system/clock.ts";
 import { iterateUntil } from "../../util/async.ts";
 import { tooLarge } from "../../util/body.ts";
 import { isBytes, plainBytes } from "../../util/bytes.ts";
-import { Later, rejected } from "../../util/lazy_promise.ts";
+import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
 import { MessageQueue } from "./messages.ts";
 import type { MessageBody, TransportRequest, TransportResponse } from "./request_transport.ts";
@@ -46,10 +46,10 @@ export class OutboundCall implements CallHandle, ClientStream {
   readonly #controller = new AbortController();
   readonly #input: MessageQueue | undefined;
   readonly #body: MessageBody;
-  readonly #response = new Later<TransportResponse>();
-  readonly #header = new Later<Metadata>();
-  readonly #trailer = new Later<Metadata>();
-  readonly #streaming = new Later<boolean>();
+  readonly #response = new LazyPromise<TransportResponse>();
+  readonly #header = new LazyPromise<Metadata>();
+  readonly #trailer = new LazyPromise<Metadata>();
+  readonly #streaming = new LazyPromise<boolean>();
   readonly #abort = () =>
     this.cancel(MuonError.from(this.#signal!.reason, { status: "canceled", id: "muon.transport" }));
   #timer: Timer | undefined;
