@@ -77,7 +77,7 @@ export function detailsToJson(details: readonly ErrorDetail[]): unknown[] {
 
 /** Reads what {@link detailsToJson} returns. Leaves out entries that have no type. */
 export function detailsFromJson(details: readonly unknown[]): ErrorDetail[] {
-  return details.flatMap((detail) => {
+  return details.flatMap((detail): ErrorDetail | ErrorDetail[] => {
     const { type, value, binary }: Record<string, unknown> = Object(detail);
     if (typeof type !== "string") return [];
     try {

@@ -59,7 +59,7 @@ describe("startServer", () => {
 test("deno task servers names the servers that it knows", async () => {
   await using program = spawnOn(currentRuntime(), "tools/servers/main.ts", { args: ["mongodb"] });
   assert.equal(await program.exited, 2);
-  assert.match(program.stderr, /There is no server "mongodb"[^]*nats, redis, etcd, postgres/);
+  assert.match(program.stderr, /There is no server "mongodb"[^]*nats, redis, etcd, consul, postgres/);
 });
 
 function listens(port: number): Promise<boolean> {
