@@ -3,7 +3,7 @@
  * runtimes: `N passed, N failed`.
  *
  * ```
- * deno task test [--runtime=deno,bun,node] [--jobs=2] [--timeout=300] [--ci] [--root=folder] [part of a path]…
+ * deno task test [--runtime=deno,bun,node] [--jobs=3] [--timeout=300] [--ci] [--root=folder] [part of a path]…
  * deno task test:long [the same]
  * ```
  *
@@ -43,7 +43,8 @@ const { values: flags, positionals: parts } = parseArgs({
   allowPositionals: true,
   options: {
     runtime: { type: "string", default: RUNTIMES.join(",") },
-    jobs: { type: "string", default: String(Math.min(availableParallelism(), 4)) },
+    // One more than there are cores, as many tests wait for servers.
+    jobs: { type: "string", default: String(Math.min(availableParallelism() + 1, 4)) },
     timeout: { type: "string" },
     long: { type: "boolean", default: false },
     root: { type: "string", default: ROOT },
