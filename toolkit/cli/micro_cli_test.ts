@@ -123,7 +123,7 @@ for (const form of ["flag", "variable"]) {
 
     await prints("list", { registry: "memory" }, /memory/);
     await prints("list", { registry_address: file("empty") }, /Nothing is registered/);
-    await prints("events", { broker: "memory" }, /memory/);
+    await prints("publish review.scored", { broker: "memory" }, /taken by 0/);
     await prints("publish a", { broker_address: file(`${form}.db`) }, /taken by/);
     assert.ok(existsSync(file(`${form}.db`)));
     await prints("call acme.notes get id=1 --why", { selector: "roundrobin" }, /picked by roundrobin/);
