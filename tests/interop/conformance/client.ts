@@ -25,8 +25,6 @@ import { headersOf, limitsOf, metadataOf, receive, send } from "./runner_io.ts";
 /** The runner names the method at run time. */
 type AnyMethod = (input: unknown, options: CallOptions) => UntypedCall<{ payload?: ConformancePayload }>;
 
-/** Cases that run at the same time. The runner sends hundreds at once, and some of them measure time. */
-const WORKERS = 8;
 const SCHEMES: Readonly<Record<number, string>> = {
   [Protocol.CONNECT]: "http",
   [Protocol.GRPC]: "grpc",
@@ -124,14 +122,12 @@ async function run(
   }
 }
 
-const requests = receive(ClientCompatRequestSchema);
-await Promise.all(Array.from({ length: WORKERS }, async () => {
-  for await (const request of requests) {
-    const result = await run(request).then(
-      (value) => ({ case: "response", value } as const),
-      (error) => ({ case: "error", value: { message: String(error) } } as const),
-    );
-    send(ClientCompatResponseSchema, { testName: request.testName, result });
-  }
-}));
+// One case at a time: other cases could delay the timer of one that must cancel within 200 ms.
+for await (const request of receive(ClientCompatRequestSchema)) {
+  const result = await run(request).then(
+    (value) => ({ case: "response", value } as const),
+    (error) => ({ case: "error", value: { message: String(error) } } as const),
+  );
+  send(ClientCompatResponseSchema, { testName: request.testName, result });
+}
 for (const mesh of meshes.values()) await (await mesh)[Symbol.asyncDispose]();
