@@ -93,6 +93,9 @@ describe("five services in containers", { skip: withoutNamespaces || withoutServ
     await processOf("nats").stop("SIGKILL");
     await processOf("orders").ready(/connection to NATS is lost/);
     start("nats");
+    for (const name of containers.keys()) {
+      if (name !== "nats") await processOf(name).ready(/connected to NATS again/);
+    }
     assert.equal(await buy(), "ordered tea for 8\n");
     await processOf("reports").ready(/revenue 24/);
     await processOf("reports").stop();

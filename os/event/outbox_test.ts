@@ -173,7 +173,10 @@ function outboxTests(
     });
     await seller.ready(/committed, and not published/);
     await seller.stop("SIGKILL");
-    await using orders = await listener({ ...memory(), ...{ uses: [resource] } });
+    // The broker `memory` keeps nothing, so the listener starts first.
+    await using orders = await listener(memory());
+    await using successor = createService({ ...memory(), name: "seller", uses: [resource] });
+    await successor.start();
     assert.deepEqual(await orders.until(1), ["of the dead"]);
   });
 }

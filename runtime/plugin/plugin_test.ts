@@ -266,7 +266,7 @@ describe("where several settings choose a registry,", () => {
       assert.equal(exitCode, 2);
       assert.match(
         stderr,
-        /Unknown registry \\"pigeon\\" \(MICRO_REGISTRY\); there is file, .*, memory\. .*npm install pigeon\. .*option plugins/,
+        /Unknown registry \\"pigeon\\" \(MICRO_REGISTRY\); there is file, .*, memory\. .*install it\. .*option plugins/,
       );
     }
     const { stderr } = await play({ args: ["--registry=https://evil.example/x.ts"] }, {});
