@@ -398,6 +398,7 @@ test("every service reports its health", async () => {
   await mesh.client<Greeter>("test.greeter").hello({ name: "x" });
   assert.deepEqual(await mesh.call("test.greeter", "Debug.Health"), { status: "ok" });
   const stats = await mesh.call<Stats>("test.greeter", "Debug.Stats");
+  assert.ok(stats.memory! > 2 ** 20);
   assert.equal(stats.requests, 1);
   const { latency, ...counts } = stats.endpoints["Greeter.Hello"]!;
   assert.deepEqual(counts, { requests: 1, errors: 0, canceled: 0, inflight: 0 });

@@ -104,6 +104,7 @@ function machinePlatform(
       const { user, system } = process.cpuUsage();
       return (user + system) / 1_000;
     },
+    memory: () => process.memoryUsage.rss(),
     get uid() {
       return process.getuid?.();
     },

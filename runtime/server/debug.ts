@@ -31,6 +31,8 @@ export interface DebugInfo {
   health(): string;
   /** Runs the readiness checks, and returns the reasons of those that fail. @default {there are none} */
   failing?(): Promise<Readonly<Record<string, string>>>;
+  /** Resident memory of the process, in bytes. @default {it is unknown} */
+  memory?(): number | undefined;
   /** CPU time that the process has used, in ms. @default {it is unknown} */
   cpuTime?(): number | undefined;
   /** For how long the registry has been unreachable, in ms; 0 while it is reachable. */
@@ -107,6 +109,8 @@ export interface Stats {
   readonly started: number;
   /** Seconds since then. */
   readonly uptime: number;
+  /** Resident memory of the process, in bytes. Missing where the runtime does not know it. */
+  readonly memory?: number;
   /** CPU time that the process has used, in s. Missing where the runtime does not know it. */
   readonly cpu?: number;
   /** For how long the registry has been unreachable, in whole seconds, rounded up; 0 while it is reachable. */
@@ -252,11 +256,13 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats {
     total.inflight += inflight;
   }
   const now = info.now();
+  const memory = info.memory?.();
   const cpu = info.cpuTime?.();
   return {
     timestamp: Math.floor(now / 1000),
     started: Math.floor(info.started / 1000),
     uptime: Math.floor((now - info.started) / 1000),
+    ...(memory === undefined ? {} : { memory }),
     ...(cpu === undefined ? {} : { cpu: Math.round(cpu) / 1000 }),
     registryAway: Math.ceil(info.registryAway() / 1000),
     ...total,

@@ -111,6 +111,7 @@ export class ServiceRuntime {
         health: how.health,
         // Any caller may ask, so it shows no more than `/readyz`.
         failing: () => unready(options.ops === false ? { ...this.#ops, checks: {} } : this.#ops),
+        memory: () => system.platform.memory?.(),
         cpuTime: () => system.platform.cpuTime?.(),
         registryAway: () => this.#registryAway(),
         traffic: () => ({

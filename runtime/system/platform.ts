@@ -208,6 +208,8 @@ export interface Platform {
   readonly uid: number | undefined;
   /** Command-line arguments, without the program's name. */
   readonly args: readonly string[];
+  /** Returns the resident memory of this process, in bytes. @default {it is unknown} */
+  memory?(): number;
   /** Returns the CPU time that this process has used, in ms. @default {it is unknown} */
   cpuTime?(): number;
   /** Whether stderr is a terminal. */

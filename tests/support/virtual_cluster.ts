@@ -78,10 +78,13 @@ export class VirtualCluster implements AsyncDisposable {
   }
 
   /** Runs a command of `muon`. `printed` is called when it writes to stdout. */
-  async muon(line: string, { signal = new AbortController().signal, printed, machine }: {
+  async muon(line: string, { signal = new AbortController().signal, printed, machine, stdin, mesh }: {
     readonly signal?: AbortSignal;
     readonly printed?: (text: string) => void;
     readonly machine?: VirtualSystemOptions;
+    /** Replaces options of the cluster. */
+    readonly mesh?: MeshOptions;
+    readonly stdin?: string | undefined;
   } = {}): Promise<Output> {
     const said = { out: "", err: "" };
     const { system, ...options } = this.options(machine);
@@ -96,8 +99,10 @@ export class VirtualCluster implements AsyncDisposable {
       width: 120,
       colour: false,
       signal,
-      async *input() {},
-    }, { system, code: options });
+      async *input() {
+        if (stdin !== undefined) yield new TextEncoder().encode(stdin);
+      },
+    }, { system, code: { ...options, ...mesh } });
     return { ...said, code };
   }
 

@@ -338,6 +338,8 @@ test("golden/ has nothing that no test makes", () => {
     "health",
     "help",
     "list",
+    "more_errors",
+    "more_output",
     "overview",
     "proxy",
     "publish",

@@ -58,6 +58,6 @@ export function reportUnread(io: Io, failures: readonly Unread[], { all }: { rea
     });
   }
   for (const { node, error } of unreadNodes(failures)) {
-    io.err(`${clean(node)} does not show its records: ${clean(error)}\n`);
+    io.err(`${clean(node)} does not show its records: ${clean(error)}\n    → muon health\n`);
   }
 }

@@ -108,4 +108,5 @@ function report(io: Io, event: DevEvent): void {
   if (event.event === "ready") return io.out(`${green("ready")}  ${name}  in ${event.ms} ms\n`);
   const rest = event.event === "failed" && event.running ? "; the old process goes on" : "";
   io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${rest}\n`);
+  io.err(`    → fix ${name} and save it to start it again\n`);
 }

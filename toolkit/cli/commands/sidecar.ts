@@ -192,7 +192,8 @@ function report(
   text: string,
 ): void {
   const { green, red } = styleOf(io);
-  if (io.json) io.out(`${jsonLine(fields)}\n`);
-  else if (fields.event === "ready") io.out(`${green("ready")}  ${clean(text)}\n`);
-  else io.err(`${red(fields.event)}  ${clean(text)}\n`);
+  if (io.json) return io.out(`${jsonLine(fields)}\n`);
+  if (fields.event === "ready") return io.out(`${green("ready")}  ${clean(text)}\n`);
+  const next = fields.event === "failed" ? "muon doctor" : "check the program's output";
+  io.err(`${red(fields.event)}  ${clean(text)}\n${fields.code === 0 ? "" : `    → ${next}\n`}`);
 }

@@ -31,18 +31,28 @@ export default defineCommand({
         io.out(`${jsonLine(all)}\n`);
       } else {
         const ids = shortIds(records);
-        const rows = answers.flatMap((answer) => rowsOf(answer, ids.get(answer.node)!));
+        const hasMemory = answers.some((answer) => memoryOf(answer) !== "");
+        const rows = answers.flatMap((answer) =>
+          rowsOf(answer, ids.get(answer.node)!).map((row) => hasMemory ? [...row, memoryOf(answer)] : row)
+        );
         const columns = [
           { title: "SERVICE" },
           { title: "NODE" },
           { title: "METHOD", flexible: true },
           ...["CALLS", "ERRORS", "NOW", "P50 MS", "P99 MS", "UP"].map((title) => ({ title, right: true })),
+          ...(hasMemory ? [{ title: "MEMORY", right: true }] : []),
         ];
         io.out(table(columns, rows, { io }));
       }
       return answers.every(isAlive) ? 0 : 1;
     }),
 });
+
+/** Returns "" if it is unknown. A sidecar knows only its own memory, not its program's. */
+function memoryOf({ node, value }: NodeAnswer<Stats>): string {
+  if (typeof value?.memory !== "number" || node.metadata.sidecar !== undefined) return "";
+  return `${Math.round(value.memory / 2 ** 20)} MiB`;
+}
 
 function rowsOf(answer: NodeAnswer<Stats>, id: string): readonly (readonly Cell[])[] {
   const { record, value, error } = answer;
