@@ -156,17 +156,19 @@ class Redis implements RedisBroker {
       ? await this.#link.listen(this.#store.channel(topic), () => changes.wake())
       : undefined;
     let after = from === "new" ? await this.#store.head(topic) : await this.#start(topic, from);
-    while (!end.aborted) {
+    // "first" is the oldest event that is left at the first read. After that, deleted events are a gap.
+    for (let exact = from !== "first"; !end.aborted; exact = true) {
       const seen = changes.count;
       const { deleted, events, next } = await this.#store.read(topic, after);
       if (deleted !== undefined && isAfter(deleted, after)) {
-        throw await this.#gone(topic, `after position ${after}`);
+        if (exact) throw await this.#gone(topic, `after position ${after}`);
+        after = deleted;
       }
       for (const event of events) {
         if (signal?.aborted) return;
         yield event;
       }
-      if (next !== after) after = next;
+      if (isAfter(next, after)) after = next;
       else if (follow) await changes.after(seen, { signal: end });
       else return;
     }
