@@ -112,6 +112,26 @@ describe("the installed package", () => {
     ]);
   });
 
+  test("warns at the start that allow() needs jose", async () => {
+    const file = join(app, "guarded.js");
+    await writeFile(
+      file,
+      `import { createService } from "@muon/muon";
+      import { allow } from "@muon/muon/os";
+      import { Greeter } from "./greeter.ts";
+      await createService({ interceptors: [allow("*")] }).handle(Greeter).run();`,
+    );
+    const env = {
+      MICRO_REGISTRY: "memory",
+      MUON_KV: "memory:",
+      TSX_TSCONFIG_PATH: join(app, "tsconfig.json"),
+    };
+    await using service = spawnOn(runtime, file, { cwd: app, env });
+    await service.ready(/muon: greeter 1\.0\.0/);
+    assert.equal(await service.stop("SIGTERM"), 0, service.stderr);
+    assert.equal(service.stderr.match(/calls with a token will fail.*npm install jose/g)?.length, 1);
+  });
+
   test("has the pages that its README links to", async () => {
     const home = join(app, "node_modules", "@muon", "muon");
     const links = [...(await readFile(join(home, "README.md"), "utf8")).matchAll(/\]\((docs\/[^)#]+)/g)];

@@ -6,8 +6,9 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
+import type { Logger } from "../../runtime/system/log.ts";
 import { type Account, invalidToken } from "./auth.ts";
 
 /** Which tokens {@link jwtVerifier} accepts. */
@@ -167,6 +168,11 @@ export async function signJwt(claims: JwtClaims, key: Jwk): Promise<string> {
   return await new SignJWT(claims).setProtectedHeader({ alg: "EdDSA", typ: "at+jwt", kid: key.kid! }).sign(
     key,
   );
+}
+
+/** Logs a warning if `jose` is not installed. It is no error, because callers with the key file need no token. */
+export async function warnWithoutJose(log: Logger): Promise<void> {
+  await load().catch((error) => log.warn("calls with a token will fail", { reason: messageOf(error) }));
 }
 
 /** The name is a variable, so that bundlers do not require the package. */

@@ -124,6 +124,18 @@ test("a wrong setting fails the start, and the error names its source", async ()
   await assert.rejects(world.mesh({ env: { MUON_CONFIG_FILE: "/etc/a.json" } }), /did you mean "setting"/);
 });
 
+test("a wrong setting in the store fails the start, and the error says how to repair it", async () => {
+  await using world = new AuthWorld();
+  const store = (await world.mesh()).use(configStore);
+  for (const low of ["few", 20]) {
+    await store.update("shop", { low }, ADA);
+    await assert.rejects(
+      world.serve((service) => service.handle(Shop)),
+      /does not fit its schema: .*muon config set shop .*muon config rollback shop/,
+    );
+  }
+});
+
 test("a bad change is logged once, keeps the old values, and does not block other sources", async () => {
   await using world = new AuthWorld();
   await write(world, "a.json", { shop: { low: 1 } });

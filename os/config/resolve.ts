@@ -67,7 +67,16 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
         ? message
         : `${path}: ${withoutValue(message, leaves(input).get(path))} (${sourceOf(path) ?? "not set"})`;
     });
-    throw new Error(`The config ${name} does not fit its schema: ${problems.join("; ")}`);
+    // A problem without a path may come from any setting.
+    const suspects = result.issues.map(pathOf).flatMap((path) =>
+      path === "" ? [...given.values()] : sourceOf(path) ?? []
+    );
+    const advice = layers.filter(({ source }) => suspects.some((one) => one.startsWith(source))).flatMap((
+      layer,
+    ) => layer.advice ?? []);
+    throw new Error(
+      [`The config ${name} does not fit its schema: ${problems.join("; ")}`, ...advice].join(". "),
+    );
   }
   const paths = [...leaves(result.value).keys()];
   const isIn = (list: readonly string[], path: string) =>

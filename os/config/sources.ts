@@ -25,6 +25,8 @@ export interface Layer {
   readonly values: Tree;
   /** Who set each path. @default {not known} */
   readonly authors?: Readonly<Record<string, string>> | undefined;
+  /** How to repair a wrong setting, for error messages. @default {no advice} */
+  readonly advice?: string;
 }
 
 /** A source of settings. */
@@ -113,7 +115,9 @@ function storeSource(context: ResourceContext, { name, signal }: Section): Sourc
     async read() {
       await mirror.load();
       const stored = mirror.entries.get("");
-      return { source, values: stored?.values ?? {}, authors: stored?.authors };
+      const advice =
+        `To repair the store, run muon config set ${name} PATH=VALUE, or muon config rollback ${name} VERSION`;
+      return { source, values: stored?.values ?? {}, authors: stored?.authors, advice };
     },
     watch(check) {
       changed = check;

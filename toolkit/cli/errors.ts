@@ -66,8 +66,9 @@ function nextOf({ id, status, where: { service, endpoint } }: MuonError): string
     case "data_loss":
       return `muon logs ${service} --level warn`;
     case "unauthenticated":
+      return "send a token: export MUON_AUTH_TOKEN=$(muon token ACCOUNT), or a certificate with --tls_cert_file";
     case "permission_denied":
-      return "say who you are: --metadata authorization='Bearer …', or a certificate by --tls_cert_file";
+      return "use an account or scopes with access: export MUON_AUTH_TOKEN=$(muon token ACCOUNT SCOPE...)";
     default:
       return `muon get ${method}`;
   }

@@ -86,7 +86,10 @@ simulated("processes that start together on one host form one ring without setti
 
 simulated("a member that starts before its seed warns once, is away, and joins later", async (sim) => {
   const b = await start(sim, "b");
-  await assert.rejects(b.registry.listServices(), /Cannot join the gossip ring: .*no member listens there/);
+  await assert.rejects(
+    b.registry.listServices(),
+    /Cannot join the gossip ring: .*no member listens there.*--gossip_address/,
+  );
   await b.registry.register(node("b"), { ttl });
   await sim.sleep(10_000);
   assert.equal(b.process.stderr.match(/cannot join.*no member listens there/g)?.length, 1);

@@ -42,6 +42,8 @@ export interface SeedsOptions {
 const INTERVAL = 1_000;
 /** Most addresses of one DNS name that are tried in a round. */
 const PER_NAME = 8;
+/** The port in a seed's address does not choose the port that the seed listens on. */
+const NO_MEMBER = "no member listens there (a seed on a custom port needs --gossip_address HOST:PORT)";
 
 /** Keeps trying the seeds that are not members. That also merges rings that have formed separately. */
 export class Seeds {
@@ -90,7 +92,7 @@ export class Seeds {
         if (reply.members[0]?.info.name === swim.self.name) this.#isSeed = true;
         else joined?.(seed);
       } else if (reply.type === "refused" && source.remove !== undefined) await source.remove(seed);
-      else errors.push(`${address}: ${reply.type === "error" ? reply.error : "no member listens there"}`);
+      else errors.push(`${address}: ${reply.type === "error" ? reply.error : NO_MEMBER}`);
     };
     const seeds = await source.list(swim.self).catch(failed) ?? [];
     await Promise.all(

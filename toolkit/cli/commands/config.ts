@@ -34,6 +34,7 @@ export default defineCommand({
   details: "ACTION is get, set, unset, log or rollback.\n" +
     "set takes PATH=VALUE, with VALUE as JSON or else as text; or one JSON object, @FILE, or - for stdin.\n" +
     "A service ignores a change that does not fit its schema: muon get SERVICE shows what it uses.\n" +
+    "set does not check the schema. A wrong value fails the next start: repair it with set, unset or rollback.\n" +
     "Values with names like password are hidden, except with --json.",
   flags: {
     comment: { type: "string", help: "Why, for the audit log" },
