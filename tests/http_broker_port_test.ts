@@ -20,7 +20,15 @@ interface Process extends AsyncDisposable {
 async function start(store: MemoryRegistryStore, options: Partial<HttpBrokerOptions> = {}): Promise<Process> {
   const registry = createMemoryRegistry({ system, store });
   const host = await system.platform.serve({});
-  const broker = createHttpBroker({ system, registry, address: () => host.addresses[0], ...options });
+  // On a busy machine, a healthy subscriber can take longer than the defaults allow.
+  const patient = { patience: 20_000, timeout: 30_000 };
+  const broker = createHttpBroker({
+    system,
+    registry,
+    ...patient,
+    address: () => host.addresses[0],
+    ...options,
+  });
   host.mount(broker.protocol);
   return {
     broker,

@@ -71,6 +71,8 @@ export interface HttpBrokerOptions {
   readonly maxMessage?: number;
   /** Maximum wait for a subscriber to accept a message, in ms. @default {5000} */
   readonly timeout?: number;
+  /** How long `publish` waits for a subscriber that does not respond, in ms. @default {500} */
+  readonly patience?: number;
   /** Whether the user chose this broker. If not, its first use logs that it does not store events. @default {true} */
   readonly chosen?: boolean;
   /** Queueing and retries at this process's subscribers. @default {DELIVERY_POLICY} */
@@ -156,6 +158,7 @@ class Http implements HttpBroker {
       clock,
       log: this.#log,
       timeout,
+      patience: options.patience ?? 500,
     });
     this.#fanOut = new FanOut({ sender: this.#sender, inboxes: this.#inboxes, random: system.random });
     this.protocol = receiver({

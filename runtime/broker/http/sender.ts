@@ -16,10 +16,6 @@ const HEADERS = { "content-type": "application/json" };
  */
 const SPEED = 1_000;
 /**
- * How long a publisher waits for a subscriber's response, in ms. After that, the request continues in the background.
- */
-export const PATIENCE = 500;
-/**
  * A timer that is this many ms late shows that the publisher's own event loop was blocked. It could not send requests or
  * read responses meanwhile, so it waits again.
  */
@@ -57,6 +53,8 @@ export interface SenderOptions {
   readonly log: Logger;
   /** Maximum wait for the response to a short message, in ms. */
   readonly timeout: number;
+  /** How long a publisher waits for a response, in ms. After that, the request continues in the background. */
+  readonly patience: number;
 }
 
 /** Bytes that are being sent. */
@@ -114,10 +112,11 @@ export class PostWindow implements Disposable {
     };
     const wait = (patience: number, left: number) => {
       const due = clock.now() + patience;
-      const ask = () => wait(clock.now() - due > BLOCKED ? PATIENCE : this.slow!(), left - patience);
+      const ask = () =>
+        wait(clock.now() - due > BLOCKED ? this.#options.patience : this.slow!(), left - patience);
       this.#timer = patience === 0 || patience >= left ? clock.after(left, late) : clock.after(patience, ask);
     };
-    wait(this.slow === undefined ? 0 : PATIENCE + this.timeout - timeout, this.timeout);
+    wait(this.slow === undefined ? 0 : this.#options.patience + this.timeout - timeout, this.timeout);
     return { method: "POST", headers: HEADERS, body, redirect: "error", signal: abort.signal };
   }
 
@@ -168,7 +167,7 @@ export class Sender {
   /** Returns how many more ms a publisher waits. A busy subscription that responds to other requests is not silent. */
   patienceFor(subscribers: readonly Subscriber[]): number {
     const heard = Math.max(...subscribers.map((subscriber) => this.#heard.get(subscriber) ?? -Infinity));
-    return Math.max(0, heard + PATIENCE - this.#options.clock.now());
+    return Math.max(0, heard + this.#options.patience - this.#options.clock.now());
   }
 
   /** Whether to send a silent subscription another message, to see if it responds again. */
@@ -180,7 +179,7 @@ export class Sender {
   }
 
   /** Marks a subscription as silent after a publisher has waited long enough. */
-  silent(subscriber: Subscriber, reason = `no response within ${PATIENCE} ms`): void {
+  silent(subscriber: Subscriber, reason = `no response within ${this.#options.patience} ms`): void {
     // Old entries are useless: a restarted process has new ids.
     if (this.#silent.size >= 1_000) this.#silent.delete(this.#silent.keys().next().value!);
     if (!this.#silent.has(subscriber.id)) this.#silent.set(subscriber.id, this.#options.clock.now() + PROBE);
