@@ -13,6 +13,7 @@ import { MAX_NAME, OVERHEAD, type WireOptions } from "./limits.ts";
 import { type CallingSession, OpenCall, type Outbound, UnaryCall } from "./client_stream.ts";
 import { ProtocolError } from "./reader.ts";
 import type { Sender } from "./sender.ts";
+import { StreamTable } from "./stream_table.ts";
 
 /** Longest name, in UTF-16 units, that always fits into {@link MAX_NAME} bytes of UTF-8. */
 const LONG_NAME = Math.floor(MAX_NAME / 3);
@@ -40,7 +41,7 @@ export interface OpeningSession extends CallingSession {
  * a higher id than the last one sent are waiting.
  */
 export class Outgoing {
-  readonly #calls = new Map<number, Outbound>();
+  readonly #calls = new StreamTable<Outbound>();
   readonly #session: OpeningSession;
   readonly #sender: Sender;
   readonly #options: WireOptions;
@@ -125,7 +126,8 @@ export class Outgoing {
 
   /** Replaces the object of a call. */
   replace(call: Outbound, by: Outbound): void {
-    this.#calls.set(call.id, by);
+    this.#calls.delete(call.id);
+    this.#calls.add(by);
   }
 
   /**
@@ -135,7 +137,7 @@ export class Outgoing {
    */
   greet(more: number): void {
     const { lastCall, peer } = this.#sender;
-    for (const call of [...this.#calls.values()]) {
+    for (const call of this.#calls.values()) {
       if (call.id <= lastCall) call.onCredit(more);
       else if (peer.maxStreams === 0) call.stop(unrun(noCalls(), call.where));
     }
@@ -147,14 +149,14 @@ export class Outgoing {
    */
   refuse(error: MuonError, lastTaken: number): void {
     const last = Math.min(lastTaken, this.#sender.lastCall);
-    for (const call of [...this.#calls.values()]) {
+    for (const call of this.#calls.values()) {
       if (call.id > last) call.stop(unrun(error, call.where));
     }
   }
 
   /** Ends all calls, because the connection is over. */
   end(error: MuonError): void {
-    for (const call of [...this.#calls.values()]) {
+    for (const call of this.#calls.values()) {
       const never = call.id > this.#sender.sentCall || call.unsent;
       call.stop(never ? unrun(error, call.where) : error.at(call.where));
     }
@@ -169,7 +171,7 @@ export class Outgoing {
   /** Sends a call, or lets it wait. */
   #make(call: Outbound, body: Uint8Array | undefined): void {
     const { head } = call;
-    this.#calls.set(call.id, call);
+    this.#calls.add(call);
     // If other calls wait, this one waits too, because they count as open. So no call overtakes another.
     if (this.size > this.#sender.peer.maxStreams || this.#session.doubted) {
       (this.#waiting ??= new Waiting(this.#sender)).add(call.id, body);
