@@ -44,7 +44,7 @@ const takeLast = (resolve: Resolve, reject: Reject): void => {
 };
 
 /**
- * A call in progress. It extends `Promise`, so that it can be used wherever a promise is expected.
+ * A call in progress. It extends `Promise`, because an engine awaits a native promise without creating a second one.
  *
  * A failed call causes no unhandled rejection: the caller may await it later, or never.
  */
@@ -60,9 +60,16 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   #handle: CallHandle | undefined = undefined;
   readonly #span: { end(error?: MuonError): void } | undefined;
 
-  /** `then` returns a plain promise. */
-  static override get [Symbol.species](): PromiseConstructor {
-    return Promise;
+  static {
+    // This detects whether the call is awaited. `await`, `then` and `Promise.all` begin by reading the promise's
+    // `constructor` (ECMAScript's PromiseResolve and SpeciesConstructor). Because the result is `Promise`, `then`
+    // returns a plain promise, and `await` creates none.
+    Object.defineProperty(this.prototype, "constructor", {
+      get(this: PendingCall): PromiseConstructor {
+        if (#observed in this) this.#observed = true;
+        return Promise;
+      },
+    });
   }
 
   /**
@@ -78,15 +85,6 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
     this.#reject = lastReject;
     this.#unobserved = unobserved;
     this.#span = span;
-  }
-
-  /** Also called by `await`, `for await` and `Promise.all`: somebody observes the call. */
-  override then<A = T, B = never>(
-    resolved?: ((value: T) => A | PromiseLike<A>) | null,
-    rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
-  ): Promise<A | B> {
-    this.#observed = true;
-    return super.then(resolved, rejected);
   }
 
   /** Whether the caller has awaited, iterated or canceled the call. If not, a failure is reported to `unobserved`. */
@@ -160,7 +158,9 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
 
   /** Prevents an unhandled rejection, without marking the call as observed. */
   #handleRejection(): void {
-    super.then(undefined, ignore);
+    const observed = this.#observed;
+    this.catch(ignore);
+    this.#observed = observed;
   }
 
   get header(): Promise<Metadata> {
