@@ -6,7 +6,7 @@
 
 import { Field, Fields, initial, JsonField, plain } from "./form.js";
 import { duration } from "./format.js";
-import { html, useEffect, useRef, useState } from "./preact.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
 import { nodesOf } from "./state.js";
 import { Why } from "./why.js";
 
@@ -131,7 +131,8 @@ export function CallPanel({ state, service, method }) {
  */
 function Question({ member, onYes, onNo }) {
   const yes = useRef(/** @type {HTMLButtonElement | null} */ (null));
-  useEffect(() => yes.current?.focus(), []);
+  // Before the question is painted, so that a quick second Enter reaches the button.
+  useLayoutEffect(() => yes.current?.focus(), []);
   return html`
     <div class="question" role="group" aria-label="Please confirm">
       <p>${member} may change something. Call it? You are asked only once.</p>

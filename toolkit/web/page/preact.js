@@ -8,7 +8,7 @@ import htm from "htm";
 import { h } from "preact";
 
 export { render } from "preact";
-export { useEffect, useMemo, useRef, useState } from "preact/hooks";
+export { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 /** Creates elements: `` html`<p class="a">${text}</p>` ``. */
 export const html = htm.bind(h);
