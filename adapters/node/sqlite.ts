@@ -76,7 +76,19 @@ export function openSqlite(path: string): SqlDatabase {
     notify: () => void writeSync(ringer ??= open(bell), BYTE, 0, 1, 0),
     watch(changed) {
       ringer ??= open(bell);
-      return watchPath(bell, changed);
+      // Bun drops a notification that follows another one within about a millisecond, so each is repeated.
+      let repeat: ReturnType<typeof setTimeout> | undefined;
+      const watching = watchPath(bell, () => {
+        clearTimeout(repeat);
+        if ("Bun" in globalThis) repeat = setTimeout(changed, 2);
+        changed();
+      });
+      return {
+        [Symbol.dispose]() {
+          clearTimeout(repeat);
+          watching[Symbol.dispose]();
+        },
+      };
     },
     replaced: () => inode() !== own,
     close() {
