@@ -57,14 +57,6 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   registry(): Promise<Registry>;
   /** Opens a mesh, once. Only the options of the first call apply. */
   mesh(options?: Pick<MeshOptions, "callInterceptors">): Promise<Mesh>;
-  /**
-   * Returns the metadata that proves to a node that this process and the node belong to the same user. `Debug.Recent` and
-   * `Debug.Explain` ask for it.
-   *
-   * @param node Id of the node in its record.
-   * @throws {MuonError} `failed_precondition`, if the user's key file cannot be used.
-   */
-  proofFor(node: string): Promise<Readonly<Record<string, string>>>;
   /** Returns how the mesh would pick a node for a call now. It opens the mesh. */
   explain(call: ExplainRequest): Promise<Decision>;
   /** The broker of the mesh, which it opens. */
@@ -189,10 +181,6 @@ export async function readCommandLine<const F extends OwnFlags>(
     mesh: (own) => mesh ??= openMesh(own),
     broker: async () => (await (mesh ??= openMesh())).broker,
     explain: async (call) => await (await (mesh ??= openMesh())).explain(call),
-    async proofFor(node) {
-      const { PROOF, UserKey } = await import("./runtime/system/user_key.ts");
-      return { [PROOF]: await new UserKey(system).proofFor(node) };
-    },
     async keepRegistered(record) {
       const { Registration } = await import("./runtime/service/registration.ts");
       const registration = new Registration({

@@ -11,11 +11,12 @@ import {
   MuonError,
   redriveLetters,
 } from "../command_line.ts";
-import { askEach, callTo, processesOf } from "../os/nodes/places.ts";
+import { callAsOwner } from "../os/nodes/owner_call.ts";
+import { askEach, processesOf } from "../os/nodes/places.ts";
 import type { Unread } from "../os/nodes/recordings.ts";
 import type { ServiceRecord } from "../plugin.ts";
 
-type Line = Pick<CommandLine, "broker" | "mesh" | "proofFor">;
+type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
 
 /** The nodes to ask if the broker is not durable. */
 export interface Asking {
@@ -70,24 +71,18 @@ export async function redriveDeadLetters(
 
 async function askNodes<R, T>(
   line: Line,
-  { records, signal, timeout = 2_000, endpoint, input, read }: Asking & {
+  { records, signal, timeout, endpoint, input, read }: Asking & {
     readonly endpoint: string;
     readonly input?: unknown;
     readonly read: (response: R) => T;
   },
 ): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
-  const mesh = await line.mesh();
+  const access = { caller: await line.mesh(), system: line.system, timeout };
   const unread: Unread[] = [];
   const places = processesOf(records).filter(({ node }) => node.metadata.server === "muon");
   const results = await askEach(places, async ({ record, node }) => {
     try {
-      // A process with a client certificate needs no key file.
-      const metadata = await line.proofFor(node.id).catch(() => ({}));
-      return [
-        read(
-          await mesh.call<R>(record.name, endpoint, input, { ...callTo(node), timeout, signal, metadata }),
-        ),
-      ];
+      return [read(await callAsOwner<R>(access, { record, node }, { endpoint, input, signal }))];
     } catch (error) {
       signal.throwIfAborted();
       unread.push({ record, node, error: MuonError.from(error) });

@@ -5,28 +5,25 @@
  */
 
 import { type CommandLine, MuonError } from "../command_line.ts";
-import { callTo } from "../os/nodes/places.ts";
+import { callAsOwner } from "../os/nodes/owner_call.ts";
 import type { ResourceReport, ServiceRecord } from "../plugin.ts";
 import type { Usage } from "./web/model.ts";
 
 export type { Usage };
 
-/** How long a node has to respond, in ms. It gives its resources one second. */
-const TIMEOUT = 2_000;
-
 /** Asks up to three nodes of a record, one after the other, until one responds. Nodes of Go Micro use nothing. */
 export async function readUsage(
-  line: Pick<CommandLine, "mesh" | "proofFor">,
+  line: Pick<CommandLine, "mesh" | "system">,
   record: ServiceRecord,
   signal: AbortSignal,
 ): Promise<Usage> {
-  const mesh = await line.mesh();
+  const access = { caller: await line.mesh(), system: line.system };
   const { version } = record;
   let usage: Usage = { version, resources: [] };
   for (const node of record.nodes.filter(({ metadata }) => metadata.server === "muon").slice(0, 3)) {
     try {
-      const options = { ...callTo(node), timeout: TIMEOUT, signal, metadata: await line.proofFor(node.id) };
-      const { resources } = await mesh.call<Usage>(record.name, "Debug.Resources", undefined, options);
+      const call = { endpoint: "Debug.Resources", signal };
+      const { resources } = await callAsOwner<Usage>(access, { record, node }, call);
       return { version, node: node.id, resources: resources.map(asReport) };
     } catch (error) {
       signal.throwIfAborted();

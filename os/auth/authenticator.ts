@@ -19,7 +19,6 @@ import {
   type VerifiedToken,
 } from "./auth.ts";
 import { BUCKET, RULES } from "./layout.ts";
-import { subjectOf } from "./owner.ts";
 import { DEFAULT_AUTH, provider, unsupported } from "./provider.ts";
 import { type Called, decide, parseRule, type Rule, sortRules } from "./rules.ts";
 
@@ -135,7 +134,7 @@ export class Authenticator implements Auth, Disposable {
     if (here === undefined) return "this node has no address";
     const key = `${service} ${proof}`;
     if (system.clock.now() < (this.#proofs.get(key) ?? -Infinity)) return undefined;
-    const { UserKey } = await import("../../runtime/system/user_key.ts");
+    const { subjectOf, UserKey } = await import("../../runtime/system/user_key.ts");
     const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, here))
       .catch((error) => this.unavailable(error).detail);
     if (problem === undefined) remember(this.#proofs, key, system.clock.now() + PROOF_CACHE);

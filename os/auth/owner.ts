@@ -7,7 +7,7 @@
 import { deepFreeze } from "../freeze.ts";
 import type { Account } from "./auth.ts";
 
-export { OWNER_PROOF, subjectOf } from "../../runtime/system/owner_proof.ts";
+export { OWNER_PROOF } from "../../runtime/system/owner_proof.ts";
 
 /** The owner's account. Compare by identity: a token could have the same id. */
 export const OWNER: Account = deepFreeze({ id: "muon:owner", scopes: [], claims: {} });

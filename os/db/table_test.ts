@@ -4,7 +4,7 @@ import { z } from "zod";
 import { connect, type Context, createService, Method, Service, system } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import type { Recent } from "../../runtime/model/span.ts";
-import { PROOF, UserKey } from "../../runtime/system/user_key.ts";
+import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { withStore } from "../../tests/support/stores.ts";
@@ -107,7 +107,7 @@ describe("a table", () => {
     await service.start();
     const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
     await service.client<Shop>("shop").place(undefined, { metadata: { traceparent } });
-    const proof = await new UserKey(await system()).proofFor("shop-1");
+    const proof = await new UserKey(await system()).proofFor(subjectOf("shop-1", service.address!));
     const [recent] = await Array.fromAsync(
       service.call<Recent>("shop", "Debug.Recent", {}, { metadata: { [PROOF]: proof } }),
     );

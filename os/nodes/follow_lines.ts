@@ -10,14 +10,8 @@ import type { RecordedLine } from "../../runtime/model/span.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { lacksEndpoint, type Place, processesOf, processKey } from "./places.ts";
-import {
-  linesOf,
-  type NodeAccess,
-  type NodeLine,
-  type Recording,
-  recordingOf,
-  type Unread,
-} from "./recordings.ts";
+import { linesOf, type NodeLine, type Recording, recordingOf, type Unread } from "./recordings.ts";
+import type { NodeAccess } from "./owner_call.ts";
 
 /** How long lines of different nodes wait for each other, to be put in order, in ms. */
 const ORDER = 250;

@@ -4,29 +4,15 @@
  * @module
  */
 
-import type { Caller } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { isObject, type ServiceRecord } from "../../runtime/model/record.ts";
 import { compare } from "../../runtime/model/record_set.ts";
 import type { Recent, RecentRequest, RecordedLine, Span } from "../../runtime/model/span.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import { PROOF, UserKey } from "../../runtime/system/user_key.ts";
-import { askEach, callTo, lacksEndpoint, nameOf, type NodeName, type Place, processesOf } from "./places.ts";
+import { NODE_TIMEOUT, type NodeAccess, streamAsOwner } from "./owner_call.ts";
+import { askEach, lacksEndpoint, nameOf, type NodeName, type Place, processesOf } from "./places.ts";
 
-/** How long a node has to begin its response, in ms. It has three times as long to end it. */
-const PATIENCE = 2_000;
 /** Most items in the response of one node. A full recorder sends 50. */
 const MOST_ITEMS = 100;
-
-/** What is needed to ask nodes. */
-export interface NodeAccess {
-  /** Makes the calls. */
-  readonly caller: Pick<Caller, "call">;
-  /** Has the clock, and the user's key file. */
-  readonly system: System;
-  /** How long a node has to begin its response, in ms. @default {2000} */
-  readonly timeout?: number | undefined;
-}
 
 /** What a node has recorded. */
 export interface Recording extends Place, Recent {}
@@ -57,34 +43,24 @@ export interface UnreadNode extends NodeName {
 
 /** Asks one node for its records. With `follow`, it continues until the signal is aborted. */
 export async function* recordingOf(
-  { caller, system, timeout = PATIENCE }: NodeAccess,
+  access: NodeAccess,
   place: Place,
   { request, signal }: { readonly request: RecentRequest; readonly signal: AbortSignal },
 ): AsyncGenerator<Recording, void> {
-  const { record, node } = place;
-  // A process with a client certificate needs no key file.
-  const proof = await new UserKey(system).proofFor(node.id).catch((error) => MuonError.from(error));
-  const metadata: Record<string, string> = typeof proof === "string" ? { [PROOF]: proof } : {};
-  const options = { ...callTo(node), timeout, signal, metadata };
-  try {
-    for await (
-      const item of caller.call<Partial<Recent> | null>(record.name, "Debug.Recent", request, options)
-    ) {
-      // Any program can be a node, and respond with anything.
-      yield {
-        ...place,
-        calls: only(item?.calls, isSpan),
-        spans: only(item?.spans, isSpan),
-        lines: only(item?.lines, isLine),
-      };
-    }
-  } catch (error) {
-    throw typeof proof !== "string" && MuonError.from(error).status === "permission_denied" ? proof : error;
+  const call = { endpoint: "Debug.Recent", input: request, signal };
+  for await (const item of streamAsOwner<Partial<Recent> | null>(access, place, call)) {
+    // Any program can be a node, and respond with anything.
+    yield {
+      ...place,
+      calls: only(item?.calls, isSpan),
+      spans: only(item?.spans, isSpan),
+      lines: only(item?.lines, isLine),
+    };
   }
 }
 
 /**
- * Asks each process for its records, once.
+ * Asks each process for its records, once. A node has three times the timeout to end its response.
  *
  * @param how `take` gets each part as it arrives, so that the caller keeps only what it needs.
  * @returns The nodes that could not be read.
@@ -98,7 +74,7 @@ export async function readRecordings(
     readonly take: (recording: Recording) => void;
   },
 ): Promise<readonly Unread[]> {
-  const { system: { clock }, timeout = PATIENCE } = access;
+  const { system: { clock }, timeout = NODE_TIMEOUT } = access;
   const endless = () => new MuonError("deadline_exceeded", "its response does not end");
   const unread = await askEach(processesOf(records), async (place) => {
     const late = new AbortController();

@@ -116,7 +116,7 @@ export class Attempt implements ReplySink {
     const connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
     const { options, target: { service } } = this.#plan;
     if (options?.credentials !== undefined) {
-      const asked = Promise.resolve(options.credentials({ service, address: this.node.address }));
+      const asked = Promise.resolve(options.credentials({ service, address: this.#peer.address }));
       this.#credentials = Metadata.from(await untilAborted(asked, call.signal));
     }
     if (call.ended !== undefined) throw call.ended;

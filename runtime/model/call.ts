@@ -209,7 +209,7 @@ export interface Receipt {
 
 /** Authenticates calls. */
 export interface Credentials {
-  /** Returns the metadata for one attempt. `address` is that of the node, `host:port`. */
+  /** Returns the metadata for one attempt. `address` is where it is sent, `host:port`. */
   (to: { readonly service: string; readonly address: string }): MetadataInit | Promise<MetadataInit>;
   /** Called when a node responds with `unauthenticated`, so that a cached token can be renewed. @default {nothing} */
   refused?(): void;

@@ -29,6 +29,8 @@ export interface RecordsOptions {
   readonly recorder: Recorder;
   /** Its selector responds to `Debug.Explain`. */
   readonly mesh: MeshCore;
+  /** Returns the address in the node's record. */
+  readonly address: () => string;
   /** Resources that the options of the process list, for all of its services. */
   readonly uses: readonly AnyResource[];
 }
@@ -48,12 +50,12 @@ export class Records implements DebugRecords {
   async allow({ peer, metadata }: Pick<Context, "peer" | "metadata">, node: string): Promise<void> {
     if (peer.identity !== undefined) return;
     // Loaded when somebody asks: most services are never asked.
-    const { PROOF, UserKey } = await import("../system/user_key.ts");
+    const { PROOF, subjectOf, UserKey } = await import("../system/user_key.ts");
     const proof = metadata.get(PROOF);
-    const { system, log } = this.#options;
+    const { system, log, address } = this.#options;
     const problem = proof === undefined
       ? "the call proves neither"
-      : await new UserKey(system).problemOf(proof, node).catch((error) => {
+      : await new UserKey(system).problemOf(proof, subjectOf(node, address())).catch((error) => {
         // The error names a path, which is not for strangers.
         log.warn("callers cannot prove who they are", { error: MuonError.from(error).detail });
         return "this node cannot read its key file, and its log says why";

@@ -22,7 +22,7 @@ import { system } from "../../preset.ts";
 import type { Decision } from "../model/selection.ts";
 import type { Recent, Span } from "../model/span.ts";
 import type { System } from "../system/platform.ts";
-import { PROOF, UserKey } from "../system/user_key.ts";
+import { PROOF, subjectOf, UserKey } from "../system/user_key.ts";
 
 const home = await mkdtemp(join(tmpdir(), "muon-recorder-"));
 process.env.XDG_STATE_HOME = home;
@@ -87,7 +87,10 @@ async function start({ env = {}, terminal = false }) {
 /** Proves to the only node of a service that this process belongs to the same user. */
 async function proof(mesh: Mesh, service: string): Promise<Record<string, string>> {
   const [record] = await mesh.registry.getService(service);
-  return { [PROOF]: await new UserKey(machines.get(mesh) ?? await system()).proofFor(record!.nodes[0]!.id) };
+  const { id, address } = record!.nodes[0]!;
+  return {
+    [PROOF]: await new UserKey(machines.get(mesh) ?? await system()).proofFor(subjectOf(id, address)),
+  };
 }
 const machines = new WeakMap<Mesh, System>();
 

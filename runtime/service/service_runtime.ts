@@ -118,9 +118,16 @@ export class ServiceRuntime {
           ...this.mesh.traffic,
           handled: this.#subscriptions.stats.map((stats) => stats.row),
         }),
-        ...(recorder === undefined
-          ? {}
-          : { records: new Records({ system, log, recorder, mesh: this.mesh, uses: options.uses ?? [] }) }),
+        ...(recorder === undefined ? {} : {
+          records: new Records({
+            system,
+            log,
+            recorder,
+            mesh: this.mesh,
+            address: () => this.#ports.recordAddress,
+            uses: options.uses ?? [],
+          }),
+        }),
       },
     });
     for (const { definition, implementation } of handled) this.server.handle(definition, implementation);

@@ -6,21 +6,13 @@
 
 import type { Logger } from "./log.ts";
 import type { System } from "./platform.ts";
-import { UserKey } from "./user_key.ts";
+import { subjectOf, UserKey } from "./user_key.ts";
 
 /** Metadata key of the owner's proof. */
 export const OWNER_PROOF = "muon-owner-token";
 
 /** How long a proof is used again, in ms. */
 const PROOF_REUSE = 5_000;
-
-/**
- * Returns what a proof is made for. It has the address, because anyone who can write to the registry can claim the name
- * and id of a node, and could then pass on the proofs that arrive.
- */
-export function subjectOf(service: string, address: string): string {
-  return `${service} ${address}`;
-}
 
 /** Returns a function that makes the proof for a service at an address, or `undefined` if there is no key file. */
 export function ownerProofs(

@@ -18,6 +18,16 @@ const SIZE = 32;
 const VALID = 60_000;
 const FORM = /^(\d{1,15})\.([A-Za-z\d+/]{43}=)$/;
 
+/**
+ * Returns what a proof is made for. It has the address, because anyone who can write to the registry can claim the name
+ * and id of a node, and could then pass on the proofs that arrive.
+ *
+ * @param name Name of a service, or id of a node.
+ */
+export function subjectOf(name: string, address: string): string {
+  return `${name} ${address}`;
+}
+
 /** The key file of the user who runs this process. */
 export class UserKey {
   readonly #system: Pick<System, "clock" | "entropy" | "platform">;
@@ -30,7 +40,7 @@ export class UserKey {
   }
 
   /**
-   * Returns a proof for one node: the time, and an HMAC-SHA256 of the node's id and the time. Creates the key if there is
+   * Returns a proof for one node: the time, and an HMAC-SHA256 of its {@link subjectOf | subject} and the time. Creates the key if there is
    * none. Send it as the metadata {@link PROOF}.
    *
    * @throws {MuonError} `failed_precondition`, if the key file cannot be used.

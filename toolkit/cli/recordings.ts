@@ -7,12 +7,12 @@
 import type { CommandLine, RecentRequest } from "../../command_line.ts";
 import { processesOf } from "../../os/nodes/places.ts";
 import {
-  type NodeAccess,
   readRecordings as read,
   type Recording,
   type Unread,
   unreadNodes,
 } from "../../os/nodes/recordings.ts";
+import type { NodeAccess } from "../../os/nodes/owner_call.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, type Io } from "./command.ts";
 import { clean } from "./view/style.ts";

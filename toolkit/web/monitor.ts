@@ -36,7 +36,7 @@ const LINES = 500;
 const GRACE = 3_000;
 
 /** What a {@link Monitor} needs of a command line. */
-export type MonitorLine = Pick<CommandLine, "system" | "registry" | "mesh" | "broker" | "proofFor">;
+export type MonitorLine = Pick<CommandLine, "system" | "registry" | "mesh" | "broker">;
 
 /**
  * Looks at all services, and tells everyone who listens. It asks each node once a second however many listen, and none if

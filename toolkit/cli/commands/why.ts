@@ -1,16 +1,14 @@
 /** `muon why` */
 import type { Decision } from "../../../mod.ts";
+import { callAsOwner } from "../../../os/nodes/owner_call.ts";
 import { processesOf } from "../../../os/nodes/places.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
-import { toNode } from "../nodes.ts";
 import { findMethod, findService, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
 /** Strategies that give each node the same share, or that of its weight. */
 const EVEN: ReadonlySet<string> = new Set(["random", "roundrobin"]);
-/** How long a node has to respond, in ms. */
-const PATIENCE = 2_000;
 
 /** What left a node out, in words. */
 const REASONS: Readonly<Record<string, string>> = {
@@ -39,7 +37,7 @@ export default defineCommand({
     const records = await findService(registry, service, io.signal);
     const endpoint = findMethod(records, method)?.name ?? method;
     const request = { service, endpoint };
-    const mesh = await line.mesh();
+    const access = { caller: await line.mesh(), system: line.system, timeout: line.flags.timeout };
     const ids = new Map([...shortIds(records)].map(([{ id }, short]) => [id, short]));
     const { from } = line.flags;
     const decisions: { readonly caller: string; readonly decision: Decision }[] = [];
@@ -49,13 +47,9 @@ export default defineCommand({
       const callerIds = shortIds(callers);
       decisions.push(
         ...await Promise.all(
-          processesOf(callers).map(async ({ node }) => {
-            const decision = await mesh.call<Decision>(from, "Debug.Explain", request, {
-              ...toNode(node),
-              timeout: line.flags.timeout ?? PATIENCE,
-              signal: io.signal,
-              metadata: await line.proofFor(node.id),
-            });
+          processesOf(callers).map(async ({ record, node }) => {
+            const call = { endpoint: "Debug.Explain", input: request, signal: io.signal };
+            const decision = await callAsOwner<Decision>(access, { record, node }, call);
             if (!Array.isArray(decision?.nodes)) {
               throw new CommandError(`${node.id} does not explain its calls`, { next: `muon get ${from}` });
             }

@@ -1,0 +1,64 @@
+/**
+ * Calls the `Debug` endpoints that only a node's owner may use. The OS and the toolkit share it.
+ *
+ * @module
+ */
+
+import type { Credentials } from "../../runtime/model/call.ts";
+import type { Caller } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { System } from "../../runtime/system/platform.ts";
+import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
+import { callTo, type Place } from "./places.ts";
+
+/** How long a node has to begin its response, in ms. */
+export const NODE_TIMEOUT = 2_000;
+
+/** What is needed to ask nodes. */
+export interface NodeAccess {
+  /** Makes the calls. */
+  readonly caller: Pick<Caller, "call">;
+  /** Has the clock, and the user's key file. */
+  readonly system: System;
+  /** How long a node has to begin its response, in ms. @default {2000} */
+  readonly timeout?: number | undefined;
+}
+
+interface OwnerCall {
+  readonly endpoint: string;
+  readonly input?: unknown;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Calls one node with a proof that this process can read the user's key file, and yields the values of the response.
+ *
+ * @throws {MuonError} The call's error, or `failed_precondition` if the node needs a proof and the key file cannot be used.
+ */
+export async function* streamAsOwner<T>(
+  { caller, system, timeout = NODE_TIMEOUT }: NodeAccess,
+  { record, node }: Place,
+  { endpoint, input, signal }: OwnerCall,
+): AsyncGenerator<T, void> {
+  let keyError: unknown;
+  const credentials: Credentials = async ({ address }) => {
+    try {
+      return { [PROOF]: await new UserKey(system).proofFor(subjectOf(node.id, address)) };
+    } catch (error) {
+      // A process with a client certificate needs no key file.
+      keyError = error;
+      return [];
+    }
+  };
+  try {
+    yield* caller.call<T>(record.name, endpoint, input, { ...callTo(node), timeout, signal, credentials });
+  } catch (error) {
+    throw MuonError.from(error).status === "permission_denied" ? keyError ?? error : error;
+  }
+}
+
+/** As {@link streamAsOwner}, for an endpoint that returns one value. */
+export async function callAsOwner<T>(access: NodeAccess, place: Place, call: OwnerCall): Promise<T> {
+  for await (const value of streamAsOwner<T>(access, place, call)) return value;
+  throw new MuonError("internal", `${call.endpoint} of ${place.node.id} returned an empty stream`);
+}
