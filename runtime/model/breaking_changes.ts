@@ -8,7 +8,6 @@
  * @module
  */
 
-import { NO_SCHEMA } from "./schema.ts";
 import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
 
 export type { JsonSchemaObject } from "./schema_comparison.ts";
@@ -25,14 +24,12 @@ export interface DescribedEndpoint {
   readonly name: string;
   /** Which side streams, if that is known. */
   readonly kind?: string | undefined;
-  /** JSON Schema (draft 2020-12) of the input; `{}`: unknown. */
-  readonly input: JsonSchemaObject;
-  /** JSON Schema of the output; `{}`: unknown. */
-  readonly output: JsonSchemaObject;
+  /** JSON Schema (draft 2020-12) of the input; `{}`: unknown; `null`: no input. */
+  readonly input: JsonSchemaObject | null;
+  /** JSON Schema of the output; `{}`: unknown; `null`: no output. */
+  readonly output: JsonSchemaObject | null;
   /** Whether the input is optional. @default {false} */
   readonly inputOptional?: boolean | undefined;
-  /** Reasons why a schema is `{}`, for example because there is no input or output. */
-  readonly notes?: readonly string[] | undefined;
 }
 
 /** A change that breaks callers. */
@@ -83,16 +80,16 @@ function ofEndpoint(before: DescribedEndpoint, after: DescribedEndpoint): Differ
     return [{ path: "", reason: `takes ${takesStream(after) ? "a stream" : "one input"} now` }];
   }
   const differences: Difference[] = [];
-  if (has(after, "input")) {
-    const input = new Comparison({ side: "input", from: before.input, to: after.input });
+  if (after.input !== null) {
+    const input = new Comparison({ side: "input", from: before.input ?? {}, to: after.input });
     differences.push(...below("input", input.run()));
-    const mayLack = !has(before, "input") || before.inputOptional === true;
+    const mayLack = before.input === null || before.inputOptional === true;
     if (mayLack && after.inputOptional !== true && isDescribed(after.input)) {
       differences.push({ path: "input", reason: "is required now" });
     }
   }
-  if (!has(before, "output")) return differences;
-  if (!has(after, "output")) return [...differences, { path: "output", reason: "is gone" }];
+  if (before.output === null) return differences;
+  if (after.output === null) return [...differences, { path: "output", reason: "is gone" }];
   const output = new Comparison({ side: "output", from: after.output, to: before.output });
   return [...differences, ...below("output", output.run())];
 }
@@ -100,10 +97,6 @@ function ofEndpoint(before: DescribedEndpoint, after: DescribedEndpoint): Differ
 /** Whether a schema describes anything. */
 function isDescribed(schema: JsonSchemaObject): boolean {
   return Object.keys(schema).some((name) => name !== "$schema");
-}
-
-function has({ notes }: DescribedEndpoint, side: "input" | "output"): boolean {
-  return notes?.includes(`${side}: ${NO_SCHEMA}`) !== true;
 }
 
 /** An endpoint without a `kind` returns a single response: the `kind` of an async generator is always detected. */

@@ -24,12 +24,12 @@ export interface EndpointDescription {
   readonly http?: string;
   /** Description for people. */
   readonly description?: string;
-  /** JSON Schema (draft 2020-12) of the input; `{}` if there is none. */
-  readonly input: Record<string, unknown>;
+  /** JSON Schema (draft 2020-12) of the input; `null` if it has no schema; `{}` if the schema cannot be converted. */
+  readonly input: Record<string, unknown> | null;
   /** Whether the input is optional although it has a schema. @default {false} */
   readonly inputOptional?: boolean;
-  /** JSON Schema of the output. */
-  readonly output: Record<string, unknown>;
+  /** JSON Schema of the output, in the same way. */
+  readonly output: Record<string, unknown> | null;
   /** Reasons why a schema is `{}`. */
   readonly notes?: readonly string[];
 }
@@ -50,9 +50,9 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(endpoint.readOnly ? { readOnly: true } : {}),
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
-    input: input.schema,
+    input: endpoint.input === undefined ? null : input.schema,
     ...(endpoint.input !== undefined && accepts(endpoint.input, undefined) ? { inputOptional: true } : {}),
-    output: output.schema,
+    output: endpoint.output === undefined ? null : output.schema,
     ...(notes.length === 0 ? {} : { notes }),
   };
 }
@@ -62,7 +62,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
  * FNV-1a (Fowler, Noll and Vo) over the JSON Schemas. It is not suitable for security.
  */
 export function schemaHash({ input, output, inputOptional }: EndpointDescription): string {
-  const schemas = JSON.stringify([input, output, ...inputOptional === true ? ["optional"] : []]);
+  const schemas = JSON.stringify([input ?? {}, output ?? {}, ...inputOptional === true ? ["optional"] : []]);
   let hash = 0xcbf29ce484222325n;
   for (const byte of utf8(schemas)) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
   return hash.toString(16).padStart(16, "0");

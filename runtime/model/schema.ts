@@ -183,9 +183,6 @@ export interface JsonSchema {
   readonly note?: string;
 }
 
-/** Note for an input or output without a schema. */
-export const NO_SCHEMA = "it has no schema";
-
 /** With this option, zod converts types that JSON Schema does not have, such as dates, to `{}`, and keeps the rest. */
 const LENIENT = { unrepresentable: "any" };
 
@@ -207,7 +204,7 @@ export function jsonSchema(
   side: "input" | "output",
   libraryOptions?: Record<string, unknown>,
 ): JsonSchema {
-  if (schema === undefined) return { schema: {}, note: NO_SCHEMA };
+  if (schema === undefined) return { schema: {} };
   const standard = schema["~standard"];
   if (standard.jsonSchema === undefined) {
     return { schema: {}, note: `${standard.vendor} gives no Standard JSON Schema for it` };

@@ -116,7 +116,6 @@ describe("jsonSchema", () => {
 
   test("jsonSchema is empty, with a reason, if the library does not support it or there is no schema", () => {
     assert.match(jsonSchema(v.string(), "input").note!, /^valibot gives no Standard JSON Schema/);
-    assert.match(jsonSchema(undefined, "input").note!, /no schema/);
     assert.deepEqual(jsonSchema(undefined, "output").schema, {});
   });
 });

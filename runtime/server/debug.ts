@@ -151,7 +151,7 @@ export interface Description {
   readonly name: string;
   /** Its version. */
   readonly version: string;
-  /** Id of the node that responds. */
+  /** Id of the node that responds, as in its record. */
   readonly node: string;
   /** Its endpoints. */
   readonly endpoints: readonly EndpointDescription[];
@@ -173,7 +173,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Health: (): Health => ({ status: info.health() }),
     Ready: async () => ({ failing: await info.failing?.() ?? {} }),
     Stats: () => stats(service, info),
-    Describe: () => ({ ...describeService(service.definition), node: info.node }),
+    Describe: () => ({ ...describeService(service.definition), node: nodeId(service, info) }),
     Recent: async (input, context) => {
       const records = await recordsFor(context, { service, info });
       return records.recent(recentRequest(input), AbortSignal.any([context.signal, context.stopping]));
@@ -206,14 +206,18 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
   }
 }
 
+function nodeId({ definition }: ServiceEntry, { node }: DebugInfo): string {
+  return `${definition.name}-${node}`;
+}
+
 /** @throws {MuonError} `permission_denied`, if the caller may not see the records. */
 async function recordsFor(
   context: Context,
   { service, info }: { readonly service: ServiceEntry; readonly info: DebugInfo },
 ): Promise<DebugRecords> {
-  const { records, node } = info;
+  const { records } = info;
   if (records === undefined) throw new MuonError("unimplemented", "This node records nothing");
-  await records.allow(context, `${service.definition.name}-${node}`);
+  await records.allow(context, nodeId(service, info));
   return records;
 }
 

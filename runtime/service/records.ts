@@ -64,8 +64,8 @@ function endpointRecords(endpoints: readonly EndpointDefinition[]): readonly End
     described.map(({ description: { name, input, output } }) => {
       const method = name.slice(name.indexOf(".") + 1);
       return {
-        request: valueRecordOf(`${method}Request`, input, levels),
-        response: valueRecordOf(`${method}Response`, output, levels),
+        request: valueRecordOf(`${method}Request`, input ?? {}, levels),
+        response: valueRecordOf(`${method}Response`, output ?? {}, levels),
       };
     });
   let levels = VALUE_LEVELS;

@@ -60,10 +60,8 @@ function methodText(
 ): string {
   const member = metadata.member ?? name;
   const kind = described?.kind ?? metadata.kind;
-  const lacks = (side: "input" | "output") =>
-    described?.notes?.includes(`${side}: it has no schema`) === true;
-  const takesNothing = described === undefined ? request === null : lacks("input");
-  const returnsNothing = described === undefined ? response === null : lacks("output");
+  const takesNothing = described === undefined ? request === null : described.input === null;
+  const returnsNothing = described === undefined ? response === null : described.output === null;
   const input = types.write(described?.input ?? schemaOf(request), `${member}Input`);
   const output = returnsNothing
     ? "void"

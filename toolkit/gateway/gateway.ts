@@ -235,7 +235,7 @@ class GatewayCore implements Gateway {
       void catalog.describe(record).then((description) => {
         for (const { name, input } of description?.endpoints ?? []) {
           const method = routes.find(record.name, name);
-          if (method !== undefined && Object.keys(input).length > 0) method.input = input;
+          if (method !== undefined && input && Object.keys(input).length > 0) method.input = input;
         }
       });
     }

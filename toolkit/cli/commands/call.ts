@@ -51,7 +51,7 @@ export default defineCommand({
       // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
       const { describe } = await describeRecord(line, records.at(-1)!, io.signal);
       const found = describe?.endpoints.find(({ name }) => name === endpoint.name);
-      if (found === undefined || found.input.type === "object" && !found.inputOptional) input = {};
+      if (found === undefined || found.input?.type === "object" && !found.inputOptional) input = {};
     }
     let decision: Decision | undefined;
     const { clock } = line.system;

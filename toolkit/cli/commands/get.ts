@@ -115,9 +115,7 @@ function showUsage(io: Io, record: Described, { node, resources, error }: Usage)
 
 function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style) {
   const found = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
-  const takesNothing = found === undefined
-    ? endpoint.request === null
-    : found.notes?.includes("input: it has no schema") === true;
+  const takesNothing = found === undefined ? endpoint.request === null : found.input === null;
   const kind = found?.kind ?? endpoint.metadata.kind;
   const input = takesNothing ? "" : found === undefined ? valueText(endpoint.request) : typeText(found.input);
   const output = found === undefined ? valueText(endpoint.response) : typeText(found.output);

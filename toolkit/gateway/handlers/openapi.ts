@@ -98,11 +98,9 @@ function operation(
     parameters.push({ name, in: "path", required: true, schema: {} });
   }
   const body = withoutFields(input, inPath);
-  const isNothing = described === undefined
-    ? method.response === null
-    : described.notes?.includes("output: it has no schema") === true;
+  const isNothing = described === undefined ? method.response === null : described.output === null;
   const hasBody = verb !== "GET" &&
-    (described === undefined ? method.request !== null : Object.keys(input).length > 0);
+    (described === undefined ? method.request !== null : described.input !== null);
   return {
     operationId: name,
     tags: [service],
