@@ -10,10 +10,16 @@ export { LIMITS } from "./runtime/model/policy.ts";
 export { isJson, JSON_CODEC } from "./runtime/rest/body.ts";
 export { errorText } from "./runtime/rest/errors.ts";
 export type { Schema } from "./runtime/rest/input.ts";
-export { refuse, RestServer, type RestTarget } from "./runtime/rest/rest_server.ts";
+export { refuse, RestServer, type RestTarget, withoutInternal } from "./runtime/rest/rest_server.ts";
 export { type RouteMatch, RouteTable, sameRequests } from "./runtime/rest/route_table.ts";
 export { Cors, pageHeaders, parseOrigin } from "./runtime/system/cors.ts";
-export type { BareAnswer, BareRequest, MessageSocket, RequestHead } from "./runtime/system/host.ts";
+export type {
+  BareAnswer,
+  BareRequest,
+  MessageSocket,
+  ProxyAnswer,
+  RequestHead,
+} from "./runtime/system/host.ts";
 export { pathOfUrl } from "./runtime/system/request_path.ts";
 export { encodeValue } from "./runtime/transport/header_values.ts";
 export { isTransport } from "./runtime/transport/http/headers.ts";

@@ -22,7 +22,7 @@ import {
   StartError,
 } from "../command_line.ts";
 import { httpStatus, type Peer, type Status } from "../mod.ts";
-import type { BareAnswer, BareRequest, MessageSocket, RequestHead } from "../rest.ts";
+import type { BareAnswer, BareRequest, MessageSocket, ProxyAnswer, RequestHead } from "../rest.ts";
 import { checked, wrongUse } from "./cli/command.ts";
 
 /** Fewest characters of a token. */
@@ -265,10 +265,12 @@ export interface GuardedServer extends AsyncDisposable {
  */
 export async function serveGuarded(
   line: Pick<CommandLine, "system" | "options" | "tlsEnabled">,
-  { address, fetch, answer, sockets, ...who }: GuardOptions & {
+  { address, fetch, answer, upgrade, sockets, ...who }: GuardOptions & {
     readonly address: string;
     readonly fetch: (request: Request, peer: Peer) => Response | Promise<Response>;
     readonly answer?: (request: BareRequest, peer: Peer) => BareAnswer | Promise<BareAnswer>;
+    /** Takes the upgrade requests that `sockets` does not. */
+    readonly upgrade?: (request: BareRequest, peer: Peer) => ProxyAnswer | Promise<ProxyAnswer>;
     /** Takes WebSockets of text. */
     readonly sockets?: {
       takesSocket(path: string): boolean;
@@ -281,22 +283,24 @@ export async function serveGuarded(
   const { hostname, port, tls } = await checkListening(line, { ...who, address });
   const local = isLoopback(hostname);
   const guard = new Guard({ ...who, local, hosts: local ? hosts : [platform.hostname, ...hosts] });
-  const host = await platform.serve({ hostname, port, ...(tls === undefined ? {} : { tls }) }).catch(
-    (cause) => {
-      if (!(cause instanceof StartError)) throw cause;
-      throw new StartError(cause.message.replaceAll("--server_address", `--${name}_address`), { cause });
-    },
-  );
+  const upgrades = upgrade !== undefined;
+  const host = await platform.serve({ hostname, port, upgrades, ...(tls === undefined ? {} : { tls }) })
+    .catch(
+      (cause) => {
+        if (!(cause instanceof StartError)) throw cause;
+        throw new StartError(cause.message.replaceAll("--server_address", `--${name}_address`), { cause });
+      },
+    );
+  const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
+    const refused = guard.refuse(request);
+    return guard.protectAnswer(refused === undefined ? await respond(request, peer) : bareAnswer(refused));
+  };
   host.mount({
     name,
     matches: () => true,
     fetch: async (request, peer) => guard.protect(guard.refuse(request) ?? await fetch(request, peer)),
-    ...(answer === undefined ? {} : {
-      answer: async (request, peer) => {
-        const refused = guard.refuse(request);
-        return guard.protectAnswer(refused === undefined ? await answer(request, peer) : bareAnswer(refused));
-      },
-    }),
+    ...(answer && { answer: guarded(answer) }),
+    ...(upgrade && { upgrade: guarded(upgrade) }),
   });
   if (sockets !== undefined) {
     host.mount({

@@ -11,6 +11,7 @@ import { machineClock } from "../node/clock.ts";
 import { machineFiles } from "../node/files.ts";
 import { ignoresHangup, machineSystem, OWN_STATUS, type SystemOptions } from "../node/machine.ts";
 import { endOfTurn } from "../node/event_loop.ts";
+import { fitsOwnServer } from "../web/own_server.ts";
 import { bun } from "./api.ts";
 import { dialBun } from "./dial.ts";
 import { serveBun } from "./host.ts";
@@ -50,10 +51,8 @@ export function createSystem(options: SystemOptions = {}): System {
     hangupIgnored: () => ignoresHangup(() => readFileSync(OWN_STATUS, "utf8")),
     endOfTurn,
     captureContext,
-    // `Bun.serve` checks client certificates but does not report whose they are, and cannot renew its own. The net host
-    // can do both, and gRPC. It is loaded only when needed, as it slows down the start.
     serve: async (host) =>
-      host.http2 !== true && host.tls?.clientCa === undefined && host.tls?.renewable !== true
+      fitsOwnServer(host)
         ? serveBun(host, { clock })
         : (await import("../node/net_host.ts")).serveNet(host, { clock }),
     dialWebSocket: (url, dial) => dialBun(url, { ...dial, clock }),

@@ -10,6 +10,7 @@ import { machineClock } from "../node/clock.ts";
 import { ignoresHangup, machineSystem, OWN_STATUS, type SystemOptions } from "../node/machine.ts";
 import { outputWriter } from "../node/output_writer.ts";
 import { endOfTurn } from "../node/event_loop.ts";
+import { fitsOwnServer } from "../web/own_server.ts";
 import { fetchWithDeno } from "./fetch.ts";
 import { denoFiles } from "./files.ts";
 import { serveDeno } from "./host.ts";
@@ -54,13 +55,8 @@ export function createSystem(options: SystemOptions = {}): System {
     captureContext,
     // Makes single calls faster on Deno, but not on Bun and Node.
     prompt: true,
-    // `Deno.serve` silently ignores client certificates and cannot renew its own. The net host can do both, and gRPC.
-    // It is loaded only when needed, as it slows down the start.
     serve: async (host) => {
-      if (
-        host.http2 !== true && host.tls?.clientCa === undefined && host.tls?.renewable !== true &&
-        keepsConnections(Deno.version.deno)
-      ) return serveDeno(host, { clock });
+      if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
       await prepareWs();
       return (await import("../node/net_host.ts")).serveNet(host, { clock });
     },

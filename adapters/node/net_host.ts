@@ -1,6 +1,6 @@
 /**
  * The net host: one port for HTTP/1.1, HTTP/2 and WebSockets, over `node:net` or `node:tls`. It runs on Node, Deno and
- * Bun. Node always uses it. Deno and Bun use it for client certificates and gRPC.
+ * Bun. Node always uses it. Deno and Bun use it for client certificates, gRPC and proxied WebSockets.
  *
  * @module
  */
@@ -35,6 +35,8 @@ import {
 } from "./http_fast_path/fast_path.ts";
 import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
+import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
+import { serveUpgrade, writeRefusal } from "./upgrade.ts";
 import { WsSocket } from "./ws_socket.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. `node:http` and
@@ -301,7 +303,14 @@ class NetHost implements Host {
     const request = headOf(message);
     if (this.#draining) return writeRefusal(draining(request), socket);
     const found = this.#mounts.socket(request);
-    if ("refusal" in found) return writeRefusal(found.refusal, socket);
+    if ("refusal" in found) {
+      const protocol = this.#mounts.http(request);
+      if (protocol?.upgrade === undefined) return writeRefusal(found.refusal, socket);
+      const upgrade = { socket: connection.socket, head, protocol, peer: connection.peer };
+      return void serveUpgrade(message, upgrade).catch((error) =>
+        writeRefusal(broken(error, { report: this.#report, protocol, request }), socket)
+      );
+    }
     const { protocol } = found;
     const maxMessage = this.#options.maxMessage ?? LIMITS.maxMessage;
     this.#sockets ??= webSocketServer(maxMessage);
@@ -391,34 +400,6 @@ class NetHost implements Host {
   }
 }
 
-/**
- * Makes a TLS socket write strings as bytes when several chunks wait. Deno otherwise writes `latin1` strings as UTF-8,
- * also those of `node:http`.
- */
-function writeBytes(socket: Socket): void {
-  const writev = socket._writev;
-  if (writev === undefined) return;
-  socket._writev = (chunks, done) => {
-    const bytes = chunks.map(({ chunk, encoding }) => ({
-      chunk: typeof chunk === "string" ? Buffer.from(chunk, encoding) : chunk,
-      encoding: "buffer" as BufferEncoding, // The name that streams use for bytes.
-    }));
-    writev.call(socket, bytes, done);
-  };
-}
-
-/**
- * Makes a socket write each character of a string as one byte. Bun's `node:http` otherwise writes headers as UTF-8, and
- * metadata that is not ASCII would arrive encoded twice. Bodies are bytes already.
- */
-function writeHeadsAsBytes(socket: Socket): void {
-  const write = socket.write.bind(socket) as (chunk: Uint8Array | string, ...rest: unknown[]) => boolean;
-  socket.write = ((chunk: Uint8Array | string, ...rest: unknown[]) => {
-    if (typeof chunk !== "string") return write(chunk, ...rest);
-    return write(Buffer.from(chunk, "latin1"), ...rest.filter((each) => typeof each !== "string"));
-  }) as typeof socket.write;
-}
-
 function isBusy({ requests, fastPath, detached }: Connection): boolean {
   return requests > 0 || detached || fastPath?.busy === true;
 }
@@ -435,14 +416,4 @@ function peerOf(socket: Socket): Peer {
 
 function sendRefusal(refusal: Refusal, response: ServerResponse): void {
   void sendResponse(toResponse(refusal), response).catch(() => response.destroy());
-}
-
-/** After an upgrade request, `node:http` no longer handles the connection: write the response here and close it. */
-function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
-  const reason = { 400: "Bad Request", 404: "Not Found", 503: "Service Unavailable" }[status] ?? "Refused";
-  socket.write(
-    `HTTP/1.1 ${status} ${reason}\r\ncontent-type: application/json\r\ncontent-length: ${body.length}\r\n` +
-      "connection: close\r\n\r\n",
-  );
-  socket.end(body);
 }

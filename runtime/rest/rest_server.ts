@@ -152,7 +152,7 @@ export class RestServer<T extends RestTarget> {
     const head = {
       service: target.service,
       endpoint: target.endpoint,
-      metadata: fromOutside(given.metadata(maxMetadata), without).with(added),
+      metadata: withoutInternal(given.metadata(maxMetadata), without).with(added),
       contentType: JSON_TYPE,
       timeout: timeout ?? 0,
       idempotent: false,
@@ -243,7 +243,8 @@ function headersOf({ status, details = [] }: MuonError): Readonly<Record<string,
   return seconds >= 0 ? { "retry-after": String(Math.ceil(seconds)) } : {};
 }
 
-function fromOutside(metadata: Metadata, without: readonly string[] = []): Metadata {
+/** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */
+export function withoutInternal(metadata: Metadata, without: readonly string[] = []): Metadata {
   const entries = [...metadata];
   const outside = entries.filter(([key]) => !INTERNAL.test(key) && !without.includes(key));
   return outside.length === entries.length ? metadata : Metadata.trusted(new Map(outside));

@@ -202,6 +202,14 @@ export interface BareAnswer {
   readonly body: Uint8Array | string | ReadableStream<Uint8Array> | null;
 }
 
+/** A response that a proxy passes on. */
+export interface ProxyAnswer extends BareAnswer {
+  /** Values of `Set-Cookie`, which cannot be joined into one header. @default {[]} */
+  readonly cookies?: readonly string[];
+  /** With the status 101: takes the client's bytes, and returns the server's. Their end closes the connection. */
+  tunnel?(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>;
+}
+
 /** A protocol that a {@link Host} serves on its port. The first mounted protocol that matches a request handles it. */
 export interface Protocol {
   /** Name, as it appears in the metadata of the service's record. */
@@ -230,6 +238,8 @@ export interface Protocol {
    * @default {false: they carry bytes}
    */
   readonly text?: boolean;
+  /** Handles an upgrade request that no {@link Protocol.socket} takes, on a host with {@link HostOptions.upgrades}. */
+  upgrade?(request: BareRequest, peer: Peer): Promise<ProxyAnswer>;
   /** Handles an HTTP/2 request instead of `fetch`, on a host with {@link HostOptions.http2}. */
   stream?(stream: HttpStream, peer: Peer): Promise<void> | undefined;
 }
@@ -244,6 +254,8 @@ export interface HostOptions {
   readonly maxMessage?: number;
   /** Whether {@link Protocol.stream} is needed. The own servers of Deno and Bun cannot send trailers. @default {false} */
   readonly http2?: boolean;
+  /** Whether {@link Protocol.upgrade} is needed. The own servers of Deno and Bun lack it. @default {false} */
+  readonly upgrades?: boolean;
   /** Limits for HTTP/2 connections. @default {LIMITS} */
   readonly limits?: Limits;
   /** Called with errors that no client receives. @default {they are written to stderr} */

@@ -5,7 +5,8 @@
  */
 
 import { type CallOptions, type Logger, type Mesh, MuonError } from "../../mod.ts";
-import { type IncomingCall, isStream, JSON_CODEC } from "../../rest.ts";
+import { toNode } from "../../os/nodes/places.ts";
+import { type IncomingCall, isStream, JSON_CODEC, withoutInternal } from "../../rest.ts";
 import { errorForOutside } from "../outside_error.ts";
 import type { ExposedMethod } from "./routes.ts";
 
@@ -27,21 +28,25 @@ export function forwarder(options: ForwardOptions): (call: IncomingCall, target:
   const { mesh } = options;
   return (call, target) => {
     const { metadata, timeout } = call.head;
-    const how: CallOptions = timeout === 0
-      ? { metadata }
-      : { metadata, timeout: Math.min(timeout, MAX_TIMEOUT) };
+    const how: CallOptions = {
+      metadata,
+      ...(timeout > 0 && { timeout: Math.min(timeout, MAX_TIMEOUT) }),
+      ...(target.node && toNode(target.node)),
+    };
     const takesStream = target.method.metadata.kind === "client" || target.method.metadata.kind === "bidi";
     const input = takesStream ? decoded(call.messages) : JSON_CODEC.decode(call.body!);
     const sent = mesh.call(target.service, target.endpoint, input, how);
     const cancel = () => sent.cancel(call.signal.reason);
     call.signal.addEventListener("abort", cancel, { once: true });
-    const fail = (error: unknown) => call.fail(shown(error, { ...options, target }));
+    const fail = (error: unknown) => call.fail(errorForClient(error, { ...options, target }));
     if (target.streams) {
       sendAll(call, sent).catch(fail);
       return;
     }
-    sent.then((output) => {
+    sent.then(async (output) => {
       if (isStream(output)) return sendAll(call, output);
+      const header = await sent.header;
+      if (header.size > 0) call.header?.(withoutInternal(header));
       call.reply(JSON_CODEC.encode(output));
     }).catch(fail);
   };
@@ -60,7 +65,8 @@ async function sendAll(call: IncomingCall, items: AsyncIterable<unknown>): Promi
   call.end();
 }
 
-function shown(
+/** Returns the error that a client may see, and logs the original if that says more. */
+export function errorForClient(
   thrown: unknown,
   { log, details, target: { service, member } }: ForwardOptions & { readonly target: ExposedMethod },
 ): MuonError {

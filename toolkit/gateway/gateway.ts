@@ -23,6 +23,7 @@ import {
   type MessageSocket,
   pageHeaders,
   pathOfUrl,
+  type ProxyAnswer,
   RateLimit,
   refuse,
   type RequestHead,
@@ -34,7 +35,7 @@ import { Catalog } from "../catalog.ts";
 import { type Exposure, exposureOf } from "../exposure.ts";
 import type { Account, Authorize, Called } from "./authorize.ts";
 import { forwarder } from "./forward.ts";
-import type { GatewayHandler, HandlerAnswer, Passed, Unrouted } from "./handler.ts";
+import type { GatewayHandler, Passed, Unrouted } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
 import { parseRate } from "./rate_limit.ts";
@@ -77,6 +78,8 @@ export interface Gateway extends AsyncDisposable {
   fetch(request: Request, env?: { readonly peer?: Peer }): Promise<Response>;
   /** The same without a web `Request`, which costs less on Node. It does not pass on the cookies of `proxy`. */
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer;
+  /** The same for an upgrade request, which `proxy` passes on to a service. */
+  upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> | ProxyAnswer;
   /** Whether a WebSocket can be opened at a path. */
   takesSocket(path: string): boolean;
   /** Calls the method at a path over a WebSocket: each message is a value as JSON, in both directions. */
@@ -104,6 +107,9 @@ export async function createGateway(options: GatewayOptions): Promise<Gateway> {
   await core.open();
   return core;
 }
+
+/** Headers of a WebSocket's request that become metadata, so that the service can check who calls. */
+const SOCKET_METADATA = ["authorization", "cookie", "x-api-key"];
 
 /** The peer of a request that comes without one. */
 const UNKNOWN: Peer = { address: "" };
@@ -153,13 +159,24 @@ class GatewayCore implements Gateway {
   }
 
   async fetch(request: Request, { peer = UNKNOWN }: { readonly peer?: Peer } = {}): Promise<Response> {
-    const { status, headers, body, cookies = [] }: HandlerAnswer = await this.answer(request, peer);
+    const { status, headers, body, cookies = [] }: ProxyAnswer = await this.answer(request, peer);
     const response = new Response(body as BodyInit | null, { status, headers });
     for (const cookie of cookies) response.headers.append("set-cookie", cookie);
     return response;
   }
 
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer {
+    return this.#route(request, { peer, upgrade: false });
+  }
+
+  upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> | ProxyAnswer {
+    return this.#route(request, { peer, upgrade: true });
+  }
+
+  #route(
+    request: BareRequest,
+    { peer, upgrade }: { readonly peer: Peer; readonly upgrade: boolean },
+  ): Promise<ProxyAnswer> | ProxyAnswer {
     const whole = request.path ?? pathOfUrl(request.url);
     const mark = whole.indexOf("?");
     const path = mark < 0 ? whole : whole.slice(0, mark);
@@ -175,7 +192,7 @@ class GatewayCore implements Gateway {
     const method = request.method === "HEAD" ? "GET" : request.method;
     const match = this.routes.match(method, path);
     if (match !== undefined) return this.#call(request, { peer, match, headers });
-    return this.#unrouted(request, { peer, path, headers });
+    return this.#unrouted(request, { peer, path, headers, upgrade });
   }
 
   takesSocket(path: string): boolean {
@@ -183,11 +200,18 @@ class GatewayCore implements Gateway {
   }
 
   socket(socket: MessageSocket, peer: Peer, head: RequestHead): void {
-    const { mesh } = this.#options;
+    const { mesh, log = SILENT, details = false } = this.#options;
     const { target, parameters } = this.#streamAt(head.path)!;
     const request = { headers: { get: (name: string) => head.header(name) } };
     this.#admit(request, peer, target).then(
-      ({ added }) => serveSocket(socket, { mesh, target, parameters, metadata: added }),
+      ({ added, without }) => {
+        const metadata = { ...added };
+        for (const name of SOCKET_METADATA) {
+          const value = head.header(name);
+          if (value !== null && !without.includes(name)) metadata[name] ??= value;
+        }
+        serveSocket(socket, { mesh, log, details, target, parameters, metadata });
+      },
       (error) => {
         socket.listen({ message() {}, drain() {}, close() {} });
         socket.send(utf8(`{"error":${errorText(MuonError.from(error))}}`));
@@ -269,6 +293,7 @@ class GatewayCore implements Gateway {
     const account = authorize && await this.#authorize(request, { peer, called, authorize });
     this.#rate?.take(account === undefined ? this.#addressOf(request, peer) : `account ${account.name}`);
     return {
+      address: this.#addressOf(request, peer),
       without: [...this.#untrusted, ...account?.secrets ?? []],
       added: account === undefined ? {} : { ...account.metadata, "muon-account": account.name },
     };
@@ -301,14 +326,15 @@ class GatewayCore implements Gateway {
 
   async #unrouted(
     request: BareRequest,
-    { path, ...asked }: Asked & { readonly path: string },
-  ): Promise<BareAnswer> {
+    { path, upgrade, ...asked }: Asked & Pick<Unrouted, "path" | "upgrade">,
+  ): Promise<ProxyAnswer> {
     const { headers } = asked;
     try {
       const { handlers = [exposedMethods, openApiDocument] } = this.#options;
       const unrouted: Unrouted = {
         request,
         path,
+        upgrade,
         routes: this.routes,
         catalog: this.catalog,
         call: (target, input) => this.#call(request, { ...asked, match: { target, parameters: {} }, input }),

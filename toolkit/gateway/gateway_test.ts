@@ -22,7 +22,8 @@ const left = Promise.withResolvers<void>();
 @Service("shop.catalog", { version: "1.2.0" })
 class Catalog {
   @Method({ input: z.object({ sku: z.string() }), output: Item, http: "GET /items/:sku" })
-  item({ sku }: { sku: string }) {
+  item({ sku }: { sku: string }, ctx: Context) {
+    ctx.setHeader({ "cache-control": "max-age=60", "muon-node": "a" });
     if (sku === "none") throw new MuonError("not_found", "no item none", { id: "catalog" });
     if (sku === "bug") throw new Error("cannot read /srv/prices.db");
     return { sku, price: 2 };
@@ -88,6 +89,12 @@ describe("the gateway", () => {
       });
     return { gateway, ask, post, [Symbol.asyncDispose]: () => gateway[Symbol.asyncDispose]() };
   };
+
+  test("passes the headers of a response on, except muon's own", async () => {
+    await using api = await open();
+    const { headers } = await api.ask("/items/tea");
+    assert.deepEqual([headers.get("cache-control"), headers.get("muon-node")], ["max-age=60", null]);
+  });
 
   test("serves the routes that methods declare, and nothing else", async () => {
     await using api = await open();

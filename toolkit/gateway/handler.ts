@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareAnswer, BareRequest } from "../../rest.ts";
+import type { BareAnswer, BareRequest, ProxyAnswer } from "../../rest.ts";
 import type { Catalog } from "../catalog.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 
@@ -14,6 +14,8 @@ export interface Unrouted {
   readonly request: BareRequest;
   /** Its path, without the query. */
   readonly path: string;
+  /** Whether it asks for an upgrade, and the response may have a `tunnel`. */
+  readonly upgrade: boolean;
   /** What is exposed. */
   readonly routes: Routes;
   /** The services. */
@@ -36,19 +38,15 @@ export interface Unrouted {
 
 /** Headers of a request that is passed on. */
 export interface Passed {
+  /** Address of the client, as the outermost trusted proxy saw it. */
+  readonly address: string;
   /** Headers that are left out, such as one with a key. */
   readonly without: readonly string[];
   /** Headers that are added: `muon-account`. */
   readonly added: Readonly<Record<string, string>>;
 }
 
-/** The response of a handler. */
-export interface HandlerAnswer extends BareAnswer {
-  /** Values of `Set-Cookie`, which cannot be joined into one header. @default {[]} */
-  readonly cookies?: readonly string[];
-}
-
 /** Serves a request that no route matches; `undefined`: it does not. */
 export type GatewayHandler = (
   request: Unrouted,
-) => Promise<HandlerAnswer | undefined> | HandlerAnswer | undefined;
+) => Promise<ProxyAnswer | undefined> | ProxyAnswer | undefined;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import type { EndpointRecord, Node, ServiceRecord } from "../../plugin.ts";
 import {
   type HttpRoute,
   parseHttpRoute,
@@ -32,6 +32,8 @@ export interface ExposedMethod extends RestTarget {
   readonly streams: boolean;
   /** Whether it changes nothing, so that it can be called with `GET`. */
   readonly readOnly: boolean;
+  /** The only node that may get the call. @default {the selector picks one} */
+  readonly node?: Node;
   input: Schema;
 }
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type Mesh, MuonError, type UntypedCall } from "../../mod.ts";
+import { MuonError, type UntypedCall } from "../../mod.ts";
 import { errorText, JSON_CODEC, type MessageSocket, PushIterator, utf8 } from "../../rest.ts";
-import { errorForOutside } from "../outside_error.ts";
+import { errorForClient, type ForwardOptions } from "./forward.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Bytes that may wait to be sent before the next value is read. */
@@ -15,9 +15,7 @@ const WINDOW = 262_144;
 const MOST_WAITING = 1_000;
 
 /** What is called over a socket. */
-export interface SocketCall {
-  /** Makes the call. */
-  readonly mesh: Pick<Mesh, "call">;
+export interface SocketCall extends ForwardOptions {
   /** The method. */
   readonly target: ExposedMethod;
   /** Fields of the path, which each value gets. */
@@ -30,7 +28,8 @@ export interface SocketCall {
  * Calls a method over a WebSocket. Each message is a value of its input, an empty message ends the input. Each value of the
  * output is a message. An error is the last message, `{"error":…}`. A client that leaves cancels the handler.
  */
-export function serveSocket(socket: MessageSocket, { mesh, target, parameters, metadata }: SocketCall): void {
+export function serveSocket(socket: MessageSocket, options: SocketCall): void {
+  const { mesh, target, parameters, metadata } = options;
   const { service, endpoint, method: { metadata: { kind } } } = target;
   const inputs = new PushIterator<unknown>({ limit: MOST_WAITING });
   let call: UntypedCall | undefined;
@@ -64,7 +63,7 @@ export function serveSocket(socket: MessageSocket, { mesh, target, parameters, m
     socket.close(1000);
   };
   run().catch((error) => {
-    socket.send(utf8(`{"error":${errorText(errorForOutside(error, service))}}`));
+    socket.send(utf8(`{"error":${errorText(errorForClient(error, options))}}`));
     socket.close(1011);
   });
 }

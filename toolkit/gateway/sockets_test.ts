@@ -1,7 +1,9 @@
 /** Streams of inputs over WebSockets, from the client that browsers have. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { request } from "node:http";
 import { after, before, test } from "node:test";
+import { WebSocket as WebSocketWithHeaders } from "ws";
 import { z } from "zod";
 import {
   connect,
@@ -25,6 +27,11 @@ class Chat {
   async *talk(lines: AsyncIterable<z.infer<typeof Line>>, ctx: Context) {
     ctx.signal.addEventListener("abort", () => left.resolve());
     for await (const { room, text } of lines) yield `${room}: ${text}`;
+  }
+
+  @Method({ output: z.string().optional() })
+  async *token(_: void, ctx: Context) {
+    yield ctx.metadata.get("authorization");
   }
 
   @Method({ input: z.number(), output: z.number(), kind: "client" })
@@ -78,6 +85,14 @@ test("each message is a value, with the fields of the path, and an empty one end
   const lines = ['{"text":"hi"}', '{"text":"Zoë","room":"other"}', ""];
   assert.deepEqual(await talk("/rooms/tea", lines), ["tea: hi", "tea: Zoë", 1000]);
   assert.deepEqual(await talk("/chat/sum", ["1", "2", ""]), [3, 1000]);
+});
+
+test("the service gets the client's token", async () => {
+  const headers = { authorization: "Bearer a" };
+  const socket = new WebSocketWithHeaders(`${server.url.replace("http", "ws")}/chat/token`, { headers });
+  socket.on("open", () => socket.send(""));
+  const [[message]] = await Promise.all([once(socket, "message"), once(socket, "close")]);
+  assert.equal(String(message), '"Bearer a"');
 });
 
 test("an error is the last message", async () => {

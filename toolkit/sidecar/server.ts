@@ -31,9 +31,9 @@ import type { Catalog } from "../catalog.ts";
 import { CommandError } from "../cli/command.ts";
 import { allowChange, exposedMethod, type Guest } from "../cli/guest.ts";
 import { COMMAND_PATH } from "../cli/proxy.ts";
-import { findService } from "../cli/services.ts";
+import { findNode, findService } from "../cli/services.ts";
 import { forwarder } from "../gateway/forward.ts";
-import { readRpc } from "../gateway/handlers/rpc.ts";
+import { readRpc, type RpcRequest } from "../gateway/handlers/rpc.ts";
 import { exposed, type ExposedMethod } from "../gateway/routes.ts";
 import { serveCommand } from "./commands.ts";
 import { brokerSocket, publishRaw, registryRequest, registrySocket } from "./go_micro.ts";
@@ -145,12 +145,7 @@ export class SidecarServer {
 
   async #call(
     request: Request,
-    { peer, service, endpoint, input }: {
-      readonly peer: Peer;
-      readonly service: string;
-      readonly endpoint: string;
-      readonly input?: unknown;
-    },
+    { peer, service, endpoint, input, address }: RpcRequest & { readonly peer: Peer },
   ): Promise<BareAnswer> {
     const { catalog, guest, service: { registry }, secrets: without } = this.#options;
     const known = catalog.recordsOf(service);
@@ -158,7 +153,9 @@ export class SidecarServer {
     const records = known.length > 0 ? known : await findService(registry, service).catch((error) => {
       throw error instanceof CommandError ? new MuonError("unavailable", error.message, ID) : error;
     });
-    const target = exposed(records.at(-1)!, exposedMethod(guest, { records, method: endpoint }));
+    const method = exposed(records.at(-1)!, exposedMethod(guest, { records, method: endpoint }));
+    // Only registered nodes: clients must not reach other hosts through the sidecar.
+    const target = address === undefined ? method : { ...method, node: findNode(records, address) };
     return await this.#calls.answer(request, { peer, match: { target, parameters: {} }, input, without });
   }
 

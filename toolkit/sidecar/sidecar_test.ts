@@ -91,6 +91,27 @@ describe("the sidecar's API", () => {
     assert.equal(await send(`${closed}/acme.notes/metadata`, {}, headers), `200 {"tenant":"a"}`);
   });
 
+  test("calls the node at the address in /rpc, if it is registered", async () => {
+    using first = await startApp();
+    using second = await startApp();
+    const nodes = [first, second].map(({ address }) => ({
+      id: address,
+      address,
+      metadata: { muon: "connect" },
+    }));
+    const record = { name: "pair", nodes };
+    await send(`${open}/registry?ttl=1m`, record);
+    const rpc = (address: string) => send(`${open}/rpc`, { service: "pair", method: "Pair.Get", address });
+    await eventually(async () =>
+      await rpc(first.address) === "200 {}" && await rpc(second.address) === "200 {}"
+    );
+    const before = first.requests.length;
+    for (let round = 0; round < 10; round++) assert.equal(await rpc(second.address), "200 {}");
+    assert.equal(first.requests.length, before);
+    assert.match(await rpc("192.0.2.1:80"), /^404 .*pair has no node 192.0.2.1:80/);
+    await send(`${open}/registry`, record, { method: "DELETE" });
+  });
+
   test("says what is wrong with a request", async () => {
     assert.match(await send(`${open}/acme.notes/get`, { id: 0 }), /^404 .*there is no note 0/);
     assert.match(await send(`${open}/acme.notes/gett`, {}), /^404 .*Did you mean get/);

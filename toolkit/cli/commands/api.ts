@@ -127,7 +127,7 @@ export default defineCommand({
       fetch: (request, peer) => gateway.fetch(request, { peer }),
       // Only a Response can pass several cookies on.
       ...(["http", "proxy", "web"].includes(name)
-        ? {}
+        ? { upgrade: (request, peer) => gateway.upgrade(request, peer) }
         : { answer: (request, peer) => gateway.answer(request, peer) }),
       sockets: gateway,
     });

@@ -11,7 +11,8 @@ import type { GatewayHandler } from "../handler.ts";
 /** Serves `/rpc` with `{"service","method","request"}`, or with a form of the same fields. */
 export const rpc: GatewayHandler = async ({ request, path, routes, call }) => {
   if (path !== "/rpc" || request.method !== "POST") return undefined;
-  const { service, endpoint, input } = await readRpc(request);
+  const { service, endpoint, input, address } = await readRpc(request);
+  if (address !== undefined) throw wrong("address is not taken here: the gateway picks the node");
   const found = routes.find(service, endpoint);
   if (found === undefined) {
     throw new MuonError("not_found", `${service} ${endpoint} is not exposed, or is not there`, {
@@ -21,24 +22,33 @@ export const rpc: GatewayHandler = async ({ request, path, routes, call }) => {
   return await call(found, input);
 };
 
+/** A call that a request names. */
+export interface RpcRequest {
+  /** Name of the service. */
+  readonly service: string;
+  /** Name of the method or the endpoint. */
+  readonly endpoint: string;
+  /** The input. */
+  readonly input?: unknown;
+  /** Address of the node to call. */
+  readonly address?: string | undefined;
+}
+
 /**
  * Reads the body of `POST /rpc`.
  *
  * @throws {MuonError} `invalid_argument`, if a field is wrong or missing.
  */
-export async function readRpc(
-  request: BareRequest,
-): Promise<{ readonly service: string; readonly endpoint: string; readonly input: unknown }> {
+export async function readRpc(request: BareRequest): Promise<RpcRequest> {
   const bytes = await readBody(request, { limit: LIMITS.maxMessage, what: "input", id: "muon.api" });
-  const { service, method, endpoint = method, address, request: given } = fieldsOf(bytes, {
+  const { service, method, endpoint = method, address = "", request: given } = fieldsOf(bytes, {
     isForm: !isJson(request.headers.get("content-type")) && !/^\s*\{/.test(looseText(bytes.subarray(0, 64))),
   });
   if (typeof service !== "string" || service === "") throw wrong("invalid service: name it as service");
   if (typeof endpoint !== "string" || endpoint === "") throw wrong("invalid method: name it as method");
-  if (address !== undefined && address !== "") {
-    throw wrong("address is not taken here: the gateway picks the node");
-  }
-  return { service, endpoint, input: (typeof given === "string" ? parsed(given) : given) ?? {} };
+  if (typeof address !== "string") throw wrong("invalid address: write host:port");
+  const input = (typeof given === "string" ? parsed(given) : given) ?? {};
+  return { service, endpoint, input, address: address || undefined };
 }
 
 function fieldsOf(

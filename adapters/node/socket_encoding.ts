@@ -1,0 +1,35 @@
+/**
+ * Makes the sockets of Deno and Bun encode HTTP headers as Node's do.
+ *
+ * @module
+ */
+
+import type { Socket } from "node:net";
+
+/**
+ * Makes a TLS socket write strings as bytes when several chunks wait. Deno otherwise writes `latin1` strings as UTF-8,
+ * also those of `node:http`.
+ */
+export function writeBytes(socket: Socket): void {
+  const writev = socket._writev;
+  if (writev === undefined) return;
+  socket._writev = (chunks, done) => {
+    const bytes = chunks.map(({ chunk, encoding }) => ({
+      chunk: typeof chunk === "string" ? Buffer.from(chunk, encoding) : chunk,
+      encoding: "buffer" as BufferEncoding, // The name that streams use for bytes.
+    }));
+    writev.call(socket, bytes, done);
+  };
+}
+
+/**
+ * Makes a socket write each character of a string as one byte. Bun's `node:http` otherwise writes headers as UTF-8, and
+ * metadata that is not ASCII would arrive encoded twice. Bodies are bytes already.
+ */
+export function writeHeadsAsBytes(socket: Socket): void {
+  const write = socket.write.bind(socket) as (chunk: Uint8Array | string, ...rest: unknown[]) => boolean;
+  socket.write = ((chunk: Uint8Array | string, ...rest: unknown[]) => {
+    if (typeof chunk !== "string") return write(chunk, ...rest);
+    return write(Buffer.from(chunk, "latin1"), ...rest.filter((each) => typeof each !== "string"));
+  }) as typeof socket.write;
+}

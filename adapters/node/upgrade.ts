@@ -1,0 +1,59 @@
+/**
+ * Responds to upgrade requests. After one, `node:http` no longer handles the connection.
+ *
+ * @module
+ */
+
+import type { IncomingMessage } from "node:http";
+import type { Socket } from "node:net";
+import process from "node:process";
+import type { Duplex } from "node:stream";
+import type { Peer, Protocol } from "../../runtime/system/host.ts";
+import type { Refusal } from "../../runtime/system/protocol_router.ts";
+import { NodeRequest } from "./bare_request.ts";
+
+/** Refuses an upgrade, and closes the connection. */
+export function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
+  const headers = { "content-type": "application/json", "content-length": String(body.length) };
+  writeHead(socket, { status, headers: new Headers(headers) });
+  socket.end(body);
+}
+
+/**
+ * Passes a request to {@link Protocol.upgrade}, and sends the response. Rejects only if nothing was sent.
+ *
+ * @param connection `head`: bytes that arrived together with the request.
+ */
+export async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, peer }: {
+  readonly socket: Socket;
+  readonly head: Uint8Array;
+  readonly protocol: Protocol;
+  readonly peer: Peer;
+}): Promise<void> {
+  const { pipeline } = process.getBuiltinModule("node:stream/promises");
+  const request = new NodeRequest(message);
+  const closed = new AbortController();
+  socket.once("close", () => {
+    request.abort();
+    closed.abort();
+  });
+  socket.pause();
+  if (head.length > 0) socket.unshift(head);
+  const { status, headers, body, cookies = [], tunnel } = await protocol.upgrade!(request, peer);
+  const all = new Headers(headers);
+  for (const cookie of cookies) all.append("set-cookie", cookie);
+  writeHead(socket, { status, headers: all });
+  // The signal cancels a body that is silent when the client disconnects.
+  const output = tunnel?.(socket) ??
+    new Response(body as BodyInit | null).body?.pipeThrough(new TransformStream(), { signal: closed.signal });
+  // An error means that one side has disconnected.
+  await pipeline(output ?? [], socket).catch(() => {});
+  socket.destroy();
+}
+
+function writeHead(socket: Duplex, { status, headers }: Pick<Response, "status" | "headers">): void {
+  const reason = process.getBuiltinModule("node:http").STATUS_CODES[status] ?? "";
+  headers.set("connection", status === 101 ? "upgrade" : "close");
+  const lines = [...headers].map(([name, value]) => `${name}: ${value}\r\n`);
+  socket.write(Buffer.from(`HTTP/1.1 ${status} ${reason}\r\n${lines.join("")}\r\n`, "latin1"));
+}

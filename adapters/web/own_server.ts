@@ -1,0 +1,15 @@
+/**
+ * Chooses between a runtime's own server and the net host, which slows down the start.
+ *
+ * @module
+ */
+
+import type { HostOptions } from "../../runtime/system/host.ts";
+
+/**
+ * Whether `Deno.serve` and `Bun.serve` can do what a host needs. They cannot send trailers, hand over a connection, renew
+ * their certificate, or report a client's. Deno's silently ignores client certificates.
+ */
+export function fitsOwnServer({ http2, upgrades, tls }: HostOptions): boolean {
+  return http2 !== true && upgrades !== true && tls?.clientCa === undefined && tls?.renewable !== true;
+}
