@@ -581,7 +581,7 @@ describe("Debug", () => {
       handled: [{ service: "greeter", topic: "user.created", queue: "q", requests: 3, errors: 0 }],
     });
     const told = (await call(new FakeCall("Debug.Describe", {}))).value as Description;
-    assert.deepEqual([told.name, told.version, told.node], ["greeter", "1.0.0", "n1"]);
+    assert.deepEqual([told.name, told.version, told.node], ["greeter", "1.0.0", "greeter-n1"]);
     assert.deepEqual(told.subscriptions, [{ topic: "user.created", queue: "q", event: {} }]);
     const [hello] = told.endpoints;
     assert.deepEqual([hello!.name, hello!.member, hello!.kind, hello!.idempotent], [

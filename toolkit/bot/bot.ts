@@ -18,13 +18,16 @@ import { wordsOf } from "./words.ts";
 /** The endpoint of Go Micro's command services. Source: micro/micro 1.0, `bot/proto/bot.proto`. */
 const EXEC = { name: "Command.Exec", request: null, response: null, metadata: {} };
 
+/** Go Micro's default namespace of command services. */
+export const BOT_NAMESPACE = "go.micro.bot";
+
 /** Runs lines of text. */
 export class Bot {
   readonly #guest: Guest;
   readonly #prefix: string;
 
   /** @param namespace The service `NAMESPACE.deploy` serves the command `deploy`. */
-  constructor(guest: Guest, namespace: string) {
+  constructor(guest: Guest, namespace: string = BOT_NAMESPACE) {
     this.#guest = guest;
     this.#prefix = `${namespace}.`;
   }
@@ -59,7 +62,7 @@ export class Bot {
     const commands = COMMANDS.filter(({ remote }) => remote).map(({ name }) => name);
     const meant = nearest(word, [...commands, ...names, ...names.map((name) => name.split(".").at(-1)!)]);
     throw wrongUse(
-      `The bot has no command or service ${word}${meant === undefined ? "" : `; did you mean ${meant}?`}`,
+      `There is no command or service ${word} here${meant === undefined ? "" : `; did you mean ${meant}?`}`,
       "help",
     );
   }
@@ -80,7 +83,8 @@ export class Bot {
   }
 
   async #help(io: Io): Promise<void> {
-    const { line, changes, exposure } = this.#guest;
+    const { line, exposure, confirm } = this.#guest;
+    const changes = this.#guest.changes || confirm !== undefined;
     const rows: (readonly [string, string])[] = [];
     for (const { name, load } of COMMANDS.filter(({ remote }) => remote)) {
       const { default: command } = await load();

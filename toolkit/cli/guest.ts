@@ -1,6 +1,6 @@
 /**
- * Runs commands for guests: clients of a sidecar, and people in a chat. They share the mesh of the command that serves
- * them. They cannot use its files, set its flags, or call what is not exposed.
+ * Runs commands for guests: clients of a sidecar, and people in a chat or on the dashboard. They share the mesh of the
+ * command that serves them. They cannot use its files, set its flags, or call what is not exposed.
  *
  * @module
  */
@@ -21,6 +21,8 @@ export interface Guest {
   readonly exposure: Exposure;
   /** Whether a guest may publish, register and deliver dead letters again. */
   readonly changes: boolean;
+  /** Without `changes`: asks the guest to confirm a change, and to send the command again. */
+  confirm?(what: string): void;
   /** Whether methods also need `changes`, unless they declare `readOnly`. @default {false} */
   readonly callsAreChanges?: boolean;
   /** Options of the service with which `subscribe` receives events. @default {{}} */
@@ -105,8 +107,9 @@ export function exposedMethod(
  * @param what The action, for the error.
  * @throws {CommandError} If not.
  */
-export function allowChange({ changes }: Guest, what: string): void {
+export function allowChange({ changes, confirm }: Guest, what: string): void {
   if (changes) return;
+  confirm?.(what);
   throw new CommandError(`${what} is not allowed here, because it may change something`, {
     next: "start the sidecar or bot with --allow_changes",
     status: "permission_denied",

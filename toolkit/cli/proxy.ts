@@ -24,6 +24,8 @@ export interface CommandOutput {
   readonly out?: string;
   /** Text for stderr. */
   readonly err?: string;
+  /** A change that the command did not make, because the dashboard must ask first. */
+  readonly confirm?: string;
   /** The exit code, in the last line. */
   readonly code?: number;
 }

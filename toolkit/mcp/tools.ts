@@ -5,6 +5,7 @@
  */
 
 import type { Mesh } from "../../mod.ts";
+import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Catalog } from "../catalog.ts";
 import type { Exposure } from "../exposure.ts";
@@ -44,7 +45,7 @@ export interface ToolsOptions {
   /** The services. */
   readonly catalog: Pick<Catalog, "records" | "describe">;
   /** Calls them. */
-  readonly mesh: Pick<Mesh, "call">;
+  readonly mesh: Pick<Mesh, "call" | "use">;
   /** Clock for streams that do not end. */
   readonly clock: Clock;
   /** Which methods are tools. */
@@ -160,7 +161,9 @@ export class Tools {
     const { service, endpoint, wrapped } = method;
     const input = wrapped === undefined ? given : wrapped === "items" ? itemsOf(given.items) : given.input;
     try {
-      const { items, ended } = await this.#read(this.#options.mesh.call(service, endpoint, input), signal);
+      const { mesh } = this.#options;
+      const call = mesh.call(service, endpoint, input, { credentials: mesh.use(osCredentials) });
+      const { items, ended } = await this.#read(call, signal);
       const text = items.length === 1 && ended ? textOf(items[0]) : items.map(textOf).join("\n");
       return {
         content: [{

@@ -6,7 +6,9 @@
 
 import { randomBytes } from "node:crypto";
 import type { CommandLine } from "../../command_line.ts";
-import { type Decision, MuonError } from "../../mod.ts";
+import { type CallOptions, type Decision, type Mesh, MuonError } from "../../mod.ts";
+import { isOsService } from "../../os/auth/auth.ts";
+import { osCredentials } from "../../os/auth/credentials.ts";
 import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
@@ -57,6 +59,7 @@ export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSi
       const sent = Array.isArray(inputs) ? eachOf(inputs) : input;
       const call = mesh.call(service as string, endpoint as string, sent, {
         ...chosen,
+        ...tokenFor(mesh, service as string),
         metadata,
         signal: AbortSignal.any([signal, left.signal]),
         explain: (decision) => void decisions.push(decision),
@@ -87,6 +90,14 @@ export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSi
   return new Response(body, {
     headers: { "content-type": "application/x-ndjson", "cache-control": "no-store" },
   });
+}
+
+/**
+ * Returns the options that send this process's token, if it has one. The services of `muon os` get no credentials: the
+ * key file would make every visitor of the page their owner.
+ */
+export function tokenFor(mesh: Mesh, service: string): CallOptions {
+  return isOsService(service) ? {} : { credentials: mesh.use(osCredentials) };
 }
 
 async function* eachOf(values: readonly unknown[]): AsyncGenerator<unknown> {

@@ -121,6 +121,25 @@ describe("the page of muon web", { skip }, () => {
     assert.deepEqual(seen.filter((count) => count !== "0"), ["1", "2", "3"]);
   });
 
+  test("runs commands in the console, asks before a change, and stops a stream", async () => {
+    await open("/console");
+    await page.waitForSelector(".console input:focus");
+    await page.keyboard.type("muon get shop.odrers\n");
+    await shows("Did you mean shop.orders?");
+    await shows("exit code 1");
+    await page.keyboard.type("orders place user=u1 sku=sku-2 quantity=1\n");
+    await shows("shop.orders place may change something");
+    await page.keyboard.press("Enter");
+    await shows(`"total": 50`);
+    await page.keyboard.type("list --watch\n");
+    await shows("shop.payments");
+    assert.match(await page.$eval(".values", ({ textContent }) => textContent), /^SERVICE/);
+    await page.keyboard.press("Escape");
+    await shows("stopped");
+    await page.keyboard.press("ArrowUp");
+    assert.equal(await page.$eval(".console input", ({ value }) => value), "list --watch");
+  });
+
   test("delivers a dead letter again, and shows it if it fails again", async () => {
     await open("/events");
     await shows("there is no template for 9 items");
@@ -165,6 +184,7 @@ describe("the page of muon web", { skip }, () => {
       "/calls",
       "/events",
       "/logs",
+      "/console",
     ];
     for (const [theme, size] of [["light", DESKTOP], ["dark", PHONE]] as const) {
       await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: theme }]);

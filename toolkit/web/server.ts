@@ -8,12 +8,14 @@ import { BROKER_SERVICE, type CommandLine, readJson } from "../../command_line.t
 import { httpStatus, MuonError } from "../../mod.ts";
 import { recordsOf } from "../../os/nodes/places.ts";
 import { looseText, readBody } from "../../rest.ts";
+import { CommandError } from "../cli/command.ts";
 import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { redriveDeadLetters } from "../dead_letters.ts";
 import { readUsage } from "../resources.ts";
-import { tryCall } from "./call.ts";
+import { tokenFor, tryCall } from "./call.ts";
+import { runInConsole } from "./console.ts";
 import type { Monitor } from "./monitor.ts";
 import { pageFile } from "./page.ts";
 import { fields } from "./stats.ts";
@@ -40,6 +42,7 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | `GET /-/service?name=` | what the service takes and returns |
  * | `GET /-/resources?name=` | the state of its resources, for each version |
  * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
+ * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
  * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
  */
@@ -55,6 +58,7 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
       return json(await Promise.all(records.map((record) => readUsage(line, record, signal))));
     },
     "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
+    "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
     "POST /-/redrive": async (request) => {
       const { id } = fields(await bodyOf(request));
       const records = await recordsOf(await line.registry());
@@ -84,7 +88,9 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
       if (file === undefined) throw new MuonError("not_found", `nothing is served at ${method} ${pathname}`);
       return new Response(file.text, { headers: { "content-type": file.type, "cache-control": "no-cache" } });
     } catch (thrown) {
-      const error = MuonError.from(thrown);
+      const error = thrown instanceof CommandError
+        ? new MuonError(thrown.status, thrown.message)
+        : MuonError.from(thrown);
       return Response.json(error, { status: httpStatus(error) });
     }
   };
@@ -145,7 +151,7 @@ async function rpc(line: CommandLine, body: unknown, signal: AbortSignal): Promi
   const node = typeof address === "string" && address !== ""
     ? toNode(findNode(await findService(mesh.registry, service, signal), address))
     : {};
-  return json(await mesh.call(service, method, input, { ...node, signal }));
+  return json(await mesh.call(service, method, input, { ...node, ...tokenFor(mesh, service), signal }));
 }
 
 async function bodyOf(request: Request): Promise<unknown> {

@@ -37,6 +37,26 @@ function post(path: string, body: unknown): Promise<Response> {
 }
 
 describe("muon web", () => {
+  test("the console changes nothing unasked, and cannot use files, programs or Debug", async () => {
+    const run = async (text: string, confirmed = false) =>
+      await (await post("/-/command", { text, confirmed })).text();
+    assert.equal(await run("publish a {}"), '{}\n{"confirm":"muon publish","code":1}\n');
+    assert.match(await run("publish a {}", true), /"code":0/);
+    for (
+      const text of [
+        "publish a @package.json",
+        "publish a -",
+        "types shop.users --out a.ts",
+        "dev",
+        "token root",
+        "list --registry ./a.ts",
+        "call shop.users Debug.Recent",
+      ]
+    ) {
+      assert.match(await run(text, true), /^\{\}\n\{"err":"error .*\n\{"code":[12]\}\n$/, text);
+    }
+  });
+
   test("says who calls whom, what fails, and which events flow", async () => {
     const order = { user: "u1", sku: "sku-1", quantity: 1 };
     const buy = async () => {

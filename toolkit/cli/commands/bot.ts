@@ -1,7 +1,7 @@
 /** `muon bot` */
 import { type CommandLine, MuonError } from "../../../command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
-import { Bot } from "../../bot/bot.ts";
+import { Bot, BOT_NAMESPACE } from "../../bot/bot.ts";
 import { serveChat } from "../../bot/chat.ts";
 import type { Input, InputContext } from "../../bot/input.ts";
 import { runShell } from "../../bot/shell.ts";
@@ -23,7 +23,7 @@ const FLAGS = {
   bot_namespace: {
     type: "string",
     help: "The service NAMESPACE.WORD serves the command WORD",
-    default: "go.micro.bot",
+    default: BOT_NAMESPACE,
   },
   slack_token: { type: "string", help: "Bot token, xoxb-…" },
   slack_app_token: { type: "string", help: "App-level token for Socket Mode, xapp-…" },

@@ -1,13 +1,13 @@
 /** `muon call`, also as `query` and `stream` */
-import { formatDecision } from "../../../command_line.ts";
+import { formatDecision, nearest } from "../../../command_line.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision } from "../../../plugin.ts";
-import { defineCommand, wrongUse } from "../command.ts";
+import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readItems } from "../input.ts";
 import { describeRecord, toNode } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
-import { styleOf } from "../view/style.ts";
+import { clean, styleOf } from "../view/style.ts";
 
 export default defineCommand({
   summary: "Calls a method and prints what it returns; a stream is printed as it comes",
@@ -47,11 +47,13 @@ export default defineCommand({
     const { kind, stream } = endpoint?.metadata ?? {};
     const how = { io, type: endpoint?.request };
     let input = kind === "client" || kind === "bidi" ? readItems(words, how) : await readInput(words, how);
-    if (input === undefined && endpoint?.request?.values) {
-      // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
+    const fields = endpoint?.request?.values?.map(({ name }) => name);
+    if (fields !== undefined && (input === undefined || unknownFields(input, fields).length > 0)) {
       const { describe } = await describeRecord(line, records.at(-1)!, io.signal);
-      const found = describe?.endpoints.find(({ name }) => name === endpoint.name);
-      if (found === undefined || found.input?.type === "object" && !found.inputOptional) input = {};
+      const found = describe?.endpoints.find(({ name }) => name === endpoint!.name);
+      if (input !== undefined) warnOfIgnoredFields(io, { input, schema: found?.input });
+      // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
+      else if (found === undefined || found.input?.type === "object" && !found.inputOptional) input = {};
     }
     let decision: Decision | undefined;
     const { clock } = line.system;
@@ -87,3 +89,24 @@ export default defineCommand({
     return 0;
   },
 });
+
+/** Returns the keys of an input that are not fields. Protobuf accepts `user_id` for `userId`. */
+function unknownFields(input: unknown, fields: readonly string[]): readonly string[] {
+  if (typeof input !== "object" || input === null || Array.isArray(input)) return [];
+  const camelCase = (key: string) => key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase());
+  return Object.keys(input).filter((key) => !fields.includes(key) && !fields.includes(camelCase(key)));
+}
+
+/** Protobuf and most schemas drop unknown fields, which would hide a typo. */
+function warnOfIgnoredFields(
+  io: Io,
+  { input, schema }: { readonly input: unknown; readonly schema: Record<string, unknown> | null | undefined },
+): void {
+  if (!schema?.properties || schema.additionalProperties !== undefined) return;
+  const fields = Object.keys(schema.properties);
+  for (const key of unknownFields(input, fields)) {
+    const meant = nearest(key, fields);
+    const note = `The method has no field ${key}${meant === undefined ? "" : `; did you mean ${meant}?`}`;
+    io.err(`${io.json ? jsonLine({ note }) : `${styleOf(io).yellow("warning")}  ${clean(note)}`}\n`);
+  }
+}

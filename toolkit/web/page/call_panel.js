@@ -105,7 +105,11 @@ export function CallPanel({ state, service, method }) {
           </div>
         `}
         ${isAsking
-          ? html`<${Question} member=${member} onYes=${call} onNo=${() => setAsking(false)} />`
+          ? html`
+            <${Question} verb="call" onYes=${call}
+              onNo=${() =>
+                setAsking(false)}>${member} may change something. Call it? You are asked only once.<//>
+          `
           : html`
             <div class="actions">
               ${running === undefined
@@ -127,17 +131,17 @@ export function CallPanel({ state, service, method }) {
 /**
  * Asks before something is called that may change something.
  *
- * @param {{ member: string, onYes: () => void, onNo: () => void }} props
+ * @param {{ verb: string, children: any, onYes: () => void, onNo: () => void }} props
  */
-function Question({ member, onYes, onNo }) {
+export function Question({ verb, children, onYes, onNo }) {
   const yes = useRef(/** @type {HTMLButtonElement | null} */ (null));
   // Before the question is painted, so that a quick second Enter reaches the button.
   useLayoutEffect(() => yes.current?.focus(), []);
   return html`
     <div class="question" role="group" aria-label="Please confirm">
-      <p>${member} may change something. Call it? You are asked only once.</p>
+      <p>${children}</p>
       <div class="actions">
-        <button type="button" class="main" ref=${yes} onClick=${onYes}>Yes, call it</button>
+        <button type="button" class="main" ref=${yes} onClick=${onYes}>Yes, ${verb} it</button>
         <button type="button" onClick=${onNo}>No</button>
       </div>
     </div>
@@ -233,7 +237,7 @@ export function commandOf({ service, member, node = "" }, input) {
  * @param {AbortSignal} signal
  * @returns {AsyncGenerator<any>}
  */
-async function* post(path, body, signal) {
+export async function* post(path, body, signal) {
   const headers = { "content-type": "application/json" };
   const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(body), signal });
   if (!response.ok || response.body === null) throw new Error((await response.json()).detail);

@@ -5,6 +5,7 @@
  */
 
 import { Calls } from "./calls.js";
+import { Console } from "./console.js";
 import { Events } from "./events.js";
 import { Find } from "./find.js";
 import { count } from "./format.js";
@@ -24,6 +25,7 @@ const PAGES = [
   ["calls", "Calls", "M2 4h8M4 8h8M7 12h7"],
   ["events", "Events", "M8 6.2a1.8 1.8 0 1 0 0 3.6 1.8 1.8 0 0 0 0-3.6M8 2v4M8 10v4M2 8h4M10 8h4"],
   ["logs", "Logs", "M2 3h12M2 6.5h9M2 10h12M2 13.5h7"],
+  ["console", "Console", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
 
 /** The words of the address behind `#/`. */
@@ -96,6 +98,8 @@ function App() {
           ? html`<${Events} state=${state} />`
           : page === "logs"
           ? html`<${Logs} state=${state} />`
+          : page === "console"
+          ? html`<${Console} />`
           : html`<${Overview} state=${state} />`}
       `}
     </main>

@@ -1,0 +1,66 @@
+/**
+ * Sends the output of a command as the response to a request, for the sidecar and the dashboard.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../plugin.ts";
+import { type BareAnswer, LIMITS, utf8 } from "../../rest.ts";
+import type { Io } from "./command.ts";
+import { type CommandOutput, KEEP_ALIVE, OUTPUT_TYPE } from "./proxy.ts";
+
+/** Bytes of output that may wait for a slow client. Beyond that, the command is ended. */
+const MAX_BUFFERED = 4 * LIMITS.maxMessage;
+
+/** How a client wants its output. */
+interface Client extends Pick<Io, "terminal" | "colour" | "input"> {
+  readonly clock: Clock;
+  /** Columns, as the client sent them. */
+  readonly width: unknown;
+}
+
+/**
+ * Runs a command, and responds with one {@link CommandOutput} per line. A client that leaves ends it.
+ *
+ * @param run Returns the exit code, and must not throw. Sending a line with a `code` ends the command early.
+ */
+export function streamCommand(
+  request: Request,
+  { clock, width, ...client }: Client,
+  run: (io: Io, send: (output: CommandOutput) => void) => Promise<number>,
+): BareAnswer {
+  const ended = new AbortController();
+  const { signal } = ended;
+  // Not every runtime cancels the body of a response whose client has left.
+  request.signal.addEventListener("abort", () => ended.abort(), { once: true });
+  const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
+    const send = (output: CommandOutput) => {
+      if (signal.aborted) return;
+      const isFull = controller.desiredSize! <= 0;
+      const sent = isFull ? { err: "error  The output comes faster than it is read\n", code: 1 } : output;
+      controller.enqueue(utf8(`${JSON.stringify(sent)}\n`));
+      if (sent.code === undefined) return;
+      controller.close();
+      ended.abort();
+    };
+    const keepAlive = () => {
+      send({});
+      if (!signal.aborted) clock.after(KEEP_ALIVE, keepAlive, { background: true });
+    };
+    const io: Io = {
+      out: (out) => send({ out }),
+      err: (err) => send({ err }),
+      json: false,
+      ...client,
+      width: typeof width === "number" && width >= 20 ? width : Infinity,
+      signal,
+    };
+    keepAlive();
+    void run(io, send).then((code) => send({ code }));
+  };
+  const body = new ReadableStream<Uint8Array>(
+    { start, cancel: () => ended.abort() },
+    { highWaterMark: MAX_BUFFERED, size: (chunk) => chunk.length },
+  );
+  return { status: 200, headers: { "content-type": OUTPUT_TYPE, "cache-control": "no-store" }, body };
+}

@@ -1,0 +1,21 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { readCommandLine } from "../../command_line.ts";
+import { serving } from "../../testing/conformance/part.ts";
+import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { tryCall } from "./call.ts";
+
+test("calls from the page carry the token of muon web, but never the owner's proof", async () => {
+  await using cluster = new VirtualCluster();
+  const { system, ...code } = cluster.options({ env: { MUON_AUTH_TOKEN: "s3cret" } });
+  await using line = await readCommandLine([], { flags: {}, system, code });
+  const sent: unknown[] = [];
+  for (const service of ["shop", "muon.kv"]) {
+    const { registry } = await cluster.start(serving(service, (_, { metadata }) => {
+      sent.push([...metadata].filter(([key]) => key !== "traceparent"));
+    }));
+    const endpoint = (await registry.getService(service))[0]!.endpoints[0]!.name;
+    await (await tryCall(line, { service, endpoint }, new AbortController().signal)).text();
+  }
+  assert.deepEqual(sent, [[["authorization", "Bearer s3cret"]], []]);
+});

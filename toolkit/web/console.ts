@@ -1,0 +1,38 @@
+/**
+ * Runs the commands that people type on the page. They are the same as in the shell of `muon bot`.
+ *
+ * @module
+ */
+
+import type { CommandLine } from "../../command_line.ts";
+import { MuonError } from "../../mod.ts";
+import { Bot } from "../bot/bot.ts";
+import { wrongUse } from "../cli/command.ts";
+import { streamCommand } from "../cli/command_stream.ts";
+import { exposureOf } from "../exposure.ts";
+import { fields } from "./stats.ts";
+
+/**
+ * Runs a command, and responds with its output. A command that may change something ends with `confirm` instead.
+ *
+ * @param asked `text`; `width` in columns; `confirmed`: whether it may change something.
+ * @throws {MuonError} `invalid_argument`, if there is no text.
+ */
+export function runInConsole(line: CommandLine, request: Request, asked: unknown): Response {
+  const { text, width, confirmed } = fields(asked);
+  if (typeof text !== "string") throw new MuonError("invalid_argument", "text must be a command");
+  const input = () => {
+    throw wrongUse("There is no stdin here", "write the input as JSON");
+  };
+  const client = { clock: line.system.clock, width, terminal: true, colour: false, input };
+  const { body, headers } = streamCommand(request, client, (io, send) =>
+    new Bot({
+      line,
+      exposure: exposureOf("*"),
+      changes: confirmed === true,
+      callsAreChanges: true,
+      confirm: (what) => send({ confirm: what, code: 1 }),
+      report: (error) => line.log.error("a command on the page failed", { error }),
+    }).run(text, io));
+  return new Response(body as BodyInit, { headers });
+}
