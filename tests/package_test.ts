@@ -14,6 +14,7 @@ import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { binaryOf, currentRuntime, ROOT, testCommand } from "../tools/runtimes.ts";
 import { spawnOn, spawnProgram } from "./processes.ts";
+import { assertGolden } from "./support/command.ts";
 import { packMuon } from "./support/package.ts";
 
 const exec = promisify(execFile);
@@ -132,6 +133,25 @@ describe("the installed package", () => {
     assert.equal(service.stderr.match(/calls with a token will fail.*npm install jose/g)?.length, 1);
   });
 
+  test("names the packages that muon gen and muon proto need", async () => {
+    await writeFile(join(app, "described.js"), `console.log('[{"name":"a","proto":"b"}]');`);
+    await writeFile(join(app, "old.proto"), "");
+    const muon = [
+      ...runtime === "deno" ? ["run", "-A", "--quiet"] : [],
+      join(app, "node_modules", ".bin", "muon"),
+    ];
+    const texts = [];
+    for (const line of ["gen", "proto described.js --against old.proto"]) {
+      await using command = spawnProgram(binaryOf(runtime), {
+        args: [...muon, ...line.split(" ")],
+        cwd: app,
+      });
+      const code = await command.exited;
+      texts.push(`$ muon ${line}\n${command.stderr}exit ${code}\n`);
+    }
+    assertGolden("real/missing_packages", texts.join("\n"));
+  });
+
   test("has the pages that its README links to", async () => {
     const home = join(app, "node_modules", "@muon", "muon");
     const links = [...(await readFile(join(home, "README.md"), "utf8")).matchAll(/\]\((docs\/[^)#]+)/g)];
@@ -216,10 +236,7 @@ if (runtime === "node") {
     const args = [`--import=data:text/javascript,${old}`, join(app, "node_modules", ".bin", "muon"), "list"];
     await using command = spawnProgram(binaryOf("node"), { args, cwd: app });
     assert.equal(await command.exited, 2);
-    assert.match(
-      command.stderr,
-      /^error {2}muon needs Node 22\.18, 24\.2 or later, and this is Node 20\.19\.0\n {4}→ /,
-    );
+    assertGolden("real/old_node", `$ muon list\n${command.stderr}exit 2\n`);
   });
 
   describe("the app compiled by tsc", () => {

@@ -60,7 +60,7 @@ describe("behind a sidecar", { skip }, () => {
     ) {
       text += `$ muon ${line}\n${await runMuon(`${line} --timeout 30s`, world)}\n`;
     }
-    assertGolden("sidecar", text.replaceAll(/:\d{5}\b/g, ":49152"));
+    assertGolden("real/python", text.replaceAll(/:\d{5}\b/g, ":49152"));
     assert.match(await runMuon("health ml.scorer --timeout 30s", world), / ok /);
   });
 

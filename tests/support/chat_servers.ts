@@ -26,8 +26,8 @@ export interface ChatServer extends Disposable {
   limited: number;
   /** Whether it ignores frames. */
   deaf: boolean;
-  /** Sends a frame over the latest WebSocket. */
-  send(frame: Json): void;
+  /** Sends a frame over the latest WebSocket. A string is sent as it is. */
+  send(frame: Json | string): void;
   /** Closes the latest WebSocket. */
   close(code: number): void;
 }
@@ -124,7 +124,7 @@ async function start(protocol: {
     posts: [],
     limited: 0,
     deaf: false,
-    send: (frame) => sockets.at(-1)!.send(JSON.stringify(frame)),
+    send: (frame) => sockets.at(-1)!.send(typeof frame === "string" ? frame : JSON.stringify(frame)),
     close: (code) => sockets.at(-1)!.close(code),
     [Symbol.dispose]() {
       for (const socket of sockets) socket.terminate();

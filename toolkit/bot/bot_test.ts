@@ -77,7 +77,7 @@ describe("in Slack", () => {
         "get &lt;!channel&gt;```",
       ]
     ) text += `@muon ${line}\n${await slack.ask(line)}\n\n`;
-    assertGolden("bot", `${text}$ muon bot --inputs slack …\n${slack.muon.output}`);
+    assertGolden("real/slack", `${text}$ muon bot --inputs slack …\n${slack.muon.output}`);
     assert.deepEqual(world.notes.removed, []);
   });
 
@@ -169,6 +169,20 @@ describe("in Discord", () => {
     });
     server.send(message(6, { content: "notes get id=2", guild_id: undefined }));
     assert.match(String((await nextPost(server)).content), /note 2/);
+  });
+
+  test("the bot reports a broken connection, and ends if Discord refuses it", async () => {
+    using server = await startDiscord();
+    await using muon = startMuon(
+      `bot --inputs discord --discord_url ${server.url} --discord_token secret`,
+      world,
+    );
+    await muon.printed(/connected as muon/);
+    server.send("<html>");
+    await eventually(() => server.frames.some(({ op }) => op === 6));
+    server.close(4004);
+    const code = await muon.exited;
+    assertGolden("real/discord", `$ muon bot --inputs discord …\n${muon.output}exit ${code}\n`);
   });
 
   test("a silent connection is resumed, an invalid session is replaced, and a fatal close ends the input", async () => {

@@ -5,7 +5,8 @@
  */
 
 import { iterateUntil, untilAborted } from "../../command_line.ts";
-import { type Io, wrongUse } from "../cli/command.ts";
+import type { Io } from "../cli/command.ts";
+import { noStdin } from "../cli/input.ts";
 import { networkReason } from "../network_error.ts";
 import type { Bot } from "./bot.ts";
 import type { Input, InputContext, Message } from "./input.ts";
@@ -80,9 +81,7 @@ async function outputOf(text: string, { bot, context }: Omit<ChatOptions, "allow
     width: 100,
     colour: false,
     signal,
-    input() {
-      throw wrongUse("A chat has no stdin", "write the input after the method");
-    },
+    input: noStdin,
   };
   await untilAborted(bot.run(text, io), signal).catch(() => {});
   timer.cancel();

@@ -132,6 +132,15 @@ export async function checked<T>(action: () => T | Promise<T>, next: string): Pr
   }
 }
 
+/**
+ * Checks the values of {@link COMMON_FLAGS}.
+ *
+ * @throws {CommandError} If one is wrong.
+ */
+export function checkCommonFlags({ timeout }: CommandLine["flags"]): void {
+  if (timeout === 0) throw wrongUse("--timeout must be more than 0", "--timeout 30s");
+}
+
 /** An error in how a command was written. */
 export function wrongUse(message: string, next: string): CommandError {
   return new CommandError(message, { next, exitCode: 2 });

@@ -11,6 +11,8 @@ import { type CommandOutput, KEEP_ALIVE, OUTPUT_TYPE } from "./proxy.ts";
 
 /** Bytes of output that may wait for a slow client. Beyond that, the command is ended. */
 const MAX_BUFFERED = 4 * LIMITS.maxMessage;
+const OVERFLOW =
+  "error  The output comes faster than it is read\n    → write it to a file, or ask for less with --first\n";
 
 /** How a client wants its output. */
 interface Client extends Pick<Io, "terminal" | "colour" | "input"> {
@@ -37,7 +39,7 @@ export function streamCommand(
     const send = (output: CommandOutput) => {
       if (signal.aborted) return;
       const isFull = controller.desiredSize! <= 0;
-      const sent = isFull ? { err: "error  The output comes faster than it is read\n", code: 1 } : output;
+      const sent = isFull ? { err: OVERFLOW, code: 1 } : output;
       controller.enqueue(utf8(`${JSON.stringify(sent)}\n`));
       if (sent.code === undefined) return;
       controller.close();

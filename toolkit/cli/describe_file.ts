@@ -25,7 +25,13 @@ export async function describeFile<T>(
   { flag, signal }: { readonly flag: "--describe" | "--describe=proto"; readonly signal: AbortSignal },
 ): Promise<readonly T[]> {
   const path = resolve(file);
-  const env = { ...process.env, ...RUNTIME_VARIABLES, MUON_REGISTRY: "memory", MUON_BROKER: "memory" };
+  const env = {
+    ...process.env,
+    ...RUNTIME_VARIABLES,
+    MUON_REGISTRY: "memory",
+    MUON_BROKER: "memory",
+    NO_COLOR: "1",
+  };
   const [stdout, stderr] = await new Promise<[string, string]>((done) => {
     const args = [...argumentsFor(path), path, flag];
     execFile(
@@ -50,11 +56,16 @@ export async function describeFile<T>(
   } catch {
     // It printed something else.
   }
-  const reason = stderr.trim().split("\n").find((text) => /^\s*\w*error\b/i.test(text));
-  throw new CommandError(
-    `${file} does not describe a service${reason === undefined ? "" : `: ${clean(reason)}`}`,
-    {
-      next: "start its services with run(…), which knows --describe",
-    },
-  );
+  // Each runtime has its own prefix: "Error:", "error:", "error: Uncaught (in promise) Error:".
+  const reason = /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+)/im.exec(stderr)
+    ?.[1];
+  if (reason !== undefined) {
+    throw new CommandError(`${file} failed before it described its services: ${clean(reason)}`, {
+      next: `run ${file} with ${flag} to see the whole error`,
+      status: "failed_precondition",
+    });
+  }
+  throw new CommandError(`${file} does not describe a service`, {
+    next: "start its services with run(…), which knows --describe",
+  });
 }

@@ -7,6 +7,7 @@
 import { MuonError, StartError, UsageError } from "../../command_line.ts";
 import type { Status } from "../../plugin.ts";
 import { CommandError, type Io } from "./command.ts";
+import type { CommandFlags } from "./global_flags.ts";
 import { memberOfEndpoint } from "./services.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";
@@ -28,9 +29,10 @@ export interface Failure {
 /**
  * What an error says, and what to do about it.
  *
+ * @param command The command that failed, and the flags that its help lists.
  * @returns `undefined`, if it is a mistake in this program: its stack is wanted then.
  */
-export function failureOf(thrown: unknown): Failure | undefined {
+export function failureOf(thrown: unknown, command?: CommandFlags): Failure | undefined {
   if (thrown instanceof CommandError) {
     const { message: detail, next, exitCode, status } = thrown;
     return { detail, next, exitCode, status };
@@ -38,21 +40,47 @@ export function failureOf(thrown: unknown): Failure | undefined {
   if (thrown instanceof UsageError) {
     return {
       detail: thrown.message.replace(/ See --help$/, ""),
-      next: "muon help flags",
+      next: helpFor(thrown, command),
       exitCode: 2,
       status: "invalid_argument",
     };
   }
   if (thrown instanceof StartError) {
-    return { detail: thrown.message, next: "muon help flags", exitCode: 1, status: "unavailable" };
+    if (thrown.cause instanceof UsageError) return failureOf(thrown.cause, command);
+    return { detail: thrown.message, next: helpFor(thrown, command), exitCode: 1, status: "unavailable" };
   }
   if (!(thrown instanceof MuonError)) return undefined;
-  return { detail: thrown.detail, next: nextOf(thrown), exitCode: 1, error: thrown };
+  // A call wraps the error of its input stream.
+  if (thrown.cause instanceof CommandError) return failureOf(thrown.cause);
+  return { detail: thrown.detail, next: nextOf(thrown, command), exitCode: 1, error: thrown };
 }
 
-function nextOf({ id, status, where: { service, endpoint } }: MuonError): string {
+/** Describes an error that {@link failureOf} does not know, with the stack that a bug report needs. */
+export function bugOf(thrown: unknown): Failure {
+  const frames = thrown instanceof Error ? thrown.stack?.match(/^ +at .*/gm) ?? [] : [];
+  return {
+    detail: [`Unexpected error: ${String(thrown)}`, ...frames].join("\n"),
+    next:
+      "this may be a bug in muon or a plugin: report it with these lines and the output of muon version --json",
+    exitCode: 1,
+  };
+}
+
+/** Returns the help page that lists the flag in a message. */
+function helpFor({ message }: Error, command: CommandFlags | undefined): string {
+  const flag = /--(\w+)/.exec(message)?.[1] ?? "";
+  const isOwn = command !== undefined && (command.flags.includes(flag) || message.startsWith("Unknown flag"));
+  return `muon help ${isOwn ? command.name : "flags"}`;
+}
+
+function nextOf(
+  { id, status, where: { service, endpoint } }: MuonError,
+  command: CommandFlags | undefined,
+): string {
   if (id === "muon.registry") return "muon doctor";
-  if (service === undefined) return status === "unavailable" ? "muon doctor" : "muon help";
+  if (service === undefined) {
+    return status === "unavailable" ? "muon doctor" : `muon help ${command?.name ?? ""}`.trim();
+  }
   const method = endpoint === undefined ? service : `${service} ${memberOfEndpoint(endpoint)}`;
   switch (status) {
     case "unavailable":
@@ -68,7 +96,10 @@ function nextOf({ id, status, where: { service, endpoint } }: MuonError): string
     case "unauthenticated":
       return "send a token: export MUON_AUTH_TOKEN=$(muon token ACCOUNT), or a certificate with --tls_cert_file";
     case "permission_denied":
+      if (endpoint?.startsWith("Debug.")) return "run muon as the user who runs the service";
       return "use an account or scopes with access: export MUON_AUTH_TOKEN=$(muon token ACCOUNT SCOPE...)";
+    case "unimplemented":
+      return `muon get ${service}`;
     default:
       return `muon get ${method}`;
   }
@@ -95,6 +126,12 @@ export function writeFailure(io: Io, { detail, next, status = "internal", error 
 }
 
 /** Writes an unexpected error with its stack, for a server that keeps running. */
-export function reportBug(io: Pick<Io, "err">, error: unknown): void {
-  io.err(`${error instanceof Error ? error.stack : String(error)}\n`);
+export function reportBug(io: Io, error: unknown): void {
+  writeFailure(io, bugOf(error));
+}
+
+/** Writes a remark to stderr, and what to do about it: for people, or as one JSON object. */
+export function writeNote(io: Io, note: string, next?: string): void {
+  if (io.json) io.err(`${jsonLine({ note, next })}\n`);
+  else io.err(`${clean(note)}\n${next === undefined ? "" : `    → ${clean(next)}\n`}`);
 }

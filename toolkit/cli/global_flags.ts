@@ -9,8 +9,10 @@ import type { Platform } from "../../plugin.ts";
 import { wrongUse } from "./command.ts";
 
 /** A command, and the names of the flags that it reads. */
-interface Known {
+export interface CommandFlags {
+  /** Its name. */
   readonly name: string;
+  /** Its flags, without dashes. */
   readonly flags: readonly string[];
 }
 
@@ -61,7 +63,7 @@ export function globalTakesValue(flag: string): boolean | undefined {
  */
 export function withoutUnusedFlags(
   args: readonly string[],
-  command: Known,
+  command: CommandFlags,
 ): { readonly rest: readonly string[]; readonly notes: readonly string[] } {
   const rest = [...args];
   const notes = new Set<string>();
@@ -80,7 +82,7 @@ export function withoutUnusedFlags(
 }
 
 /** Returns a note for each variable that is set for a command, and has no effect. */
-export function unusedVariables(platform: Pick<Platform, "env">, command: Known): readonly string[] {
+export function unusedVariables(platform: Pick<Platform, "env">, command: CommandFlags): readonly string[] {
   return ["proxy_address", ...EXPECTED[command.name] ?? []]
     .filter((name) => !command.flags.includes(name))
     .flatMap((name) =>
@@ -92,7 +94,7 @@ export function unusedVariables(platform: Pick<Platform, "env">, command: Known)
 
 function noteOn(
   written: string,
-  { name, command }: { readonly name: string; readonly command: Known },
+  { name, command }: { readonly name: string; readonly command: CommandFlags },
 ): string {
   return `${written} has no effect on muon ${command.name}: ${UNUSED.get(name)}`;
 }

@@ -1,171 +1,135 @@
 /**
- * The output and errors that `main_test.ts` lacks: most need files, a store or a faulty peer. `WRITE_GOLDEN=1` updates
- * the golden files.
+ * Runs each line `$ muon …` in `golden/*.txt`, and compares the output with the lines below it. To add a case, add such
+ * a line, run this test with `WRITE_GOLDEN=1`, and read what it wrote.
+ *
+ * The commands of a file share one virtual shop. A command with a comment gets a new shop, in the situations that the
+ * comment names. Tests with real servers and programs write `golden/real/`.
  */
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { after, before, test } from "node:test";
-import { MuonError } from "../../mod.ts";
-import type { Registry, Status } from "../../plugin.ts";
-import { VirtualFiles } from "../../testing.ts";
-import { serving } from "../../testing/conformance/part.ts";
 import { assertGolden } from "../../tests/support/command.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
-import { OUTPUT_TYPE } from "./proxy.ts";
+import { FILES } from "../../tests/support/golden/files.ts";
+import { Run } from "../../tests/support/golden/run.ts";
+import { Shop } from "../../tests/support/golden/shop.ts";
+import { SITUATIONS } from "../../tests/support/golden/situations.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+import { COMMANDS } from "./commands.ts";
 
-const PROTO = 'syntax = "proto3";\nmessage A { string b = 1; }\nservice S { rpc Get(A) returns (A); }\n';
-/** A program that responds to `--describe=proto`, without the cost of loading muon. */
-const describing = (...names: string[]) =>
-  `console.log(JSON.stringify(${JSON.stringify(names.map((name) => ({ name, proto: PROTO })))}))`;
-const FILES = {
-  "good/shop.proto": PROTO,
-  "bad/shop.proto": PROTO.replace("string", "Missing"),
-  "old.proto": PROTO.replace("string", "bool"),
-  "empty.mjs": "",
-  "none.mjs": describing(),
-  "two.mjs": describing("a", "b"),
-  "text.txt": "text",
-  "ref.json": JSON.stringify({
-    paths: { "/ml.Ml/Hello": { post: { requestBody: { $ref: "other.json" } } } },
-  }),
-};
+const TOOLKIT = join(ROOT, "toolkit");
+const GOLDEN = join(TOOLKIT, "cli", "golden");
+/** Commands that print source code, with and without `--json`. */
+const WITHOUT_JSON = ["completion", "types"];
 
-const cluster = new VirtualCluster();
-const home = process.cwd();
 const scratch = mkdtempSync(join(tmpdir(), "muon-golden-"));
-
-before(async () => {
+before(() => {
   process.chdir(scratch);
   for (const [path, text] of Object.entries(FILES)) {
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, text);
   }
-  const fail = ({ status }: { status: Status }) => Promise.reject(new MuonError(status, "it failed"));
-  for (const name of ["eu.shop", "us.shop"]) {
-    const options = cluster.options();
-    Object.assign(options.system.platform, { memory: () => 50 * 2 ** 20 });
-    await cluster.start(serving(name, fail), options);
-  }
-  const { registry } = await cluster.connect();
-  const nodes = [{ id: "gone-1", address: "127.0.0.1:9", metadata: {} }];
-  await registry.register({ name: "gone", version: "1", metadata: {}, endpoints: [], nodes }, {
-    ttl: 60_000,
-  });
 });
-after(async () => {
-  process.chdir(home);
+after(() => {
+  process.chdir(ROOT);
   rmSync(scratch, { recursive: true });
-  await cluster[Symbol.asyncDispose]();
 });
 
-type Case = string | Parameters<VirtualCluster["muon"]>;
+for (const file of readdirSync(GOLDEN).filter((name) => name.endsWith(".txt")).sort()) {
+  test(`the commands in golden/${file} print what it shows`, async () => {
+    await using shared = await Shop.open();
+    const texts = [];
+    const lines = readFileSync(join(GOLDEN, file), "utf8").matchAll(/^\$ muon(.*?)(?: +# (.*))?$/gm);
+    for (const [line, command = "", comment] of lines) {
+      await using own = comment === undefined ? undefined : await Shop.open();
+      const run = new Run(own ?? shared, command);
+      for (const name of comment?.split(", ") ?? []) {
+        assert.ok(SITUATIONS[name], `tests/support/golden/situations.ts has no "${name}"`);
+        await SITUATIONS[name](run);
+      }
+      texts.push(`${line}\n${await run.transcript()}`);
+    }
+    assertGolden(file.replace(".txt", ""), texts.join("\n"));
+  });
+}
 
-/** Runs each command line, and returns what a terminal shows. */
-async function transcripts(cases: readonly Case[]): Promise<string[]> {
-  const texts = [];
-  for (const entry of cases) {
-    const [line, options] = typeof entry === "string" ? [entry] : entry;
-    const { out, err, code } = await cluster.muon(line, options);
-    const stdin = options?.stdin === undefined ? "" : ` <<< '${options.stdin.slice(0, 40)}'`;
-    texts.push(
-      `$ muon ${line}${stdin}\n${out}${err.replaceAll(/^(?=.)/gm, "2> ")}exit ${code}\n`
-        .replace(/eyJ[\w-]+\.[\w-]+\.[\w-]+/, "TOKEN")
-        .replace(/(?<=127\.0\.0\.1:)49\d{3}/g, "PORT")
-        .replace(/(is not JSON: ).*/, "$1(the runtime's message)"),
-    );
+test("each command has its help and a successful run in a golden file, also with --json", () => {
+  const lines = transcripts().filter((text) => !/^exit [12]$/m.test(text)).map((text) =>
+    text.split("\n")[0]!
+  );
+  const missing = COMMANDS.flatMap(({ name }) => [
+    `help ${name}$`,
+    `${name}\\b(?!.*--(json|help))`,
+    ...WITHOUT_JSON.includes(name) ? [] : [`${name} .*--json`],
+  ]).filter((pattern) => !lines.some((line) => new RegExp(`^\\$ muon ${pattern}`).test(line)));
+  assert.deepEqual(missing, []);
+});
+
+test("each error in a golden file has a next step, and only a bug is reported as one", () => {
+  for (const text of transcripts()) {
+    for (const error of text.split(/^(?:2> )?(?:error {2}|\{"id":"[^"]*","code")/m).slice(1)) {
+      assert.match(error, / {4}→ \S|"next":"\S/, text);
+    }
+    assert.equal(text.includes("Unexpected error"), text.includes("has a bug"), text);
   }
-  return texts;
-}
+});
 
-/** A server, which is interrupted when it has printed its address. */
-function server(line: string): Case {
-  const stop = new AbortController();
-  return [line, { signal: stop.signal, printed: () => stop.abort() }];
-}
-
-function registryWith(changes: Partial<Registry>) {
-  return { mesh: { registry: Object.assign(cluster.options().registry as Registry, changes) } };
-}
-
-test("errors match their golden file, and each has a next step", async () => {
-  const sidecar = "sidecar --server_name ml --server_address :5000";
-  const statuses = ["unavailable", "deadline_exceeded", "resource_exhausted", "internal", "unauthenticated"];
-  const texts = await transcripts([
-    "gen a b",
-    "gen missing",
-    "gen good/shop.proto",
-    "gen bad",
-    "proto",
-    "proto missing.ts",
-    "proto empty.mjs",
-    "proto none.mjs",
-    "proto two.mjs",
-    "os cache",
-    "os --server_address 0.0.0.0:8090 --insecure",
-    "os --registry muon://127.0.0.1:8090",
-    "os --kv muon:",
-    "os kv --kv rediz:",
-    "config get",
-    "get unheard.of",
-    "get gone run",
-    "call eu.shop run @missing.json",
-    "call eu.shop run @text.txt",
-    ...statuses.map((status) => `call eu.shop run status=${status}`),
-    "logs gone",
-    ["logs eu.shop", { machine: { files: new VirtualFiles(cluster.clock) } }],
-    "subscribe a --first 0",
-    "deregister",
-    ['deregister {"name":"a","nodes":[{"id":"a","address":"a:1"}]}', registryWith({ name: "gossip" })],
-    ["list", registryWith({ async *watch() {} })],
-    "list --registry gossip",
-    "dev --web_address :port",
-    "web --web_address :port",
-    "api --api_address :port",
-    "api --api_auth keys:text.txt",
-    ["mcp --expose eu.shop --allow_changes", { stdin: "x".repeat(4 * 2 ** 20 + 1) }],
-    "sidecar --sidecar_cors shop.example",
-    `${sidecar} --sidecar_describe text.txt`,
-    `${sidecar} --sidecar_describe ref.json`,
-    `${sidecar} -- ./missing`,
-    ...["shop run", "call eu.shop run -", "types eu.shop --out a.ts"].map((stdin): Case => [
-      "bot --expose *.shop --allow_changes",
-      { stdin },
-    ]),
-  ]);
-  const slack = "bot --inputs slack --slack_token a --slack_app_token b";
-  const peers = [
-    ["list --proxy_address :8081", "", { status: 502 }],
-    ["list --proxy_address :8081", "{}", { headers: { "content-type": OUTPUT_TYPE } }],
-    [slack, '{"ok":false,"error":"invalid_auth"}', {}],
-    ["bot --inputs discord --discord_token a", "{}", { status: 401 }],
-  ] as const;
-  const { fetch } = globalThis;
-  for (const [line, body, init] of peers) {
-    Object.assign(globalThis, { fetch: () => Promise.resolve(new Response(body, init)) });
-    texts.push(...await transcripts([line]).finally(() => globalThis.fetch = fetch));
+test("with --json, each line of output is JSON", () => {
+  for (const text of transcripts().filter((text) => /^\$.* --json/.test(text))) {
+    for (const line of text.split("\n").slice(1).filter((line) => !/^(exit \d+)?$/.test(line))) {
+      assert.doesNotThrow(() => JSON.parse(line.replace(/^2> /, "")), text);
+    }
   }
-  assertGolden("more_errors", texts.join("\n"));
-  for (const text of texts) assert.match(text, /→ \S.*\nexit [12]\n$/);
 });
 
-test("output matches its golden file", async () => {
-  const texts = await transcripts([
-    "gen good",
-    "proto two.mjs a",
-    "proto two.mjs a --json",
-    "proto two.mjs a --against good/shop.proto",
-    "proto two.mjs a --against old.proto",
-    "token ada orders:write",
-    "token ada --json",
-    "config log shop",
-    "stats gone",
-    "stats us.shop",
-    "list --api_address :8080",
-    server("os"),
-    server("os kv --json"),
-  ]);
-  assertGolden("more_output", texts.join("\n"));
+test("the text of each error in toolkit/ is in a golden file", () => {
+  const shown = transcripts().join("");
+  const texts = read(TOOLKIT, /(?<!_test)\.ts$/).flatMap((source) =>
+    [...source.matchAll(/\b(?:wrongUse|new CommandError|writeFailure|writeNote|io\.err)\(/g)]
+      .flatMap((call) => stringsOfCall(source.slice(call.index + call[0].length)))
+  );
+  assert.ok(texts.length > 200, "the search finds the errors");
+  // A single word may be a status or a key, which is not printed.
+  assert.deepEqual(texts.filter((text) => text.includes(" ") && !shown.includes(text)), []);
 });
+
+/** Returns the texts of the files below a folder. */
+function read(folder: string, name: RegExp): string[] {
+  // Other tests create and remove hidden folders.
+  return readdirSync(folder, { withFileTypes: true }).filter((entry) => !entry.name.startsWith(".")).flatMap(
+    (entry) => {
+      const path = join(folder, entry.name);
+      return entry.isDirectory() ? read(path, name) : name.test(path) ? [readFileSync(path, "utf8")] : [];
+    },
+  );
+}
+
+/** Returns each command in the golden files, with its output. */
+function transcripts(): string[] {
+  return read(GOLDEN, /\.txt$/).flatMap((text) => text.split(/^(?=\$ muon|@muon)/m));
+}
+
+/**
+ * Returns the fixed parts of the strings and templates in a call, line by line. TypeScript 7 has no stable API to parse it.
+ *
+ * @param source The code after the opening parenthesis.
+ */
+function stringsOfCall(source: string): string[] {
+  const open = ["("];
+  const strings = [""];
+  for (const [token] of source.matchAll(/\\.|\$\{|[^]/g)) {
+    const inner = open.at(-1);
+    if (inner === undefined) break;
+    if (!"\"'`".includes(inner)) {
+      if ("\"'`({".includes(token)) open.push(token);
+      else if (")}".includes(token)) open.pop();
+    } else if (token === inner || token === "${" || token === "\\n") {
+      strings.push("");
+      if (token === inner) open.pop();
+      else if (token === "${") open.push("{");
+    } else strings[strings.length - 1] += token.at(-1)!;
+  }
+  return strings.filter((text) => text !== "");
+}

@@ -8,7 +8,7 @@
 import type { CommandLine, ServiceOverrides } from "../../command_line.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Exposure } from "../exposure.ts";
-import { CommandError, COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
+import { checkCommonFlags, CommandError, COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
 import { findCommand } from "./commands.ts";
 import { failureOf, writeFailure } from "./errors.ts";
 import { findMethod, memberOf } from "./services.ts";
@@ -49,13 +49,16 @@ export async function runAsGuest(args: readonly string[], given: Io, guest: Gues
   };
   try {
     const entry = findCommand(name);
-    if (entry?.remote !== true) throw wrongUse(`The command ${name} cannot run here`, "muon help");
+    if (entry?.remote !== true) {
+      throw wrongUse(`The command ${name} cannot run here`, "run it without --proxy_address");
+    }
     const { default: command } = await entry.load();
     await using line = guest.line.nested(rest, {
       flags: { ...COMMON_FLAGS, ...command.flags },
       service: guest.service ?? {},
     });
     const flags: CommandLine["flags"] = line.flags;
+    checkCommonFlags(flags);
     const { changes = false } = command;
     if (typeof changes === "function" ? changes(flags) : changes) allowChange(guest, `muon ${entry.name}`);
     const forged = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL.test(key));
@@ -73,7 +76,8 @@ export function writeGuestFailure(error: unknown, io: Io, guest: Guest): number 
   if (failure === undefined) guest.report(error);
   writeFailure(
     io,
-    failure ?? { detail: "internal error", next: "the log of the server says why", exitCode: 1 },
+    failure ??
+      { detail: "internal error", next: "see the log of the sidecar, bot or dashboard", exitCode: 1 },
   );
   return failure?.exitCode ?? 1;
 }

@@ -7,6 +7,7 @@
 import { readFile } from "node:fs/promises";
 import { readJson } from "../../command_line.ts";
 import type { ValueRecord } from "../../plugin.ts";
+import { fileReason } from "../file_error.ts";
 import { type Io, wrongUse } from "./command.ts";
 
 /** What an error suggests. */
@@ -68,7 +69,7 @@ export async function* readItems(
  */
 export async function readInputFile(path: string): Promise<string> {
   const text = await readFile(path, "utf8").catch((cause: NodeJS.ErrnoException) => {
-    throw wrongUse(`Cannot read ${path}: ${cause.code}`, FORMS);
+    throw wrongUse(`Cannot read ${path}: ${fileReason(cause)}`, "check the path after @");
   });
   return text.replace(/^\ufeff/, "");
 }
@@ -89,7 +90,9 @@ async function* readLines(io: Pick<Io, "input">): AsyncIterable<unknown> {
   let number = 0;
   for await (const line of linesOf(io.input())) {
     number++;
-    if (line.trim() !== "") yield json(line, `line ${number} of stdin`);
+    if (line.trim() !== "") {
+      yield json(line, `Line ${number} of stdin`, { next: "write one JSON value on each line" });
+    }
   }
 }
 
@@ -123,13 +126,20 @@ function typed(
   return isValue && /^\s*[[{]/.test(value) ? json(value, key, { typed: true }) : value;
 }
 
-function json(text: string, from = "The input", { typed = from === "The input" } = {}): unknown {
+function json(
+  text: string,
+  from = "The input",
+  { typed = from === "The input", next = typed ? FORMS : `write one JSON value, such as {"name":"John"}` }: {
+    readonly typed?: boolean;
+    readonly next?: string;
+  } = {},
+): unknown {
   try {
     return readJson(text);
   } catch (cause) {
     // What was typed is in sight; in a file, the runtime's message says where to look.
     const where = typed ? "" : `: ${(cause as Error).message}`;
-    throw wrongUse(`${from} is not JSON${where}`, FORMS);
+    throw wrongUse(`${from} is not JSON${where}`, next);
   }
 }
 
@@ -139,4 +149,13 @@ export async function textOf(chunks: AsyncIterable<Uint8Array>): Promise<string>
   let text = "";
   for await (const chunk of chunks) text += decoder.decode(chunk, { stream: true });
   return text + decoder.decode();
+}
+
+/**
+ * The stdin of a command in a chat or on the dashboard.
+ *
+ * @throws {CommandError} Always.
+ */
+export function noStdin(): never {
+  throw wrongUse("There is no stdin here", "write the input after the method");
 }

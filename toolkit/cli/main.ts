@@ -4,13 +4,21 @@
  * @module
  */
 
-import { asksForHelp, type CommandLine, nearest, readCommandLine, takesValue } from "../../command_line.ts";
+import {
+  asksForHelp,
+  type CommandLine,
+  nearest,
+  readCommandLine,
+  StartError,
+  takesValue,
+  UsageError,
+} from "../../command_line.ts";
 import type { MeshOptions } from "../../mod.ts";
 import type { OwnFlags, System } from "../../plugin.ts";
-import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
+import { checkCommonFlags, COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
-import { failureOf, writeFailure } from "./errors.ts";
-import { globalTakesValue, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
+import { bugOf, failureOf, writeFailure, writeNote } from "./errors.ts";
+import { type CommandFlags, globalTakesValue, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
 
 /** How {@link main} runs. */
 export interface MainOptions {
@@ -43,12 +51,16 @@ export async function main(args: readonly string[], given: Io, options: MainOpti
   try {
     return await runCommand(args, io, options);
   } catch (error) {
-    if (io.signal.aborted) return 130;
-    const failure = failureOf(error);
-    if (failure === undefined) throw error;
-    writeFailure(io, failure);
-    return failure.exitCode;
+    return fail(io, error);
   }
+}
+
+/** Writes an error, and returns the exit code. */
+function fail(io: Io, error: unknown, command?: CommandFlags): number {
+  if (io.signal.aborted) return 130;
+  const failure = failureOf(error, command) ?? bugOf(error);
+  writeFailure(io, failure);
+  return failure.exitCode;
 }
 
 async function runCommand(args: readonly string[], io: Io, options: MainOptions): Promise<number> {
@@ -91,13 +103,14 @@ async function run(
     rest,
     { flags, serviceFlags, ...options, code: { logLevel, ...options.code } },
     async (line) => {
+      checkCommonFlags(line.flags);
       const variables = command.needs === "nothing" ? [] : unusedVariables(line.system.platform, known);
-      for (const note of [...notes, ...variables]) io.err(`${io.json ? JSON.stringify({ note }) : note}\n`);
+      for (const note of [...notes, ...variables]) writeNote(io, note);
       if (!hasProxy(line)) return await command.run(io, line);
       const { runAtProxy } = await import("./proxy.ts");
       return await runAtProxy(io, line, { name, flags: own });
     },
-  );
+  ).catch((error) => fail(io, error, { name, flags: [...Object.keys(own), ...serviceFlags] }));
 }
 
 function hasProxy(line: CommandLine): line is CommandLine<typeof PROXY_FLAGS> {
@@ -115,6 +128,9 @@ async function withLine<F extends OwnFlags>(
     ...options,
     ownVariables: VARIABLES,
     code: { logLevel: "error", ...code },
+  }).catch((error) => {
+    // Nothing has started yet: a flag names a file or a plugin that cannot be read.
+    throw error instanceof StartError ? new UsageError(error.message) : error;
   });
   try {
     return await action(line);

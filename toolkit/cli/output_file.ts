@@ -5,6 +5,7 @@
  */
 
 import { writeFile } from "node:fs/promises";
+import { fileReason } from "../file_error.ts";
 import type { Io } from "./command.ts";
 import { wrongUse } from "./command.ts";
 
@@ -25,6 +26,9 @@ export async function writeOutput(
   if (file === undefined) return io.out(text);
   if (io.guest !== undefined) throw wrongUse("Files cannot be written here", "leave out --out");
   await writeFile(file, text).catch((error: NodeJS.ErrnoException) => {
-    throw wrongUse(`Cannot write ${file}: ${error.code}`, "--out FILE in a folder that is there");
+    throw wrongUse(
+      `Cannot write ${file}: ${fileReason(error)}`,
+      "--out FILE in a folder that exists and is writable",
+    );
   });
 }

@@ -24,6 +24,7 @@ export async function overview(io: Io, line: CommandLine): Promise<number> {
     services = await allServices(registry, io.signal);
   } catch (error) {
     io.signal.throwIfAborted();
+    if (io.json) throw error;
     problem = failureOf(error)?.detail ?? String(error);
   }
   const nodes = new Set(services.flatMap(({ records }) => records.flatMap((record) => record.nodes))).size;
@@ -34,7 +35,7 @@ export async function overview(io: Io, line: CommandLine): Promise<number> {
         jsonLine({ version: VERSION, registry: registry.name, services: services.length, nodes, commands })
       }\n`,
     );
-    return problem === undefined ? 0 : 1;
+    return 0;
   }
   const groups = Map.groupBy(COMMANDS.filter(({ group }) => group !== undefined), ({ group }) => group!);
   const lines = [...groups].map(([group, commands]) =>

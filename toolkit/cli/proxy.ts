@@ -8,6 +8,7 @@ import { type CommandLine, isLoopback } from "../../command_line.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { networkReason } from "../network_error.ts";
 import { CommandError, type Io, type PROXY_FLAGS, wrongUse } from "./command.ts";
+import { writeNote } from "./errors.ts";
 import { linesOf, readInputFile, textOf } from "./input.ts";
 import { writeOutput } from "./output_file.ts";
 
@@ -50,8 +51,9 @@ export async function runAtProxy(
 ): Promise<number> {
   const url = urlOf(line);
   for (const variable of Object.keys(line.variables).filter((name) => !USED.test(name))) {
-    io.err(
-      `--${variable.slice(5).toLowerCase()} has no effect with --proxy_address: the sidecar uses its own\n`,
+    writeNote(
+      io,
+      `--${variable.slice(5).toLowerCase()} has no effect with --proxy_address: the sidecar uses its own`,
     );
   }
   const { out: file, ...values }: CommandLine["flags"] = line.flags;

@@ -8,7 +8,6 @@ import { checkServiceName, parseRecord } from "../../command_line.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { type Io, wrongUse } from "./command.ts";
 import { readInput } from "./input.ts";
-import { withoutWord } from "./services.ts";
 
 /** A record, for errors and help. */
 export const EXAMPLE = `'{"name":"foo","nodes":[{"id":"foo-1","address":"10.0.0.5:90"}]}'`;
@@ -23,8 +22,8 @@ export async function readRecord(
   { words, command }: { readonly words: readonly string[]; readonly command: string },
 ): Promise<ServiceRecord> {
   const next = `muon ${command} service ${EXAMPLE}`;
-  const value = await readInput(withoutWord(words, "service"), { io });
-  if (value === undefined || value === "service") {
+  const value = await readInput(words[0] === "service" ? words.slice(1) : words, { io });
+  if (value === undefined) {
     throw wrongUse(`Which service? Write its record after ${command}`, next);
   }
   try {

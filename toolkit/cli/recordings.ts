@@ -15,7 +15,7 @@ import {
 import type { NodeAccess } from "../../os/nodes/owner_call.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, type Io } from "./command.ts";
-import { clean } from "./view/style.ts";
+import { writeNote } from "./errors.ts";
 
 /** Returns what a command needs to ask nodes. */
 export async function accessOf(line: CommandLine<typeof COMMON_FLAGS>): Promise<NodeAccess> {
@@ -39,7 +39,8 @@ export async function readRecordings(
     take: (part) => found.push(part),
   });
   reportUnread(io, failures, { all: failures.length === processesOf(records).length });
-  return found;
+  // Nodes respond in any order. Entries with the same time must not change places between two runs.
+  return found.sort((a, b) => a.node.id.localeCompare(b.node.id, "en"));
 }
 
 /**
@@ -51,13 +52,14 @@ export function reportUnread(io: Io, failures: readonly Unread[], { all }: { rea
   const [first] = failures;
   if (all && first !== undefined) {
     const { record: { name }, node: { id }, error: { status, detail } } = first;
-    throw new CommandError(`${id} does not show its records: ${detail}`, {
+    throw new CommandError(`Cannot read from ${id}: ${detail}`, {
+      status,
       next: status === "permission_denied"
         ? "run muon as the user who runs the service"
         : `muon health ${name}`,
     });
   }
   for (const { node, error } of unreadNodes(failures)) {
-    io.err(`${clean(node)} does not show its records: ${clean(error)}\n    → muon health\n`);
+    writeNote(io, `Cannot read from ${node}: ${error}`, "muon health");
   }
 }

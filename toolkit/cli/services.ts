@@ -30,7 +30,10 @@ export async function allServices(registry: Registry, signal?: AbortSignal): Pro
       .sort((a, b) => order(a.name, b.name));
   }
   signal?.throwIfAborted();
-  throw new CommandError(`The ${placeOf(registry)} does not respond`, { next: "muon doctor" });
+  throw new CommandError(`The ${placeOf(registry)} does not respond`, {
+    next: "muon doctor",
+    status: "unavailable",
+  });
 }
 
 /**
@@ -46,10 +49,13 @@ export async function findService(
   const records = await registry.getService(name, { signal });
   if (records.length > 0) return records.toSorted((a, b) => order(a.version, b.version));
   const names = (await allServices(registry, signal)).map((service) => service.name);
-  const meant = names.find((each) => each.endsWith(`.${name}`)) ?? nearest(name, names);
+  const meant = names.find((each) => each.endsWith(`.${name}`)) ??
+    // gRPC names a service with its handler: acme.shop.v1.Shop.
+    names.findLast((each) => name.startsWith(`${each}.`) && /^[A-Z]/.test(name.slice(each.length + 1))) ??
+    nearest(name, names);
   const detail = `No node of service "${name}" is known to the ${placeOf(registry)}`;
   if (meant !== undefined) throw new CommandError(`${detail}. Did you mean ${meant}?`, { next: "muon list" });
-  throw new CommandError(names.length === 0 ? `${detail}, and no other service` : detail, {
+  throw new CommandError(names.length === 0 ? `${detail}, which is empty` : detail, {
     next: names.length === 0
       ? "start the service, or name the registry that it uses: --registry, --registry_address"
       : "muon list",
@@ -73,11 +79,19 @@ export async function recordsNamed(
 
 /** The services that a command is about: the one that is named, or all. */
 export async function servicesOf(line: CommandLine, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-  const [name] = withoutWord(line.words, "service");
+  const [name, extra] = withoutWord(line.words, "service");
+  if (extra !== undefined) {
+    throw wrongUse(`Expected one service, but also got ${extra}`, "name one service, or none for all");
+  }
   const registry = await line.registry();
   return name === undefined
     ? (await allServices(registry, signal)).flatMap(({ records }) => records)
     : await findService(registry, name, signal);
+}
+
+/** Returns what a command prints instead of an empty table. */
+export function nothingIn(registry: Registry): string {
+  return `Nothing is registered in the ${placeOf(registry)}.\n`;
 }
 
 /** A registry for messages: `file registry`. */
@@ -123,10 +137,15 @@ export function findMethod(records: readonly ServiceRecord[], word: string): End
   const unlisted = methods.length === 0 ? unlistedMethod(records[0]!, word) : undefined;
   if (unlisted !== undefined) return unlisted;
   if (/^[^.\s]+\.[^.\s]+$/.test(word)) return undefined;
+  throw noSuchMethod(records, word);
+}
+
+/** Returns the error for a method that no record has. It suggests the nearest one. */
+export function noSuchMethod(records: readonly ServiceRecord[], word: string): CommandError {
   const { name } = records[0]!;
-  const members = methods.map(memberOf);
-  const meant = nearest(word, members);
-  throw new CommandError(
+  const members = methodsOf(records).map(memberOf);
+  const meant = nearest(memberOfEndpoint(word), members);
+  return new CommandError(
     `${name} has no method ${word}; ${
       members.length === 0 ? "its record names none" : `it has ${members.join(", ")}`
     }${meant === undefined ? "" : `. Did you mean ${meant}?`}`,

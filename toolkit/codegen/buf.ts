@@ -59,7 +59,9 @@ export function buf(
     execFile(program, [...before, ...args], options, (error, stdout, stderr) => {
       if (signal.aborted) reject(signal.reason);
       else if (error === null || (allow !== undefined && error.code === allow)) resolve(stdout);
-      else reject(new CommandError((stderr || stdout || error.message).trim(), { next }));
+      else {reject(
+          new CommandError((stderr || stdout || error.message).trim(), { next, status: "invalid_argument" }),
+        );}
     });
   });
 }

@@ -11,6 +11,7 @@ import type { Clock, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { endpointOf } from "../../command_line.ts";
 import { wrongUse } from "../cli/command.ts";
 import { methodPatterns } from "../exposure.ts";
+import { fileReason } from "../file_error.ts";
 
 /** What is known about a request before its caller is. */
 export interface AuthorizeRequest {
@@ -113,7 +114,7 @@ async function byKeys(path: string, { clock }: AuthorizeByOptions): Promise<Auth
   let known = await read().catch((error: NodeJS.ErrnoException) => {
     if (error.code === undefined) throw error;
     throw wrongUse(
-      `Cannot read the keys in ${path}: ${error.code}`,
+      `Cannot read the keys in ${path}: ${fileReason(error)}`,
       "write it with a line for each key: muon help api",
     );
   });

@@ -11,6 +11,7 @@ import { constants } from "node:os";
 import process from "node:process";
 import type { Clock } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
+import { fileReason } from "../file_error.ts";
 import { signalProcess } from "../signal_process.ts";
 
 /** A running program. Disposing it sends SIGTERM, and SIGKILL after its stop timeout. */
@@ -47,8 +48,8 @@ export async function startProgram(
   const exited = new Promise<number>((resolve) => {
     child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
   });
-  await once(child, "spawn").catch(({ code, message }: NodeJS.ErrnoException) => {
-    const reason = code === "ENOENT" ? "there is no such program" : message;
+  await once(child, "spawn").catch((error: NodeJS.ErrnoException) => {
+    const reason = error.code === "ENOENT" ? "there is no such program" : fileReason(error);
     throw wrongUse(`Cannot start ${file}: ${reason}`, "check the command after --");
   });
   // A second Ctrl-C ends this process at once.

@@ -15,6 +15,7 @@ import {
 import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
+import { fileReason } from "../file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsOf } from "./openapi.ts";
 import { freePort } from "./program.ts";
@@ -104,7 +105,7 @@ async function readDocument(file: string): Promise<unknown> {
   try {
     return readJson((await readFile(file, "utf8")).trim());
   } catch (error) {
-    const { code = "it is not JSON" } = error as NodeJS.ErrnoException;
-    throw wrongUse(`Cannot read ${file}: ${code}`, "--sidecar_describe openapi.json");
+    const reason = error instanceof Error && "code" in error ? fileReason(error as Error) : "it is not JSON";
+    throw wrongUse(`Cannot read ${file}: ${reason}`, "--sidecar_describe openapi.json");
   }
 }

@@ -313,7 +313,7 @@ describe("--proxy_address", () => {
         laptop({ MUON_PROXY_ADDRESS: closed, MUON_PROXY_TOKEN: TOKEN }),
       )}\n`;
     }
-    assertGolden("proxy", text.replaceAll(/:\d{5}\b/g, ":49152"));
+    assertGolden("real/proxy", text.replaceAll(/:\d{5}\b/g, ":49152"));
   });
 
   test("gives a hostile client no files, plugins or programs of the sidecar's machine", async () => {

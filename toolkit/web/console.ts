@@ -7,8 +7,8 @@
 import type { CommandLine } from "../../command_line.ts";
 import { MuonError } from "../../mod.ts";
 import { Bot } from "../bot/bot.ts";
-import { wrongUse } from "../cli/command.ts";
 import { streamCommand } from "../cli/command_stream.ts";
+import { noStdin } from "../cli/input.ts";
 import { exposureOf } from "../exposure.ts";
 import { fields } from "./stats.ts";
 
@@ -21,10 +21,7 @@ import { fields } from "./stats.ts";
 export function runInConsole(line: CommandLine, request: Request, asked: unknown): Response {
   const { text, width, confirmed } = fields(asked);
   if (typeof text !== "string") throw new MuonError("invalid_argument", "text must be a command");
-  const input = () => {
-    throw wrongUse("There is no stdin here", "write the input as JSON");
-  };
-  const client = { clock: line.system.clock, width, terminal: true, colour: false, input };
+  const client = { clock: line.system.clock, width, terminal: true, colour: false, input: noStdin };
   const { body, headers } = streamCommand(request, client, (io, send) =>
     new Bot({
       line,

@@ -105,16 +105,20 @@ async function inputNamed(
     if (/^[!-~]+$/.test(token)) return token;
     throw wrongUse(`The input ${name} needs a valid --${flag}`, `set MUON_${flag.toUpperCase()}`);
   };
+  const urlOf = (flag: "slack_url" | "discord_url"): string => {
+    if (/^https?:$/.test(URL.parse(flags[flag])?.protocol ?? "")) return flags[flag];
+    throw wrongUse(`--${flag} must be an HTTP URL`, `--${flag} ${FLAGS[flag].default}`);
+  };
   if (name === "slack") {
     const options = {
       token: required("slack_token"),
       appToken: required("slack_app_token"),
-      url: flags.slack_url,
+      url: urlOf("slack_url"),
     };
     return (await import("../../bot/slack.ts")).slack(options, context);
   }
   if (name === "discord") {
-    const options = { token: required("discord_token"), url: flags.discord_url };
+    const options = { token: required("discord_token"), url: urlOf("discord_url") };
     return (await import("../../bot/discord.ts")).discord(options, context);
   }
   if (!/^[./]/.test(name)) {

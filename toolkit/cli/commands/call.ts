@@ -2,7 +2,7 @@
 import { formatDecision, nearest } from "../../../command_line.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision } from "../../../plugin.ts";
-import { defineCommand, type Io, wrongUse } from "../command.ts";
+import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readItems } from "../input.ts";
 import { describeRecord, toNode } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
@@ -58,14 +58,17 @@ export default defineCommand({
     let decision: Decision | undefined;
     const { clock } = line.system;
     const started = clock.now();
-    const call = mesh.call(service, endpoint?.name ?? method, input, {
-      ...(node === undefined ? {} : toNode(findNode(records, node))),
-      ...(timeout === undefined ? {} : { timeout }),
-      ...(metadata === undefined ? {} : { metadata }),
-      ...(why ? { explain: (made: Decision) => void (decision = made) } : {}),
-      credentials: mesh.use(osCredentials),
-      signal: io.signal,
-    });
+    const start = () =>
+      mesh.call(service, endpoint?.name ?? method, input, {
+        ...(node === undefined ? {} : toNode(findNode(records, node))),
+        ...(timeout === undefined ? {} : { timeout }),
+        ...(metadata === undefined ? {} : { metadata }),
+        ...(why ? { explain: (made: Decision) => void (decision = made) } : {}),
+        credentials: mesh.use(osCredentials),
+        signal: io.signal,
+      });
+    // Inside an object, so that the call is not awaited here.
+    const { call } = await checked(() => ({ call: start() }), "muon help call");
     const isStream = stream === "true" && kind !== "client";
     const text = (value: unknown) =>
       io.json || !io.terminal || isStream ? jsonLine(value) : jsonText(value, io.width);

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import type { CommandLine, Description, Stats } from "../../../command_line.ts";
 import { breakingChanges, type ServiceRecord } from "../../../plugin.ts";
-import { type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
+import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
 import { describeRecord, eachNode } from "../nodes.ts";
 import { allServices, findService } from "../services.ts";
@@ -42,10 +42,10 @@ export default defineCommand({
   async run(io, line) {
     const [word, extra] = line.words;
     if (word === undefined) {
-      throw wrongUse("What? Write a file or a service after check", "muon check orders.ts");
+      throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
     }
     if (extra !== undefined) {
-      throw wrongUse(`check takes one file or service; ${extra} is too much`, "muon help check");
+      throw wrongUse(`check takes one file or service, but also got ${extra}`, "muon help check");
     }
     const isFile = /[\\/]|\.[cm]?[jt]sx?$/.test(word);
     if (isFile && !existsSync(word)) throw wrongUse(`There is no file ${word}`, "muon help check");
@@ -90,7 +90,13 @@ async function describeAll(
   records: readonly ServiceRecord[],
 ): Promise<readonly Described[]> {
   const described = await Promise.all(records.map((record) => describeRecord(line, record, io.signal)));
-  return described.flatMap(({ describe }) => describe ?? []);
+  return described.map(({ name, version, describe }) => {
+    if (describe !== null) return describe;
+    throw new CommandError(`Cannot check ${name} ${version}: its nodes do not respond, or have no schemas`, {
+      next: `muon health ${name}`,
+      status: "unavailable",
+    });
+  });
 }
 
 async function findingsIn(io: Io, line: Line, pairs: readonly Pair[]): Promise<readonly Finding[]> {

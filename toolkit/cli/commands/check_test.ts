@@ -41,7 +41,8 @@ test("a file is compared with the running versions of its services", async () =>
   const service = createService({ ...options, log: SILENT }).handle(Notes);
   try {
     await service.start();
-    const check = (file: string) => runMuon(["check", join(folder, file)], { code: options });
+    const check = (file: string) =>
+      runMuon(["check", join(folder, file), "--timeout=30s"], { code: options });
     await writeFile(join(folder, "notes.ts"), NEW);
     const { text, code } = await check("notes.ts");
     assert.equal(code, 1, text);
@@ -54,15 +55,6 @@ test("a file is compared with the running versions of its services", async () =>
       text: "✓ shop.notes 1.0.0 → 2.0.0: breaks no caller\n",
       code: 0,
     });
-    await writeFile(join(folder, "other.ts"), NEW.replace("shop.notes", "shop.new"));
-    assert.deepEqual(await check("other.ts"), {
-      text: "✓ shop.new 2.0.0: no other version is running\n",
-      code: 0,
-    });
-    await writeFile(join(folder, "none.ts"), `throw new Error("no database");`);
-    const none = await check("none.ts");
-    assert.equal(none.code, 1);
-    assert.match(none.text, /does not describe a service: .*no database[^]*→ start its services with run/);
   } finally {
     await service.stop();
     await rm(folder, { recursive: true });

@@ -106,7 +106,7 @@ function report(io: Io, event: DevEvent): void {
   const { green, red } = styleOf(io);
   const name = clean(file);
   if (event.event === "ready") return io.out(`${green("ready")}  ${name}  in ${event.ms} ms\n`);
-  const rest = event.event === "failed" && event.running ? "; the old process goes on" : "";
+  const rest = event.event === "failed" && event.running ? "; the old process keeps running" : "";
   io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${rest}\n`);
   io.err(`    → fix ${name} and save it to start it again\n`);
 }

@@ -2,7 +2,7 @@
 import type { Stats } from "../../../command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { readDeadLetters } from "../../dead_letters.ts";
-import { defineCommand } from "../command.ts";
+import { defineCommand, wrongUse } from "../command.ts";
 import { failureOf } from "../errors.ts";
 import { eachNode, isAlive, type NodeAnswer } from "../nodes.ts";
 import { allServices, memberOf, methodsOf, placeOf, shortIds } from "../services.ts";
@@ -32,6 +32,10 @@ export default defineCommand({
   details: "It ends with 1 if something is broken.",
   needs: "mesh",
   async run(io, line) {
+    const [extra] = line.words;
+    if (extra !== undefined) {
+      throw wrongUse(`doctor takes no name, and ${extra} was given`, `muon health ${extra}`);
+    }
     const { clock, platform } = line.system;
     const findings: Finding[] = line.notes.map((what) => ({ ok: "warn", what }));
     const registry = await line.registry();

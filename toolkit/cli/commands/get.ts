@@ -3,7 +3,15 @@ import type { EndpointRecord } from "../../../plugin.ts";
 import { readUsage, type Usage } from "../../resources.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { type Described, describeRecord } from "../nodes.ts";
-import { findMethod, findService, memberOf, methodsOf, shortIds, withoutWord } from "../services.ts";
+import {
+  findMethod,
+  findService,
+  memberOf,
+  methodsOf,
+  noSuchMethod,
+  shortIds,
+  withoutWord,
+} from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, cut, type Style, styleOf } from "../view/style.ts";
 import { table } from "../view/table.ts";
@@ -31,10 +39,11 @@ export default defineCommand({
     const [name, method, extra] = withoutWord(line.words, "service");
     if (name === undefined) throw wrongUse("Which service? Write its name after get", "muon list");
     if (extra !== undefined) {
-      throw wrongUse(`get takes a service and a method; ${extra} is too much`, "muon help get");
+      throw wrongUse(`get takes a service and a method, but also got ${extra}`, "muon help get");
     }
     const records = await findService(await line.registry(), name, io.signal);
     const endpoint = method === undefined ? undefined : findMethod(records, method);
+    if (method !== undefined && endpoint === undefined) throw noSuchMethod(records, method);
     const described = await Promise.all(records.map(async (record) => {
       const [found, uses] = await Promise.all([
         describeRecord(line, record, io.signal),

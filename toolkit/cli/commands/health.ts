@@ -3,7 +3,7 @@ import type { Health } from "../../../command_line.ts";
 import { again, WATCH } from "../again.ts";
 import { defineCommand } from "../command.ts";
 import { eachNode, isAlive, type NodeAnswer, reasonOf } from "../nodes.ts";
-import { servicesOf, shortIds } from "../services.ts";
+import { nothingIn, servicesOf, shortIds } from "../services.ts";
 import { millis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
 import { table } from "../view/table.ts";
@@ -37,7 +37,8 @@ export default defineCommand({
           ...(status === "ok" || error === undefined ? {} : { error: error.detail }),
         }));
         io.out(`${jsonLine(nodes)}\n`);
-      } else {
+      } else if (records.length === 0) io.out(nothingIn(await line.registry()));
+      else {
         const ids = shortIds(records);
         const rows = all.map(({ record: { name, version }, node, status, ms, error }) => [
           name,

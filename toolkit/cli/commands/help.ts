@@ -1,8 +1,8 @@
 /** `muon help` */
 import { FLAGS, flagsHelp, nearest, seconds } from "../../../command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
-import { COMMON_FLAGS, defineCommand, type Io, PROXY_FLAGS, wrongUse } from "../command.ts";
-import { COMMANDS, findCommand } from "../commands.ts";
+import { type Command, COMMON_FLAGS, defineCommand, type Io, PROXY_FLAGS, wrongUse } from "../command.ts";
+import { type CommandEntry, COMMANDS, findCommand } from "../commands.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -27,19 +27,7 @@ async function showAll(io: Io): Promise<void> {
   const all = await Promise.all(
     COMMANDS.map(async (entry) => ({ entry, command: (await entry.load()).default })),
   );
-  if (io.json) {
-    const list = all.map((
-      { entry: { name, aliases }, command: { summary, usage, flags = {}, examples } },
-    ) => ({
-      name,
-      aliases,
-      summary,
-      usage,
-      flags: { ...flags, ...COMMON_FLAGS },
-      examples,
-    }));
-    return io.out(`${jsonLine(list)}\n`);
-  }
+  if (io.json) return io.out(`${jsonLine(all.map(({ entry, command }) => jsonOf(entry, command)))}\n`);
   const { bold, dim } = styleOf(io);
   const heads = all.map(({ entry: { name }, command: { usage } }) => `${name} ${usage}`.trimEnd());
   const width = Math.max(...heads.map((head) => head.length));
@@ -62,7 +50,9 @@ export async function showCommand(io: Io, topic: string): Promise<void> {
       "muon help",
     );
   }
-  const { summary, usage, details, examples, flags = {}, serviceFlags = [] } = (await entry.load()).default;
+  const { default: command } = await entry.load();
+  if (io.json) return io.out(`${jsonLine(jsonOf(entry, command))}\n`);
+  const { summary, usage, details, examples, flags = {}, serviceFlags = [] } = command;
   const { bold, dim } = styleOf(io);
   io.out(`${bold(`muon ${entry.name}`)}${usage === "" ? "" : ` ${usage}`}\n\n${summary}.\n`);
   if (details !== undefined) io.out(`${details}\n`);
@@ -71,6 +61,10 @@ export async function showCommand(io: Io, topic: string): Promise<void> {
   io.out(`\n${dim("Flags")}\n${lines.map((line) => `  ${line}\n`).join("")}`);
   io.out("  and those of muon help flags\n");
   io.out(`\n${dim("Examples")}\n${examples.map((example) => `  muon ${example}\n`).join("")}`);
+}
+
+function jsonOf({ name, aliases }: CommandEntry, { summary, usage, flags, examples }: Command) {
+  return { name, aliases, summary, usage, flags: { ...flags, ...COMMON_FLAGS }, examples };
 }
 
 const VALUES = {

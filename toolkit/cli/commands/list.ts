@@ -2,7 +2,7 @@
 import { BROKER_SERVICE } from "../../../command_line.ts";
 import type { Registry } from "../../../plugin.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
-import { allServices, type KnownService, memberOf, methodsOf, placeOf } from "../services.ts";
+import { allServices, type KnownService, memberOf, methodsOf, nothingIn } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 import { table } from "../view/table.ts";
@@ -43,7 +43,7 @@ function write(io: Io, services: readonly KnownService[], registry: Registry): v
   }
   if (!io.terminal) return io.out(services.map(({ name }) => `${clean(name)}\n`).join(""));
   if (services.length === 0) {
-    return io.out(`Nothing is registered in the ${placeOf(registry)}.\n`);
+    return io.out(nothingIn(registry));
   }
   const rows = services.map(({ name, records }) => [
     { text: name, colour: "bold" as const },

@@ -4,6 +4,7 @@ import { followLines } from "../../../os/nodes/follow_lines.ts";
 import { linesOf, type NodeLine } from "../../../os/nodes/recordings.ts";
 import type { Node, ServiceRecord } from "../../../plugin.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
+import { writeNote } from "../errors.ts";
 import { accessOf, readRecordings, reportUnread } from "../recordings.ts";
 import { servicesOf, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -43,7 +44,7 @@ export default defineCommand({
       const records = await find();
       const recordings = await readRecordings(line, records, { request: { what: ["lines"] }, io });
       if (print(linesOf(recordings), records) === 0) {
-        io.err("No such line is among the latest 1,000 of each node.\n");
+        writeNote(io, "No log lines found. Each node keeps its latest 1,000.");
       }
       return 0;
     }

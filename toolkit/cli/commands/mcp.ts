@@ -7,6 +7,7 @@ import { serveGuarded } from "../../guard.ts";
 import { type McpMessage, McpServer, TOOLS_CHANGED } from "../../mcp/protocol.ts";
 import { Tools } from "../../mcp/tools.ts";
 import { defineCommand, interrupted, type Io, wrongUse } from "../command.ts";
+import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -78,15 +79,18 @@ async function explain(io: Io, tools: Tools): Promise<void> {
   const list = await tools.list();
   const { leftOut } = tools;
   const count = (number: number, what: string) => `${number} ${what}${number === 1 ? "" : "s"}`;
-  io.err(`muon mcp: ${count(list.length, "tool")}\n`);
+  const offered = `muon mcp: ${count(list.length, "tool")}`;
   if (leftOut > 0) {
-    io.err(
-      `    ${count(leftOut, "method")} may change something, and ${leftOut === 1 ? "is" : "are"} left out\n`,
+    writeNote(
+      io,
+      `${offered}; ${count(leftOut, "method")} may change something, and ${
+        leftOut === 1 ? "is" : "are"
+      } left out`,
+      "declare readOnly: true at those that do not, or start it with --allow_changes",
     );
-    io.err("    → declare readOnly: true at those that do not, or start it with --allow_changes\n");
   } else if (list.length === 0) {
-    io.err("    → name the methods that assistants may call: muon mcp --expose SERVICE\n");
-  }
+    writeNote(io, offered, "name the methods that assistants may call: muon mcp --expose SERVICE");
+  } else writeNote(io, offered);
 }
 
 /** Handles a message on each line of stdin, until it ends. */
@@ -106,7 +110,9 @@ async function serveStdio(
   for await (const value of iterateUntil(io.input(), io.signal)) {
     const lines = (rest + decoder.decode(value, { stream: true })).split("\n");
     rest = lines.pop()!;
-    if (rest.length > MAX_MESSAGE) throw wrongUse("A message on stdin is longer than 4 MiB", "muon help mcp");
+    if (rest.length > MAX_MESSAGE) {
+      throw wrongUse("A message on stdin is longer than 4 MiB", "send smaller messages, one on each line");
+    }
     for (const text of lines) if (text.trim() !== "") handle(text);
   }
   if (rest.trim() !== "") handle(rest);

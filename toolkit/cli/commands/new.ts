@@ -2,6 +2,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { checkServiceName } from "../../../command_line.ts";
+import { fileReason } from "../../file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { VERSION } from "../version.ts";
 import { jsonLine } from "../view/json.ts";
@@ -41,7 +42,7 @@ export default defineCommand({
   async run(io, line) {
     const [name, extra] = line.words;
     if (name === undefined) throw wrongUse("Which name? Write it after new", "muon new hello");
-    if (extra !== undefined) throw wrongUse(`new takes one name; ${extra} is too much`, "muon help new");
+    if (extra !== undefined) throw wrongUse(`new takes one name, but also got ${extra}`, "muon help new");
     await checked(() => checkServiceName(name), "muon new hello");
     const chosen = line.flags.runtime ?? line.system.platform.runtime;
     if (!Object.hasOwn(RUNTIMES, chosen)) {
@@ -50,9 +51,14 @@ export default defineCommand({
     const runtime = RUNTIMES[chosen as keyof typeof RUNTIMES];
     await mkdir(name).catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === "EEXIST") {
-        throw new CommandError(`${name} is there already`, { next: "choose another name", cause });
+        throw new CommandError(`${name} already exists`, {
+          status: "already_exists",
+          next: "choose another name",
+          cause,
+        });
       }
-      throw new CommandError(`Cannot create the folder ${name}: ${cause.message}`, {
+      throw new CommandError(`Cannot create the folder ${name}: ${fileReason(cause)}`, {
+        status: "failed_precondition",
         next: "go to a folder that you may write to",
         cause,
       });

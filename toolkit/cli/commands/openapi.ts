@@ -26,6 +26,11 @@ export default defineCommand({
     const chosen = line.words.length === 0
       ? methods
       : methods.filter(({ service }) => line.words.includes(service));
+    if (chosen.length === 0 && line.words.length > 0) {
+      throw new CommandError(`No method of ${line.words.join(", ")} can be served over HTTP`, {
+        next: `muon get ${line.words[0]}`,
+      });
+    }
     if (chosen.length === 0) {
       throw new CommandError("No method declares a route", { next: "name a service: muon openapi SERVICE" });
     }

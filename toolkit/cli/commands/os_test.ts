@@ -45,7 +45,7 @@ for (
 test("muon os does not start with an unknown store", async () => {
   const { code, err } = await new VirtualCluster().muon("os kv", { machine: { env: { MUON_KV: "rediz:" } } });
   assert.match(err, /rediz.*MUON_KV/s);
-  assert.equal(code, 1);
+  assert.equal(code, 2);
 });
 
 test("muon api --api_routed follows the routes", async () => {

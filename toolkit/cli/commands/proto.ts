@@ -71,13 +71,19 @@ async function breakingChanges(
   { against, signal }: { readonly against: string; readonly signal: AbortSignal },
 ): Promise<string[]> {
   const folder = await mkdtemp(join(tmpdir(), "muon-proto-"));
-  const how = { signal, next: `check that muon proto wrote ${against}` };
+  const how = { signal, next: "--against takes a file that muon proto --out wrote" };
   const compile = async (version: string, content: string) => {
     const path = join(folder, version);
     await mkdir(path);
     await writeFile(join(path, `${basename(against, ".proto")}.proto`), content);
     // A step of its own, because `buf breaking` reports a syntax error like a breaking change.
-    await buf(["build", path, "--output", `${path}.binpb`], how);
+    await buf(["build", path, "--output", `${path}.binpb`], how).catch((error) => {
+      // The user knows the file, not its temporary copy.
+      if (error instanceof CommandError && version === "old") {
+        error.message = error.message.replaceAll(/^.*?\.proto(?=:\d)/gm, () => against);
+      }
+      throw error;
+    });
     return `${path}.binpb`;
   };
   try {
@@ -106,4 +112,7 @@ function report(io: Io, changes: readonly string[], against: string): void {
   const { green, red } = styleOf(io);
   if (changes.length === 0) io.out(`${green("✓")} breaks no client of ${against}\n`);
   for (const change of changes) io.out(`${red("✗")} ${clean(change)}\n`);
+  if (changes.length > 0) {
+    io.err("    → undo these changes, or generate the clients again from the new file\n");
+  }
 }

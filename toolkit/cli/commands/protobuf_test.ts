@@ -55,6 +55,6 @@ test("muon proto --against reports a breaking change, and keeps the old file", a
     "--out",
     old,
   ]);
-  assert.match(text, /^✗ .*"amount".* from "string" to "double"\.\n$/);
+  assert.match(text, /^✗ .*"amount".* from "string" to "double"\.\n +→ .+\n$/);
   assert.deepEqual([code, read(old)], [1, before]);
 });

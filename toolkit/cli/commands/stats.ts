@@ -3,7 +3,7 @@ import type { Stats } from "../../../command_line.ts";
 import { again, WATCH } from "../again.ts";
 import { defineCommand } from "../command.ts";
 import { eachNode, isAlive, type NodeAnswer, reasonOf } from "../nodes.ts";
-import { methodsOf, servicesOf, shortIds } from "../services.ts";
+import { methodsOf, nothingIn, servicesOf, shortIds } from "../services.ts";
 import { ago, millis, quantile } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
 import { type Cell, table } from "../view/table.ts";
@@ -29,7 +29,8 @@ export default defineCommand({
           ...(error === undefined ? value : { error: error.detail }),
         }));
         io.out(`${jsonLine(all)}\n`);
-      } else {
+      } else if (records.length === 0) io.out(nothingIn(await line.registry()));
+      else {
         const ids = shortIds(records);
         const hasMemory = answers.some((answer) => memoryOf(answer) !== "");
         const rows = answers.flatMap((answer) =>
@@ -59,14 +60,14 @@ function rowsOf(answer: NodeAnswer<Stats>, id: string): readonly (readonly Cell[
   const start = [record.name, id];
   const blank = ["", "", "", "", "", ""];
   if (error !== undefined) {
-    const text = isAlive(answer) ? "(it counts nothing)" : reasonOf(error);
+    const text = isAlive(answer) ? "(no stats)" : reasonOf(error);
     return [[...start, isAlive(answer) ? text : { text, colour: "red" }, ...blank]];
   }
   if (answer.node.metadata.sidecar !== undefined) {
     return [[...start, "(its sidecar does not see its calls)", ...blank]];
   }
   if (typeof value?.endpoints !== "object" || value.endpoints === null) {
-    return [[...start, "(it counts nothing that muon knows)", ...blank]];
+    return [[...start, "(no stats)", ...blank]];
   }
   const members = new Map(methodsOf([record]).map(({ name, metadata }) => [name, metadata.member ?? name]));
   const rows = Object.entries(value.endpoints).map(([endpoint, counts]): readonly Cell[] => {

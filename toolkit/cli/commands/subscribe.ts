@@ -24,7 +24,7 @@ export default defineCommand({
       throw wrongUse("Which topic? Write it after subscribe", "muon get SERVICE shows topics");
     }
     if (extra !== undefined) {
-      throw wrongUse(`subscribe takes one topic; ${extra} is too much`, "muon help subscribe");
+      throw wrongUse(`subscribe takes one topic, but also got ${extra}`, "muon help subscribe");
     }
     const { queue, first = Infinity } = line.flags;
     if (!(first >= 1)) {

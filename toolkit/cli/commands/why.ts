@@ -51,7 +51,10 @@ export default defineCommand({
             const call = { endpoint: "Debug.Explain", input: request, signal: io.signal };
             const decision = await callAsOwner<Decision>(access, { record, node }, call);
             if (!Array.isArray(decision?.nodes)) {
-              throw new CommandError(`${node.id} does not explain its calls`, { next: `muon get ${from}` });
+              throw new CommandError(`${node.id} does not explain its calls`, {
+                next: "leave out --from: only services that use muon can explain their calls",
+                status: "unimplemented",
+              });
             }
             return { caller: io.json ? node.id : `${from} ${callerIds.get(node)}`, decision };
           }),

@@ -1,0 +1,32 @@
+/**
+ * The files in the folder in which the commands of golden files run.
+ *
+ * @module
+ */
+
+const PROTO = 'syntax = "proto3";\nmessage A { string b = 1; }\nservice S { rpc Get(A) returns (A); }\n';
+
+/** A program that responds to `--describe`, without the cost of loading muon. */
+const describing = (...services: object[]) => `console.log(JSON.stringify(${JSON.stringify(services)}))`;
+
+/** Their texts, by path. */
+export const FILES = {
+  "good/shop.proto": PROTO,
+  "bad/shop.proto": PROTO.replace("string", "Missing"),
+  "old.proto": PROTO.replace("string", "bool"),
+  "empty.mjs": "",
+  "crash.mjs": "process.exit(3);",
+  "throws.mjs": 'throw new Error("no database");',
+  "idle.mjs": `import { writeFileSync } from "node:fs";
+    writeFileSync("started.txt", process.env.MUON_SERVER_ID + " " + process.pid);
+    setTimeout(() => {}, 60_000);`,
+  "none.mjs": describing(),
+  "two.mjs": describing({ name: "a", proto: PROTO }, { name: "b", proto: PROTO }),
+  "payments.mjs": describing({ name: "shop.payments", version: "4.0.0", endpoints: [], subscriptions: [] }),
+  "stock.mjs": describing({ name: "shop.stock", version: "2.0.0", endpoints: [], subscriptions: [] }),
+  "text.txt": "text",
+  "empty.json": "{}",
+  "ref.json": JSON.stringify({
+    paths: { "/ml.Ml/Hello": { post: { requestBody: { $ref: "other.json" } } } },
+  }),
+} as const;
