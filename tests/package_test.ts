@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { access, cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
@@ -204,6 +204,33 @@ describe("the installed package", () => {
     assert.doesNotMatch(script, /from"\/packages/);
     assert.equal((await fetch(`${url}/preact.js`)).status, 404);
   });
+
+  test("starts muon by the package's name", async () => {
+    const [file, ...args] = {
+      deno: [binaryOf("deno"), "run", "-A", "npm:@muon/muon"],
+      bun: [binaryOf("bun"), "x", "--bun", "--no-install", "@muon/muon"],
+      node: ["npx", "--offline", "@muon/muon"],
+    }[runtime];
+    const env = { ...process.env, PATH: `${dirname(binaryOf("node"))}:${process.env.PATH}` };
+    const { stdout } = await exec(file!, [...args, "list", "--json", "--registry=memory"], { cwd: app, env });
+    assert.equal(stdout, "[]\n");
+  });
+
+  if (runtime === "bun") {
+    test("becomes one binary that calls a service and serves the page", async () => {
+      const guide = await readFile(join(ROOT, "docs", "reference", "cli.md"), "utf8");
+      await exec(binaryOf("bun"), /^bun (build --compile .*)$/m.exec(guide)![1]!.split(" "), { cwd: app });
+      const env = { MICRO_REGISTRY_ADDRESS: await mkdtemp(join(folder, "registry-")) };
+      await using service = spawnOn(runtime, join(app, "main.ts"), { cwd: app, env });
+      await service.ready(/muon: greeter/);
+      const muon = (...args: string[]) => spawnProgram(join(app, "muon"), { args, cwd: folder, env });
+      await using call = muon("call", "greeter", "hello", "name=John");
+      assert.deepEqual([await call.exited, call.stdout], [0, `{"greeting":"Hello John"}\n`], call.stderr);
+      await using web = muon("web", "--web_address", "127.0.0.1:0", "--json");
+      await web.ready(/"url"/);
+      assert.equal((await fetch(`${JSON.parse(web.stdout).url}/main.js`)).status, 200);
+    });
+  }
 
   test("a plugin set in code overrides environment variables", async () => {
     const at = { cwd: app, env: { MICRO_REGISTRY: "consul", TSX_TSCONFIG_PATH: join(app, "tsconfig.json") } };

@@ -62,6 +62,7 @@ describe("behind a sidecar", { skip }, () => {
     }
     assertGolden("real/python", text.replaceAll(/:\d{5}\b/g, ":49152"));
     assert.match(await runMuon("health ml.scorer --timeout 30s", world), / ok /);
+    assert.match(await runMuon("why ml.scorer score --from ml.scorer --timeout 30s", world), /would call/);
   });
 
   test("a Python program handles an event and publishes one, in the same trace", async () => {
