@@ -10,7 +10,13 @@ export { LIMITS } from "./runtime/model/policy.ts";
 export { isJson, JSON_CODEC } from "./runtime/rest/body.ts";
 export { errorText } from "./runtime/rest/errors.ts";
 export type { Schema } from "./runtime/rest/input.ts";
-export { refuse, RestServer, type RestTarget, withoutInternal } from "./runtime/rest/rest_server.ts";
+export {
+  refuse,
+  RestServer,
+  type RestTarget,
+  ROUTES_ONLY,
+  withoutInternal,
+} from "./runtime/rest/rest_server.ts";
 export { type RouteMatch, RouteTable, sameRequests } from "./runtime/rest/route_table.ts";
 export { Cors, pageHeaders, parseOrigin } from "./runtime/system/cors.ts";
 export type {
@@ -29,3 +35,4 @@ export { readBody } from "./runtime/util/body.ts";
 export { looseText, utf8 } from "./runtime/util/bytes.ts";
 export { PushIterator } from "./runtime/util/push_iterator.ts";
 export { type Rate, RateLimit } from "./runtime/util/rate_limit.ts";
+export { addBackpressure } from "./runtime/util/tls_backpressure.ts";

@@ -5,6 +5,7 @@
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
+import process from "node:process";
 import type { BareAnswer, RequestHead } from "../../runtime/system/host.ts";
 import { pathOfTarget } from "../../runtime/system/request_path.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
@@ -88,7 +89,12 @@ export function bodyOf(
       message.on("data", (chunk: Uint8Array) => {
         if (!open) return;
         controller.enqueue(new Uint8Array(chunk.buffer as ArrayBuffer, chunk.byteOffset, chunk.length));
-        if ((controller.desiredSize ?? 0) <= 0) message.pause();
+        if ((controller.desiredSize ?? 0) > 0) return;
+        message.pause();
+        if (process.versions.bun === undefined || message.complete) return;
+        // Bun's server would read on, and keep the whole upload in memory.
+        const socket = message.socket.pause();
+        message.once("resume", () => socket.resume());
       });
       const fail = (cause?: unknown) => {
         if (!open) return;
@@ -232,6 +238,8 @@ async function soon<T>(promise: Promise<T>): Promise<T | undefined> {
 }
 
 function discardRest(message: IncomingMessage): void {
+  // An unread body may have paused the connection.
+  if (message.isPaused()) message.resume();
   if (message.complete) return;
   let length = 0;
   message.on("data", (chunk: Uint8Array) => {

@@ -24,6 +24,7 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG, LONGEST_HEAD } from "../web/bounds.ts";
 import { broken, type Report, reporter } from "../web/report.ts";
+import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
 import { NodeRequest } from "./bare_request.ts";
 import { headOf, sendAnswer, sendResponse, toRequest } from "./http_bridge.ts";
 import { peekVersion } from "./peek.ts";
@@ -176,7 +177,14 @@ class NetHost implements Host {
   /** Created for the first request that the fast path cannot serve, as loading `node:http` slows down the start. */
   #makeHttp(): HttpServer {
     const http = process.getBuiltinModule("node:http").createServer(
-      { keepAliveTimeout: KEEP_ALIVE, requestTimeout: 0, noDelay: true, maxHeaderSize: LONGEST_HEAD },
+      {
+        keepAliveTimeout: KEEP_ALIVE,
+        requestTimeout: 0,
+        noDelay: true,
+        maxHeaderSize: LONGEST_HEAD,
+        // Java's client and `curl --http2` offer h2c with ordinary requests.
+        shouldUpgradeCallback: ({ headers }) => headers.upgrade !== "h2c",
+      },
       (message, response) => void this.#answer(message, response),
     );
     // Deno's `node:http` closes connections after the response if its server is not listening.
@@ -232,6 +240,7 @@ class NetHost implements Host {
       if (this.#connections.size === 0) this.#idle?.();
     });
     socket.setNoDelay(true);
+    if (this.#options.tls !== undefined && process.versions.deno !== undefined) addBackpressure(socket);
     peekVersion(socket, (http2, first) => {
       connection.detached = http2;
       if (http2) return void this.#http2.accept(socket, connection.peer, first);
@@ -299,18 +308,19 @@ class NetHost implements Host {
   #upgrade(message: IncomingMessage, { socket, head }: { socket: Duplex; head: Uint8Array }): void {
     const connection = this.#connections.get(socket);
     if (connection === undefined) return void socket.destroy();
-    connection.detached = true;
     const request = headOf(message);
     if (this.#draining) return writeRefusal(draining(request), socket);
     const found = this.#mounts.socket(request);
     if ("refusal" in found) {
       const protocol = this.#mounts.http(request);
       if (protocol?.upgrade === undefined) return writeRefusal(found.refusal, socket);
+      connection.detached = true;
       const upgrade = { socket: connection.socket, head, protocol, peer: connection.peer };
       return void serveUpgrade(message, upgrade).catch((error) =>
         writeRefusal(broken(error, { report: this.#report, protocol, request }), socket)
-      );
+      ).finally(() => connection.detached = false);
     }
+    connection.detached = true;
     const { protocol } = found;
     const maxMessage = this.#options.maxMessage ?? LIMITS.maxMessage;
     this.#sockets ??= webSocketServer(maxMessage);

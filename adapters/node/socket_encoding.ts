@@ -11,6 +11,10 @@ import type { Socket } from "node:net";
  * also those of `node:http`.
  */
 export function writeBytes(socket: Socket): void {
+  // Deno never completes an empty write, with which `node:http` ends a streamed response of known length.
+  const write = socket._write;
+  socket._write = (chunk, encoding, done) =>
+    chunk.length === 0 ? done() : write.call(socket, chunk, encoding, done);
   const writev = socket._writev;
   if (writev === undefined) return;
   socket._writev = (chunks, done) => {

@@ -12,15 +12,19 @@ import type { Peer, Protocol } from "../../runtime/system/host.ts";
 import type { Refusal } from "../../runtime/system/protocol_router.ts";
 import { NodeRequest } from "./bare_request.ts";
 
+/** Silence after which TCP checks that the client of a tunnel is still there, in ms. */
+const PROBE_AFTER = 60_000;
+
 /** Refuses an upgrade, and closes the connection. */
 export function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
   const headers = { "content-type": "application/json", "content-length": String(body.length) };
   writeHead(socket, { status, headers: new Headers(headers) });
-  socket.end(body);
+  socket.resume().end(body);
 }
 
 /**
  * Passes a request to {@link Protocol.upgrade}, and sends the response. Rejects only if nothing was sent.
+ * The client closes the connection: closing it while the client sends would reset it, and lose the last bytes.
  *
  * @param connection `head`: bytes that arrived together with the request.
  */
@@ -30,25 +34,30 @@ export async function serveUpgrade(message: IncomingMessage, { socket, head, pro
   readonly protocol: Protocol;
   readonly peer: Peer;
 }): Promise<void> {
-  const { pipeline } = process.getBuiltinModule("node:stream/promises");
+  const { PassThrough, promises: { pipeline } } = process.getBuiltinModule("node:stream");
+  const input = new PassThrough();
   const request = new NodeRequest(message);
   const closed = new AbortController();
   socket.once("close", () => {
     request.abort();
     closed.abort();
+    input.end();
   });
-  socket.pause();
-  if (head.length > 0) socket.unshift(head);
+  const leave = () => socket.destroy();
+  input.write(head);
+  // Read at once, to notice a client that leaves. The two pipes need more listeners than the default of 10.
+  socket.setMaxListeners(20).once("end", leave).pipe(input);
   const { status, headers, body, cookies = [], tunnel } = await protocol.upgrade!(request, peer);
   const all = new Headers(headers);
   for (const cookie of cookies) all.append("set-cookie", cookie);
   writeHead(socket, { status, headers: all });
+  if (tunnel === undefined) input.resume();
+  else socket.off("end", leave).setKeepAlive(true, PROBE_AFTER);
   // The signal cancels a body that is silent when the client disconnects.
-  const output = tunnel?.(socket) ??
+  const output = tunnel?.(input) ??
     new Response(body as BodyInit | null).body?.pipeThrough(new TransformStream(), { signal: closed.signal });
   // An error means that one side has disconnected.
-  await pipeline(output ?? [], socket).catch(() => {});
-  socket.destroy();
+  await pipeline(output ?? [], socket).catch(leave);
 }
 
 function writeHead(socket: Duplex, { status, headers }: Pick<Response, "status" | "headers">): void {

@@ -24,6 +24,12 @@ import { errorText, refusal } from "./errors.ts";
 import { inputOf, type Schema } from "./input.ts";
 import type { RouteMatch } from "./route_table.ts";
 
+/**
+ * Header with which a gateway asks a public port for the routes of its app alone. The gateway calls methods itself, after
+ * it has checked that they are exposed.
+ */
+export const ROUTES_ONLY = "muon-routes-only";
+
 /** The endpoint that serves a route. */
 export interface RestTarget {
   /** Name of its service. */

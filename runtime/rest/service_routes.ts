@@ -16,7 +16,7 @@ import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
-import { refuse, RestServer, type RestTarget } from "./rest_server.ts";
+import { refuse, RestServer, type RestTarget, ROUTES_ONLY } from "./rest_server.ts";
 import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
 
 /** Options of {@link serviceRoutes}. */
@@ -91,6 +91,7 @@ class ServiceRoutes implements ServedProtocol {
   }
 
   matches(head: RequestHead): boolean {
+    if (head.header(ROUTES_ONLY) !== null) return false;
     // Before a page sends a request to another origin, the browser asks with OPTIONS whether it may.
     const method = head.method === "OPTIONS" ? head.header("access-control-request-method") : head.method;
     return !asksForSocket(head) && method !== null && this.#match(method, head.path) !== undefined;

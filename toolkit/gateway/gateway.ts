@@ -170,6 +170,11 @@ class GatewayCore implements Gateway {
   }
 
   upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> | ProxyAnswer {
+    // The body of an upgrade request cannot be read: a method would get an empty input.
+    if (request.method !== "GET" || request.headers.get("upgrade")?.toLowerCase() !== "websocket") {
+      const detail = "only a GET can upgrade, and only to a WebSocket";
+      return refuse(request, new MuonError("invalid_argument", detail, { id: "muon.api" }));
+    }
     return this.#route(request, { peer, upgrade: true });
   }
 

@@ -66,7 +66,8 @@ export class Routes {
   ) {
     for (const record of catalog.records) {
       for (const method of record.endpoints) {
-        if (!exposure.allows(record, method)) continue;
+        // Go Micro's package `web` registers its paths as endpoints.
+        if (method.name.startsWith("/") || !exposure.allows(record, method)) continue;
         // The records of a service are sorted by version, and the latest one wins.
         this.#byName.set(keyOf(record.name, method.name), exposed(record, method));
       }

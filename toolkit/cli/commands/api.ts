@@ -1,5 +1,5 @@
 /** `muon api` */
-import { isLoopback, parseAddress } from "../../../command_line.ts";
+import { type CommandLine, isLoopback, parseAddress } from "../../../command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
 import { exposureOf } from "../../exposure.ts";
@@ -100,7 +100,9 @@ export default defineCommand({
     const handlers: GatewayHandler[] = [exposedMethods, openApiDocument, docsPage];
     if (flags.enable_rpc) handlers.unshift(rpc);
     const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
-    handlers.push(...await handlerNamed(name, { mesh, clock, namespace, topics, expose: flags.expose }));
+    handlers.push(
+      ...await handlerNamed(name, { mesh, clock, namespace, topics, expose: flags.expose, line }),
+    );
     await using gateway = await checked(async () =>
       await createGateway({
         mesh,
@@ -143,7 +145,8 @@ export default defineCommand({
 /** Go Micro's handlers, by the names of `--api_handler`. */
 async function handlerNamed(
   name: string,
-  { mesh, clock, namespace, topics, expose }: {
+  { mesh, clock, namespace, topics, expose, line: { options, log } }: {
+    readonly line: Pick<CommandLine, "options" | "log">;
     readonly mesh: Mesh;
     readonly clock: Clock;
     readonly namespace: string | undefined;
@@ -165,7 +168,9 @@ async function handlerNamed(
     case "proxy":
     case "web": {
       const { proxy } = await import("../../gateway/handlers/proxy.ts");
-      return [proxy({ exposure: exposureOf(expose), namespace, strip: name === "web" })];
+      return [
+        proxy({ exposure: exposureOf(expose), namespace, strip: name === "web", ca: options.tls?.ca, log }),
+      ];
     }
     case "api": {
       const { seedApi } = await import("../../gateway/handlers/seed_api.ts");

@@ -4,14 +4,13 @@
  * @module
  */
 
-import { MuonError } from "../../../mod.ts";
+import { type Logger, MuonError } from "../../../mod.ts";
 import type { Node } from "../../../plugin.ts";
-import { pathOfUrl, type ProxyAnswer } from "../../../rest.ts";
+import { pathOfUrl, ROUTES_ONLY } from "../../../rest.ts";
 import type { Exposure } from "../../exposure.ts";
-import type { GatewayHandler } from "../handler.ts";
+import type { GatewayHandler, Passed, Unrouted } from "../handler.ts";
 import { seedService } from "./seed_paths.ts";
 import { headersOf } from "./seed_request.ts";
-import type { Upstream } from "./tunnel.ts";
 
 /** Options of {@link proxy}. */
 export interface ProxyOptions {
@@ -21,18 +20,12 @@ export interface ProxyOptions {
   readonly namespace?: string | undefined;
   /** Whether the service gets the path without its own name, as with `web`. @default {false} */
   readonly strip?: boolean;
-  /** Sends the requests. @default {the runtime's fetch} */
-  readonly fetch?: typeof globalThis.fetch;
+  /** Authorities that sign the services' certificates, in PEM. @default {the system's} */
+  readonly ca?: string | undefined;
+  /** Log for the reason why a service cannot be reached. @default {none} */
+  readonly log?: Logger;
 }
 
-/** Headers of a response that belong to its connection. `fetch` has decompressed the body. */
-const DROPPED = new Set([
-  "connection",
-  "content-encoding",
-  "content-length",
-  "keep-alive",
-  "transfer-encoding",
-]);
 /** What is asked about a service as a whole. */
 const WHOLE = { name: "", request: null, response: null, metadata: {} };
 /** Nodes that a request without a body tries, if they cannot be reached. */
@@ -45,7 +38,7 @@ const RPC_LABELS = ["muon", "protocol", "server", "transport"];
  * in the registry, such as one of Go Micro's package `web`. It never uses a port that speaks the protocols of the mesh.
  */
 export function proxy(
-  { exposure, namespace = "", strip = false, fetch = globalThis.fetch }: ProxyOptions,
+  { exposure, namespace = "", strip = false, ca, log }: ProxyOptions,
 ): GatewayHandler {
   let turn = 0;
   return async ({ request, path, upgrade, catalog, admit }) => {
@@ -53,64 +46,58 @@ export function proxy(
     const records = catalog.recordsOf(service);
     const urls = records.flatMap(({ nodes }) => nodes.flatMap((node) => urlOf(node) ?? []));
     if (urls.length === 0 || !exposure.allows({ name: service }, WHOLE)) return undefined;
-    const { without, added, address } = await admit(service);
-    const whole = request.path ?? pathOfUrl(request.url);
-    const base = path.split("/").slice(0, /^\/v\d+\//.test(path) ? 3 : 2).join("/");
-    const rest = strip ? whole.slice(base.length) : whole;
-    const headers = new Headers(
-      headersOf(request, ["host", "content-length", "accept-encoding", ...without]),
-    );
-    for (const [name, value] of Object.entries(added)) headers.set(name, value);
-    headers.set("accept-encoding", "identity");
-    if (address !== "") headers.set("x-forwarded-for", address.replace(/^\[|\]$/g, ""));
-    const host = request.headers.get("host");
-    if (host !== null) headers.set("x-forwarded-host", host);
-    if (strip) headers.set("x-micro-web-base-path", base);
-    const hasBody = request.method !== "GET" && request.method !== "HEAD";
+    const headers = headersFor({ request, upgrade }, await admit(service));
+    const base = strip ? /^(?:\/+v\d+)?\/+[^/]+/.exec(path)![0] : "";
+    if (strip) headers.set("x-micro-web-base-path", base.replace(/\/+/g, "/"));
+    // A URL reads `\` as `/`, so `..\` would leave the service's path.
+    const rest = (request.path ?? pathOfUrl(request.url)).slice(base.length).replaceAll("\\", "%5C");
     const left = new AbortController();
     if (request.signal.aborted) left.abort();
     request.signal.addEventListener("abort", () => left.abort(), { once: true });
-    const init = {
-      signal: left.signal,
-      method: request.method,
-      headers,
-      body: hasBody ? request.body : null,
-      redirect: "manual",
-      duplex: "half",
-    } as const;
-    const isSocket = upgrade && request.headers.get("upgrade")?.toLowerCase() === "websocket";
-    if (upgrade && (hasBody || !isSocket)) {
-      throw new MuonError("invalid_argument", "only a GET can upgrade, and only to a WebSocket", {
-        id: "muon.api",
-      });
-    }
-    const send = isSocket ? (await import("./tunnel.ts")).openTunnel : fetch;
+    const { method } = request;
+    const onlyReads = method === "GET" || method === "HEAD";
+    const body = onlyReads ? null : request.body;
+    if (body === null) headers.delete("content-length");
+    const { sendUpstream } = await import("./upstream.ts");
     const first = turn++;
     let cause: unknown;
-    for (let attempt = 0; attempt < Math.min(urls.length, hasBody ? 1 : ATTEMPTS); attempt++) {
+    for (let attempt = 0; attempt < Math.min(urls.length, onlyReads ? ATTEMPTS : 1); attempt++) {
       const url = `${urls[(first + attempt) % urls.length]}${rest.startsWith("/") ? rest : `/${rest}`}`;
       try {
-        return answerOf(await send(url, init));
+        return await sendUpstream(new URL(url), { method, headers, body, ca, signal: left.signal });
       } catch (error) {
         cause = error;
       }
     }
+    if (!left.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
     throw new MuonError("unavailable", `${service} is not available now`, { id: "muon.api", cause });
   };
+}
+
+/** The headers for the service. `Host` stays, as in Go Micro: servers compare it with `Origin`. */
+function headersFor(
+  { request, upgrade }: Pick<Unrouted, "request" | "upgrade">,
+  { without, added, address }: Passed,
+): Headers {
+  const trustsProxy = !without.includes("x-forwarded-for");
+  // CGI and WSGI read `muon_account` as `muon-account`.
+  const isSafe = (name: string) => !name.includes("_") && (trustsProxy || !name.startsWith("x-forwarded-"));
+  const headers = new Headers(headersOf(request, ["expect", ...without]).filter(([name]) => isSafe(name)));
+  for (const [name, value] of Object.entries(added)) headers.set(name, value);
+  headers.set(ROUTES_ONLY, "true");
+  if (address !== "") headers.set("x-forwarded-for", address.replace(/^\[|\]$/g, ""));
+  const host = headers.get("host") ?? new URL(request.url).host;
+  headers.set("host", host);
+  headers.set("x-forwarded-host", host);
+  if (request.url.startsWith("https:")) headers.set("x-forwarded-proto", "https");
+  if (upgrade) {
+    headers.set("connection", "Upgrade");
+    headers.set("upgrade", "websocket");
+  }
+  return headers;
 }
 
 function urlOf({ address, metadata }: Node): string | undefined {
   if (metadata.public !== undefined || RPC_LABELS.some((label) => label in metadata)) return metadata.public;
   return `${metadata.secure === "true" ? "https" : "http"}://${address}`;
-}
-
-function answerOf({ status, headers, body, tunnel }: Upstream): ProxyAnswer {
-  const single = [...headers].filter(([name]) => !DROPPED.has(name) && name !== "set-cookie");
-  return {
-    status,
-    headers: Object.fromEntries(single),
-    cookies: headers.getSetCookie(),
-    body,
-    ...(tunnel && { tunnel }),
-  };
 }

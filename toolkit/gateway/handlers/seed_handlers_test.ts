@@ -104,6 +104,21 @@ describe("Go Micro's handlers", () => {
     assert.equal((await ask({ handlers }, "/shop")).text, "GET|/|/shop|nobody|");
   });
 
+  test("web: a method that is excluded cannot be reached at the public port", async () => {
+    @Service("bank")
+    class Bank {
+      @Method({ http: "POST /refund" })
+      refund() {}
+    }
+    await using bank = createService({ ...memory, publicAddress: "127.0.0.1:0" }).handle(Bank);
+    await bank.start();
+    const expose = exposureOf("bank,!bank.refund");
+    const handlers = [proxy({ exposure: expose, strip: true })];
+    const { status, text } = await ask({ expose, handlers }, "/bank/refund", { method: "POST" });
+    assert.equal(status, 404);
+    assert.doesNotMatch(text, /muon\.api/, "the service responds, not the gateway");
+  });
+
   test("api: a method gets the whole request, and makes the whole response", async () => {
     const options = { expose: "go.micro.api.*", handlers: [seedApi("go.micro.api")] };
     const headers = { "x-agent": "a" };
