@@ -5,8 +5,9 @@
  */
 
 import { createHash } from "node:crypto";
-import { readFile, stat } from "node:fs/promises";
-import { type Mesh, MuonError } from "../../mod.ts";
+import { statSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { type Logger, type Mesh, MuonError, SILENT } from "../../mod.ts";
 import type { Clock, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { endpointOf } from "../../command_line.ts";
 import { wrongUse } from "../cli/command.ts";
@@ -56,6 +57,8 @@ export interface AuthorizeByOptions {
   readonly mesh: Pick<Mesh, "call">;
   /** Clock. */
   readonly clock: Clock;
+  /** Logs why keys or the service cannot be used. @default {none} */
+  readonly log?: Logger;
   /** For whom a JSON Web Token must be issued. */
   readonly audience?: string | undefined;
 }
@@ -70,6 +73,9 @@ export async function authorizeBy(text: string, options: AuthorizeByOptions): Pr
   if (text === "none") return undefined;
   if (text.startsWith("keys:")) return await byKeys(text.slice(5), options);
   if (text.startsWith("jwks:")) return await byTokens(text.slice(5), options);
+  if (statSync(text, { throwIfNoEntry: false })?.isFile()) {
+    throw wrongUse(`--api_auth needs keys: before the file ${text}`, `--api_auth keys:${text}`);
+  }
   if (/^[\w.-]+$/.test(text)) return byService(text, options);
   throw wrongUse(
     `--api_auth must be keys:FILE, jwks:URL, the name of a service, or none: current value is ${
@@ -84,53 +90,67 @@ interface Key {
   readonly allows: ReturnType<typeof methodPatterns>;
 }
 
-/** How often the file of keys is looked at, in ms. */
-const LOOK = 5_000;
+/** How long keys are used before their file is read again, in ms. */
+const KEYS_TTL = 1_000;
 const KEY_LINE = /^(\S+)\s+([\da-f]{64})(?:\s+(\S+))?$/i;
 const BEARER = /^Bearer +(\S+)$/i;
 
-/** Reads lines as `NAME SHA256 PATTERNS`. */
-function parseKeys(text: string, path: string): ReadonlyMap<string, Key> {
+/** Reads lines as `NAME SHA256 PATTERNS`. It skips a wrong line, after passing its error to `wrong`. */
+function parseKeys(text: string, path: string, wrong: (error: Error) => void): ReadonlyMap<string, Key> {
   const keys = new Map<string, Key>();
   for (const [at, line] of text.split("\n").entries()) {
     if (/^\s*(?:#|$)/.test(line)) continue;
     const [, name, hash, patterns = "*"] = KEY_LINE.exec(line.trim()) ?? [];
-    if (name === undefined) {
-      throw wrongUse(
-        `Line ${at + 1} of ${path} must have a name, the SHA-256 of a key, and what it may call`,
-        "acme  $(printf %s KEY | sha256sum | cut -c-64)  'shop.orders,shop.catalog.*'",
-      );
+    try {
+      // sha256sum prints "-" after the hash.
+      if (name === undefined || patterns === "-") {
+        throw wrongUse(
+          `Line ${at + 1} of ${path} must have a name, the SHA-256 of a key, and what it may call`,
+          "acme  $(printf %s KEY | sha256sum | cut -c-64)  'shop.orders,shop.catalog.*'",
+        );
+      }
+      keys.set(hash!.toLowerCase(), { name, allows: methodPatterns(patterns, `Line ${at + 1} of ${path}`) });
+    } catch (error) {
+      wrong(error as Error);
     }
-    keys.set(hash!.toLowerCase(), { name, allows: methodPatterns(patterns, `Line ${at + 1} of ${path}`) });
   }
   return keys;
 }
 
-async function byKeys(path: string, { clock }: AuthorizeByOptions): Promise<Authorize> {
-  const read = async () => {
-    const { mtimeMs } = await stat(path);
-    return { mtimeMs, keys: parseKeys(await readFile(path, "utf8"), path) };
-  };
-  let known = await read().catch((error: NodeJS.ErrnoException) => {
-    if (error.code === undefined) throw error;
+async function byKeys(path: string, { clock, log = SILENT }: AuthorizeByOptions): Promise<Authorize> {
+  let text: string | undefined = await readFile(path, "utf8").catch((error: NodeJS.ErrnoException) => {
     throw wrongUse(
       `Cannot read the keys in ${path}: ${fileReason(error)}`,
       "write it with a line for each key: muon help api",
     );
   });
-  let looked = clock.now();
-  const look = async () => {
-    if ((await stat(path)).mtimeMs !== known.mtimeMs) known = await read();
+  let keys = parseKeys(text, path, (error) => {
+    throw error;
+  });
+  // A mistake in the file must not keep a revoked key valid.
+  const reload = async () => {
+    const latest = await readFile(path, "utf8").catch(({ code }: NodeJS.ErrnoException): undefined => {
+      if (text !== undefined) log.error("cannot read the API keys; all keys are refused", { path, code });
+    });
+    if (latest === text) return;
+    text = latest;
+    keys = parseKeys(
+      text ?? "",
+      path,
+      ({ message }) => log.error("an API key is ignored", { reason: message }),
+    );
   };
-  return (request, { record, method }) => {
-    if (clock.now() - looked > LOOK) {
-      looked = clock.now();
-      // While somebody writes the file, the old keys are valid.
-      look().catch(() => {});
+  let readAt = clock.now();
+  let reloading: Promise<void> | undefined;
+  return async (request, { record, method }) => {
+    if (clock.now() - readAt > KEYS_TTL) {
+      readAt = clock.now();
+      reloading ??= reload().finally(() => reloading = undefined);
     }
+    await reloading;
     const key = request.header("x-api-key") ?? BEARER.exec(request.header("authorization") ?? "")?.[1];
     if (key === undefined) throw unknownCaller("send a key as authorization: Bearer KEY, or as x-api-key");
-    const found = known.keys.get(createHash("sha256").update(key).digest("hex"));
+    const found = keys.get(createHash("sha256").update(key).digest("hex"));
     if (found === undefined) throw unknownCaller("the key is not known");
     if (found.allows(record, method) !== true) throw notAllowed(found.name, request);
     return { name: found.name, secrets: ["authorization", "x-api-key"] };
@@ -169,7 +189,7 @@ async function byTokens(address: string, { audience }: AuthorizeByOptions): Prom
 }
 
 /** Asks `authorize` of a service, with the token and what is called. It returns `{ name }`, or throws. */
-function byService(service: string, { mesh }: AuthorizeByOptions): Authorize {
+function byService(service: string, { mesh, log = SILENT }: AuthorizeByOptions): Authorize {
   const endpoint = endpointOf(service, "authorize");
   const ask = (input: unknown) => mesh.call<Partial<Account> | undefined>(service, endpoint, input);
   return async (request) => {
@@ -180,6 +200,7 @@ function byService(service: string, { mesh }: AuthorizeByOptions): Authorize {
       if (error.answered && (error.status === "unauthenticated" || error.status === "permission_denied")) {
         throw error;
       }
+      log.warn("the service of --api_auth failed", { service, error: error.detail });
       throw new MuonError("unavailable", "cannot find out who calls", { id: "muon.api", cause: error });
     });
     if (typeof account?.name !== "string" || account.name === "") {

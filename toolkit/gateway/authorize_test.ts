@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { mkdtemp, rm, utimes, writeFile } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -47,24 +47,28 @@ describe("keys", () => {
     const path = join(folder, "keys.txt");
     try {
       await writeFile(path, `# partners\n\n${lineOf("acme", "k1")}${lineOf("other", "k2", "shop.catalog")}`);
-      const authorize = await authorizeBy(`keys:${path}`, { mesh, clock });
+      const logged: string[] = [];
+      const log = { ...SILENT, error: (message: string) => void logged.push(message) };
+      const authorize = await authorizeBy(`keys:${path}`, { mesh, clock, log });
       assert.equal(await resultOf(authorize, { authorization: "Bearer k1" }), "acme");
       assert.equal(await resultOf(authorize, { "x-api-key": "k1" }), "acme");
       assert.equal(await resultOf(authorize, { "x-api-key": "k2" }), "permission_denied");
       assert.equal(await resultOf(authorize, { "x-api-key": "k3" }), "unauthenticated");
       assert.equal(await resultOf(authorize, {}), "unauthenticated");
 
-      await writeFile(path, lineOf("new", "k3"));
-      await utimes(path, new Date(), new Date(Date.now() + 10_000));
-      clock.advance(6_000);
-      while (await resultOf(authorize, { "x-api-key": "k3" }) !== "new") {
-        await new Promise((resolve) => setImmediate(resolve));
-      }
+      await writeFile(path, `typo\n${lineOf("new", "k3")}`);
+      await clock.advance(1_001);
       assert.equal(
         await resultOf(authorize, { "x-api-key": "k1" }),
         "unauthenticated",
         "a removed key is refused",
       );
+      assert.equal(await resultOf(authorize, { "x-api-key": "k3" }), "new");
+
+      await rm(path);
+      await clock.advance(1_001);
+      assert.equal(await resultOf(authorize, { "x-api-key": "k3" }), "unauthenticated", "the file is gone");
+      assert.deepEqual(logged, ["an API key is ignored", "cannot read the API keys; all keys are refused"]);
 
       await writeFile(path, "acme secret\n");
       await assert.rejects(

@@ -107,7 +107,12 @@ export default defineCommand({
       await createGateway({
         mesh,
         expose: flags.expose ?? "",
-        authorize: await authorizeBy(flags.api_auth ?? "none", { mesh, clock, audience: flags.api_audience }),
+        authorize: await authorizeBy(flags.api_auth ?? "none", {
+          mesh,
+          clock,
+          log: line.log,
+          audience: flags.api_audience,
+        }),
         // Pages of its own names are its own.
         cors: [...origins, ...hosts.flatMap((host) => [`https://${host}`, `http://${host}`])],
         rate: flags.api_rate,
