@@ -43,6 +43,20 @@ const Address = z.object({ street: s });
 const NewAddress = z.object({ street: n });
 
 const cases: readonly Case[] = [
+  [
+    "a date becomes a string",
+    z.object({ at: z.date() }),
+    z.object({ at: s }),
+    ["at is string now, not Date"],
+    ["at is string now, not Date"],
+  ],
+  [
+    "a string becomes a date that accepts strings",
+    z.object({ at: s }),
+    z.object({ at: z.coerce.date() }),
+    [],
+    ["at is Date now, not string"],
+  ],
   ["nothing changes", z.object({ a: s }), z.object({ a: s }), [], []],
   ["a field is renamed", z.object({ name: s }), z.object({ title: s }), ["title is a new required field"], [
     "name is gone",

@@ -183,8 +183,25 @@ export interface JsonSchema {
   readonly note?: string;
 }
 
-/** With this option, zod converts types that JSON Schema does not have, such as dates, to `{}`, and keeps the rest. */
-const LENIENT = { unrepresentable: "any" };
+/** TypeScript's names of the zod types that get the annotation `x-type`. */
+const NATIVE_TYPES: Readonly<Record<string, string>> = { date: "Date", bigint: "bigint" };
+
+/**
+ * With these options, zod converts types that JSON Schema does not have to `{}`, and keeps the rest. Dates and bigints
+ * get `x-type`, and `x-coerce` if they accept other types too.
+ */
+const LENIENT = {
+  unrepresentable: "any",
+  override({ zodSchema: { _zod: { def } }, jsonSchema }: {
+    readonly zodSchema: {
+      readonly _zod: { readonly def: { readonly type: string; readonly coerce?: boolean } };
+    };
+    readonly jsonSchema: Record<string, unknown>;
+  }) {
+    const type = NATIVE_TYPES[def.type];
+    if (type !== undefined) Object.assign(jsonSchema, { "x-type": type }, def.coerce && { "x-coerce": true });
+  },
+};
 
 /**
  * Converts a schema to JSON Schema (draft 2020-12). Returns `{}` and a note if the library does not support Standard

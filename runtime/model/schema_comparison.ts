@@ -87,6 +87,7 @@ export class Comparison {
   /** Checks that the receiver accepts each type that is sent. */
   #types(from: readonly JsonSchemaObject[], to: readonly JsonSchemaObject[]): readonly Difference[] {
     if (from.some(isUnknown) || to.some(isUnknown)) return NONE;
+    if (this.#input && to.some((taken) => taken["x-coerce"] === true)) return NONE;
     const differences: Difference[] = [];
     for (const sent of from) {
       if (kindOf(sent) === "never") continue;
@@ -201,7 +202,7 @@ export class Comparison {
       ? depth > MAX_DEPTH ? [{}] : union.flatMap((one) => this.#members(one, root, depth + 1))
       : Array.isArray(whole.type)
       ? whole.type.map((type) => ({ ...whole, type }))
-      : [whole];
+      : [typeof whole["x-type"] === "string" ? { ...whole, type: whole["x-type"] } : whole];
     if (members.length === 1) return members;
     const literals = new Map<string, Map<string, unknown>>();
     for (const literal of members.flatMap((member) => literalsOf(member) ?? [])) {

@@ -95,8 +95,6 @@ describe("jsonSchema", () => {
   test("jsonSchema is empty, with a reason, if JSON Schema cannot express the schema", () => {
     for (
       const schema of [
-        z.date(),
-        z.bigint(),
         z.map(z.string(), z.string()),
         z.instanceof(Uint8Array),
         z.custom(() => true),
@@ -107,7 +105,7 @@ describe("jsonSchema", () => {
       assert.match(note!, /\S/);
     }
     const { schema, note } = jsonSchema(z.object({ at: z.date(), name: z.string() }), "input");
-    assert.deepEqual(schema.properties, { at: {}, name: { type: "string" } });
+    assert.deepEqual(schema.properties, { at: { "x-type": "Date" }, name: { type: "string" } });
     assert.match(note!, /\S/);
     const transform = z.string().transform(Number);
     assert.equal(jsonSchema(transform, "input").schema.type, "string");

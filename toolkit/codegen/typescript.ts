@@ -127,6 +127,7 @@ function typeText(given: unknown, within: Within): string {
   if (Array.isArray(choices)) return union(choices, " | ");
   if (Array.isArray(given.allOf)) return union(given.allOf, " & ");
   if (Array.isArray(given.type)) return union(given.type.map((type) => ({ ...given, type })), " | ");
+  if (given["x-type"] === "Date" || given["x-type"] === "bigint") return given["x-type"];
   switch (given.type) {
     case "integer":
     case "number":

@@ -32,7 +32,10 @@ class Posts {
     return [];
   }
 
-  @Method({ input: z.object({ id: z.string() }), output: z.object({ n: z.number() }) })
+  @Method({
+    input: z.object({ id: z.string() }),
+    output: z.object({ n: z.number(), at: z.date().optional() }),
+  })
   async *watch(_: { id: string }) {
     yield { n: 1 };
   }
@@ -62,7 +65,7 @@ export async function use(mesh: Mesh): Promise<void> {
   first?.replies?.[0]?.replies?.[0]?.text.toUpperCase();
   (await posts.list({}))[0]?.id.toUpperCase();
   await posts.list({ limit: 3, "order-by": "id" });
-  for await (const { n } of posts.watch({ id: "1" })) n.toFixed();
+  for await (const { n, at } of posts.watch({ id: "1" })) n.toFixed(at?.getDay());
   async function* lines() { yield "a"; }
   (await posts.load(lines())).toFixed();
   await posts.comment({ text: "a", replies: [{ text: "b" }] });
@@ -100,7 +103,7 @@ test("a caller compiles against the types of a running service", async () => {
 test("without schemas, the types come from the record, as for services of Go Micro", () => {
   const text = serviceTypes({ name, version, endpoints, describe: null });
   assert.match(text, /get\(input: { id\?: string }\): Promise</);
-  assert.match(text, /watch\(input: { id\?: string }\): AsyncIterable<{ n\?: number }>;/);
+  assert.match(text, /watch\(input: { id\?: string }\): AsyncIterable<{ n\?: number; at\?: unknown }>;/);
   assert.match(text, / {2}ping\(\): Promise<void>;/);
 });
 

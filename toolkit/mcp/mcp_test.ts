@@ -29,7 +29,8 @@ class Orders {
     readOnly: true,
     description: "One order by its id",
   })
-  get({ id }: { id: string }) {
+  get({ id }: { id: string }, ctx: Context) {
+    if (id === "token") return { id: ctx.metadata.get("authorization") ?? "", quantity: 1 };
     if (id === "0") throw new MuonError("not_found", "no order 0");
     if (id === "bug") throw new Error("cannot read /srv/orders.db");
     return { id, quantity: 2 };
@@ -77,7 +78,11 @@ after(async () => {
 async function assistant(...args: readonly string[]): Promise<Client & AsyncDisposable> {
   const { file, args: all } = runCommand(currentRuntime(), "toolkit/cli/muon.ts", ["mcp", ...args]);
   const client = new Client({ name: "test", version: "1" });
-  const env = { ...process.env as Record<string, string>, MUON_REGISTRY_ADDRESS: directory };
+  const env = {
+    ...process.env as Record<string, string>,
+    MUON_REGISTRY_ADDRESS: directory,
+    MUON_AUTH_TOKEN: "s3cret",
+  };
   await client.connect(
     new StdioClientTransport({ command: file, args: [...all], env, cwd: ROOT, stderr: "ignore" }),
   );
@@ -99,6 +104,8 @@ describe("over stdin and stdout", () => {
       "shop_orders_track",
       "shop_orders_sum",
     ]);
+    const { text } = textOf(await client.callTool({ name: "shop_orders_get", arguments: { id: "token" } }));
+    assert.match(text, /Bearer s3cret/);
     const [get] = tools;
     assert.equal(get!.description, "One order by its id");
     assert.deepEqual(get!.inputSchema, {

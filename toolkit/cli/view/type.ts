@@ -34,7 +34,7 @@ interface Within {
 function typeOf(given: unknown, { root, depth }: Within): string {
   if (!isObject(given) || depth > MAX_DEPTH) return "any";
   const inner = (schema: unknown) => typeOf(schema, { root, depth: depth + 1 });
-  const { $ref, type, format } = given;
+  const { $ref, type = given["x-type"], format } = given;
   if (typeof $ref === "string") return depth > 2 ? nameOf($ref) : inner(pointed($ref, root));
   if ("const" in given) return JSON.stringify(given.const);
   if (Array.isArray(given.enum)) return given.enum.map((value) => JSON.stringify(value)).join(" | ");
