@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError, StartError, UsageError } from "../../command_line.ts";
+import { MuonError, pathOf, StartError, UsageError } from "../../command_line.ts";
 import type { Status } from "../../plugin.ts";
 import { CommandError, type Io } from "./command.ts";
 import type { CommandFlags } from "./global_flags.ts";
@@ -74,7 +74,7 @@ function helpFor({ message }: Error, command: CommandFlags | undefined): string 
 }
 
 function nextOf(
-  { id, status, where: { service, endpoint } }: MuonError,
+  { id, status, cause, where: { service, endpoint } }: MuonError,
   command: CommandFlags | undefined,
 ): string {
   if (id === "muon.registry") return "muon doctor";
@@ -82,6 +82,9 @@ function nextOf(
     return status === "unavailable" ? "muon doctor" : `muon help ${command?.name ?? ""}`.trim();
   }
   const method = endpoint === undefined ? service : `${service} ${memberOfEndpoint(endpoint)}`;
+  if (id === "muon.http" && cause instanceof MuonError && cause.code === 404 && endpoint !== undefined) {
+    return `check the method's name, and that the program serves POST ${pathOf({ service, endpoint })}`;
+  }
   switch (status) {
     case "unavailable":
       return `muon health ${service}`;

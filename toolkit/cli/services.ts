@@ -62,21 +62,6 @@ export async function findService(
   });
 }
 
-/**
- * The latest record of each named service, or of all.
- *
- * @throws {CommandError} If one is not there; it suggests the nearest name.
- */
-export async function recordsNamed(
-  registry: Registry,
-  names: readonly string[],
-  signal: AbortSignal,
-): Promise<readonly ServiceRecord[]> {
-  if (names.length === 0) return (await allServices(registry, signal)).map(({ records }) => records.at(-1)!);
-  const found = await Promise.all([...new Set(names)].map((name) => findService(registry, name, signal)));
-  return found.map((records) => records.at(-1)!);
-}
-
 /** The services that a command is about: the one that is named, or all. */
 export async function servicesOf(line: CommandLine, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
   const [name, extra] = withoutWord(line.words, "service");

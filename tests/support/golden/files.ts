@@ -24,6 +24,20 @@ export const FILES = {
   "two.mjs": describing({ name: "a", proto: PROTO }, { name: "b", proto: PROTO }),
   "payments.mjs": describing({ name: "shop.payments", version: "4.0.0", endpoints: [], subscriptions: [] }),
   "stock.mjs": describing({ name: "shop.stock", version: "2.0.0", endpoints: [], subscriptions: [] }),
+  "news.mjs": describing({
+    name: "news",
+    version: "1.0.0",
+    subscriptions: [],
+    endpoints: [{
+      name: "News.Watch",
+      member: "watch",
+      kind: "server",
+      http: "GET /news",
+      input: null,
+      output: { type: "string" },
+    }],
+  }),
+  "dash.txt": `me ${"0".repeat(64)}  -`,
   "text.txt": "text",
   "empty.json": "{}",
   "ref.json": JSON.stringify({

@@ -9,10 +9,11 @@ import process from "node:process";
 import { z } from "zod";
 import { Method, MuonError, Service } from "../../../mod.ts";
 import { kv } from "../../../os/mod.ts";
-import type { Registry, ServiceRecord, Status } from "../../../plugin.ts";
+import type { Candidate, Registry, ServiceRecord, Status } from "../../../plugin.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
 import { VirtualFiles } from "../../../testing.ts";
 import { registerDead, serving } from "../../../testing/conformance/part.ts";
+import type { InputContext } from "../../../toolkit/bot/input.ts";
 import { OUTPUT_TYPE } from "../../../toolkit/cli/proxy.ts";
 import { eventually } from "../command.ts";
 import { FILES } from "./files.ts";
@@ -62,6 +63,42 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   "a node is dead": async ({ shop }) => registerDead(await shop.connect(), "shop.stock"),
   "a foreign node runs": (run) =>
     startForeign(run, "legacy", () => ({ timestamp: 1_699_999_940, registryAway: 30 })),
+  async "a program runs behind a sidecar"(run) {
+    const host = await run.shop.options().system.platform.serve({ hostname: "127.0.0.1", port: 9000 });
+    host.mount({
+      name: "ml",
+      matches: () => true,
+      fetch: async (request) =>
+        request.url.endsWith("/Echo")
+          ? Response.json({ body: await request.text() })
+          : new Response("Not Found", { status: 404 }),
+    });
+    const record = recordOf("ml");
+    Object.assign(record.nodes[0]!.metadata, { sidecar: "ws://127.0.0.1:1" });
+    await (await run.shop.connect()).registry.register(record, TTL);
+  },
+  async "shop.front called a dead node"({ shop }) {
+    const front = await shop.start(serving("shop.front", () => {}));
+    await shop.start(serving("shop.stock", () => {}));
+    const [record] = await front.registry.getService("shop.stock");
+    await front.registry.register({ ...record!, nodes: recordOf("shop.stock", "dead").nodes }, TTL);
+    const filters = [{ name: "dead", keep: ({ node }: Candidate) => node.id.endsWith("dead") }];
+    for (let i = 0; i < 5; i++) {
+      await front.call("shop.stock", "Test.Run", {}, { filters, retries: 0 }).catch(() => {});
+    }
+  },
+  async "a request is slow"({ shop }) {
+    await shop.start(serving("shop.front", () => shop.clock.advance(600)));
+    await (await shop.connect()).call("shop.front", "Test.Run");
+  },
+  async "a slow request had a failure"({ shop }) {
+    await shop.start(serving("shop.front", async (_, context) => {
+      await shop.clock.advance(600);
+      await context.call("shop.orders", "Orders.Place", { user: "nobody", sku: "s1" }).catch(() => {});
+    }));
+    const metadata = { traceparent: `00-${"cd".repeat(16)}-00f067aa0ba902b7-00` };
+    await (await shop.connect()).call("shop.front", "Test.Run", {}, { metadata });
+  },
   "a Go command runs": (run) =>
     startForeign(
       run,
@@ -159,6 +196,21 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
       writeFileSync("idle.mjs", FILES["crash.mjs"]);
       await run.printed(/failed/);
     }),
+  "it registers and is removed": (run) =>
+    whenRegistered(run, async () => {
+      run.cleanUp = () => writeFileSync("idle.mjs", FILES["idle.mjs"]);
+      rmSync("idle.mjs");
+      await run.printed(/stopped/);
+    }),
+  "it never registers": (run) => interruptAfter(run, () => run.printed(/failed/, 10_000)),
+  "the program does not listen"(run) {
+    run.fetch = () =>
+      Promise.reject(Object.assign(new Error("connection refused"), { code: "ECONNREFUSED" }));
+    interruptAfter(run, async () => {
+      await run.printed(/http:/);
+      await run.printed(/unhealthy/, 1_000);
+    });
+  },
   "the program falls ill"(run) {
     run.fetch = () => new Response("", { status: run.output.includes("ready") ? 503 : 200 });
     interruptAfter(run, async () => {
@@ -227,6 +279,15 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
 
   // Inputs of muon bot
   "the module exports nothing": (run) => exportDefault(run, undefined),
+  "a chat command never ends"(run) {
+    exportDefault(run, ({ log }: InputContext) => ({
+      async *messages() {
+        yield { user: "U1", text: "list --watch" };
+      },
+      reply: (_: unknown, text: string) => Promise.resolve(log(`reply ends with ${text.split("\n").at(-1)}`)),
+    }));
+    run.meanwhile = () => run.printed(/reply/, 5_000);
+  },
   "a stranger writes and replies fail": (run) =>
     exportDefault(run, () => ({
       async *messages() {

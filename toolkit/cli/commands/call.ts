@@ -55,6 +55,8 @@ export default defineCommand({
       // As in Go Micro, no input means {}: defaults apply, and the error names the missing fields.
       else if (found === undefined || found.input?.type === "object" && !found.inputOptional) input = {};
     }
+    // A program behind a sidecar expects JSON, and an empty body is none.
+    if (input === undefined && records.at(-1)!.nodes[0]?.metadata.sidecar !== undefined) input = {};
     let decision: Decision | undefined;
     const { clock } = line.system;
     const started = clock.now();

@@ -1,9 +1,9 @@
 /** `muon check` */
-import { existsSync } from "node:fs";
 import type { CommandLine, Description, Stats } from "../../../command_line.ts";
 import { breakingChanges, type ServiceRecord } from "../../../plugin.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
+import { namesFile } from "../described_services.ts";
 import { describeRecord, eachNode } from "../nodes.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -47,9 +47,7 @@ export default defineCommand({
     if (extra !== undefined) {
       throw wrongUse(`check takes one file or service, but also got ${extra}`, "muon help check");
     }
-    const isFile = /[\\/]|\.[cm]?[jt]sx?$/.test(word);
-    if (isFile && !existsSync(word)) throw wrongUse(`There is no file ${word}`, "muon help check");
-    const { pairs, alone } = isFile
+    const { pairs, alone } = namesFile(io, word)
       ? await pairsOfFile(io, line, word)
       : await pairsOfService(io, line, word);
     const findings = await findingsIn(io, line, pairs);
@@ -146,9 +144,11 @@ function report(
   io: Io,
   { pairs, alone, findings }: Compared & { readonly findings: readonly Finding[] },
 ): void {
-  const { green, red, dim } = styleOf(io);
+  const { green, red, yellow, dim } = styleOf(io);
   for (const { name, version } of alone) {
-    io.out(`${green("✓")} ${clean(name)} ${clean(version)}: no other version is running\n`);
+    io.out(
+      `${yellow("!")} ${clean(name)} ${clean(version)}: nothing to compare, no other version is running\n`,
+    );
   }
   for (const { before, after } of pairs) {
     const title = `${clean(after.name)} ${clean(before.version)} → ${clean(after.version)}`;

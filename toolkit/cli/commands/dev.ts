@@ -61,6 +61,7 @@ export default defineCommand({
     }
     await using supervisor = new Supervisor({
       registry,
+      clock: line.system.clock,
       signal: io.signal,
       env: line.variables,
       runtimeArgs: line.afterDashes,
@@ -106,6 +107,9 @@ function report(io: Io, event: DevEvent): void {
   const { green, red } = styleOf(io);
   const name = clean(file);
   if (event.event === "ready") return io.out(`${green("ready")}  ${name}  in ${event.ms} ms\n`);
+  if (event.event === "stopped") {
+    return io.out(`stopped  ${name}  was removed, or no longer runs a service\n`);
+  }
   const rest = event.event === "failed" && event.running ? "; the old process keeps running" : "";
   io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${rest}\n`);
   io.err(`    → fix ${name} and save it to start it again\n`);

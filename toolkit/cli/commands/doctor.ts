@@ -115,7 +115,7 @@ function examine(answer: NodeAnswer<Stats>, id: string, now: number): readonly F
   const who = `${record.name} ${id} at ${node.address}`;
   if (!isAlive(answer)) {
     const next = error!.status === "unavailable"
-      ? "it is gone or cannot be reached from here; its record ends by itself within 60 s"
+      ? "start it, or check the network; a record that is not renewed expires, by default after 60 s"
       : error!.status === "deadline_exceeded"
       ? "it is reached and does not respond in time: look at its log, or restart it"
       : `muon health ${record.name}`;

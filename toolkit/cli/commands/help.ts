@@ -17,7 +17,8 @@ export default defineCommand({
     if (topic === undefined) await showAll(io);
     else if (topic === "flags") {
       const proxy = flagLines(PROXY_FLAGS).map((line) => `  ${line}\n`).join("");
-      io.out(`${await flagsHelp()}\nFor services that this machine cannot reach:\n${proxy}`);
+      const text = `${await flagsHelp()}\nFor services that this machine cannot reach:\n${proxy}`;
+      io.out(io.json ? `${jsonLine({ text })}\n` : text);
     } else await showCommand(io, topic);
     return 0;
   },

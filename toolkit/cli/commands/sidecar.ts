@@ -194,6 +194,10 @@ function report(
   const { green, red } = styleOf(io);
   if (io.json) return io.out(`${jsonLine(fields)}\n`);
   if (fields.event === "ready") return io.out(`${green("ready")}  ${clean(text)}\n`);
-  const next = fields.event === "failed" ? "muon doctor" : "check the program's output";
+  const next = fields.event === "failed"
+    ? "muon doctor"
+    : fields.event === "unhealthy"
+    ? "check the program's output, and that it listens on $PORT or --server_address"
+    : "check the program's output";
   io.err(`${red(fields.event)}  ${clean(text)}\n${fields.code === 0 ? "" : `    → ${next}\n`}`);
 }

@@ -67,6 +67,9 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
       const from = Math.min(...spans.map(({ span }) => span.start));
       io.out(table(columns, rowsOf(spans, { ids, from }), { io }));
     }
+    if (spans.some(({ span }) => span.id === undefined)) {
+      io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");
+    }
     const texts = lines.map(({ line: { trace: _, ...line }, ...each }) =>
       textOf({ ...each, line: line as RecordedLine }, { io, ids })
     );
@@ -117,7 +120,7 @@ function rowsOf(
     const bad = span.status !== "ok";
     const detail = span.detail === undefined ? span.status : `${span.status}: ${span.detail}`;
     rows.push([
-      "  ".repeat(depth) + nameOf(span),
+      "  ".repeat(depth) + (span.kind === "client" ? `${each.record.name} calls ` : "") + nameOf(span),
       ids.get(node) ?? node.id,
       millis(span.start - from),
       millis(span.ms),

@@ -2,28 +2,27 @@
 import { interfaceName, serviceTypes } from "../../codegen/typescript.ts";
 import { CommandError, defineCommand } from "../command.ts";
 import { writeNote } from "../errors.ts";
-import { describeRecord } from "../nodes.ts";
+import { describedServices } from "../described_services.ts";
 import { OUT_FLAG, writeOutput } from "../output_file.ts";
-import { recordsNamed } from "../services.ts";
 
 export default defineCommand({
-  summary: "Writes the TypeScript types of running services, for callers without their source",
-  usage: "[SERVICE…]",
+  summary: "Writes the TypeScript types of services, for callers without their source",
+  usage: "[SERVICE|FILE…]",
   words: ["service"],
-  examples: ["types shop.orders", "types shop.orders shop.users --out shop.d.ts"],
+  examples: ["types shop.orders", "types orders.ts", "types shop.orders shop.users --out shop.d.ts"],
   details:
     'A caller writes  mesh.client<ShopOrders>("shop.orders").  Without a name it writes those of all services.',
   flags: OUT_FLAG,
   needs: "mesh",
   async run(io, line) {
-    const records = await recordsNamed(await line.registry(), line.words, io.signal);
-    const [first] = records;
+    const versions = await describedServices(io, line);
+    const described = [...new Map(versions.map((service) => [service.name, service])).values()];
+    const [first] = described;
     if (first === undefined) {
       throw new CommandError("No service is running, so there are no types to write", {
         next: "muon doctor",
       });
     }
-    const described = await Promise.all(records.map((record) => describeRecord(line, record, io.signal)));
     const parts = described.map(serviceTypes);
     for (const { name } of described.filter(({ describe }) => describe === null)) {
       writeNote(
@@ -32,10 +31,18 @@ export default defineCommand({
         `muon health ${name}`,
       );
     }
+    for (const { name, nodes, endpoints } of described) {
+      if (endpoints.length > 0 || nodes[0]?.metadata.sidecar === undefined) continue;
+      writeNote(
+        io,
+        `The methods of ${name} are not known`,
+        "start its sidecar with --sidecar_describe openapi.json",
+      );
+    }
     const usage = `//   mesh.client<${interfaceName(first.name)}>(${JSON.stringify(first.name)})\n`;
     await writeOutput(
       io,
-      `// Types of running services, written by muon types.\n${usage}\n${parts.join("\n")}`,
+      `// Types of services, written by muon types.\n${usage}\n${parts.join("\n")}`,
       line.flags.out,
     );
     return 0;

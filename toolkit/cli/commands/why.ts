@@ -26,7 +26,8 @@ export default defineCommand({
   words: ["service", "method"],
   examples: ["why shop.payments charge --from shop.orders", "why shop.payments charge"],
   flags: { from: { type: "string", help: "Ask the nodes of this service, which know how their calls went" } },
-  details: "Without --from it shows what this command itself knows: a caller that has made no calls.",
+  details: "Without --from it shows what this command itself knows: a caller that has made no calls.\n" +
+    "To see why calls fail, use muon trace.",
   needs: "mesh",
   async run(io, line) {
     const [service, method, extra] = line.words;
@@ -89,15 +90,18 @@ function textOf(
     ? `knows no node of ${service}`
     : `would call ${service} ${method} on ${parts.size} of ${known} ${known === 1 ? "node" : "nodes"}`;
   const width = Math.max(...nodes.map(({ version }) => version.length));
+  const idWidth = Math.max(...nodes.map(({ id }) => (ids.get(id) ?? id).length));
   const lines = nodes.map(({ id, version, leftOutBy, ejectedFor }) => {
     const share = parts.get(id);
-    const still = ejectedFor === undefined ? "" : `, for ${Math.ceil(ejectedFor / 1_000)} s more`;
+    const still = ejectedFor === undefined || leftOutBy !== "ejected"
+      ? ""
+      : `, for ${Math.ceil(ejectedFor / 1_000)} s more`;
     const fate = share === undefined
       ? style.yellow(clean(`left out: ${REASONS[leftOutBy] ?? `filter ${leftOutBy}`}${still}`))
       : EVEN.has(strategy)
       ? `gets ${Math.round(100 * share)}% of the calls`
       : `may be picked by ${clean(strategy)}`;
-    return `  ${clean(ids.get(id) ?? id)}  ${clean(version.padEnd(width))}  ${fate}`;
+    return `  ${clean(ids.get(id) ?? id).padEnd(idWidth)}  ${clean(version.padEnd(width))}  ${fate}`;
   });
   return `${[clean(`${caller} ${title}`), ...lines].join("\n")}\n`;
 }

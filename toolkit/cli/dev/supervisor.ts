@@ -9,7 +9,7 @@ import { randomUUID } from "node:crypto";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { BROKER_SERVICE } from "../../../command_line.ts";
-import type { Registry } from "../../../plugin.ts";
+import type { Clock, Registry } from "../../../plugin.ts";
 import { signalProcess } from "../../signal_process.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
 
@@ -30,12 +30,15 @@ export type DevEvent =
     readonly ms: number;
   }
   | { readonly event: "failed"; readonly file: string; readonly detail: string; readonly running: boolean }
+  | { readonly event: "stopped"; readonly file: string }
   | { readonly event: "ended"; readonly file: string; readonly detail: string };
 
 /** What processes are started with. */
 export interface SupervisorOptions {
   /** Where they register. */
   readonly registry: Registry;
+  /** Limits the time that they have for it. */
+  readonly clock: Clock;
   /** Ends the wait for them. */
   readonly signal: AbortSignal;
   /** Variables beside those of this process. */
@@ -72,22 +75,27 @@ export class Supervisor implements AsyncDisposable {
 
   /** Starts a file anew. The old process stops when the new one is registered, and goes on if that fails. */
   async replace(file: string): Promise<void> {
-    const { registry, signal, report } = this.#options;
+    const { registry, clock, signal, report } = this.#options;
     const started = performance.now();
     const id = randomUUID();
     const { child, ended } = this.#start(file, id);
     const waiting = new AbortController();
-    const timeout = AbortSignal.timeout(START_TIMEOUT);
+    const timeout = clock.after(START_TIMEOUT, () => waiting.abort());
     const failure = await Promise.race([
-      isRegistered(registry, { id, signal: AbortSignal.any([signal, timeout, waiting.signal]) }).then((
+      isRegistered(registry, { id, signal: AbortSignal.any([signal, waiting.signal]) }).then((
         found,
       ) =>
         found
           ? undefined
           : `it did not register in the ${registry.name} registry within ${START_TIMEOUT / 1_000} s`
       ),
-      ended,
-    ]).finally(() => waiting.abort());
+      ended.then((detail) =>
+        child.exitCode === 0 ? "it ended without starting a service; call await run(…)" : detail
+      ),
+    ]).finally(() => {
+      timeout.cancel();
+      waiting.abort();
+    });
     signal.throwIfAborted();
     const old = this.#current.get(file);
     if (failure !== undefined) {
@@ -111,7 +119,10 @@ export class Supervisor implements AsyncDisposable {
   /** Stops the process of a file. */
   stop(file: string): void {
     const child = this.#current.get(file);
-    if (child !== undefined) signalProcess(child, "SIGTERM");
+    if (child === undefined) return;
+    this.#current.delete(file);
+    signalProcess(child, "SIGTERM");
+    this.#options.report({ event: "stopped", file });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

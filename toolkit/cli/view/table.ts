@@ -54,8 +54,9 @@ export function table(
   }
   const lines = cells.map((row) => {
     const parts = row.map(({ text, ...cell }, at) => {
-      const shown = cut(text, widths[at]!);
-      const space = " ".repeat(widths[at]! - widthOf(shown));
+      // An error is never cut: its line gets longer.
+      const shown = "colour" in cell && cell.colour === "red" ? text : cut(text, widths[at]!);
+      const space = " ".repeat(Math.max(0, widths[at]! - widthOf(shown)));
       const painted = "colour" in cell ? style[cell.colour as keyof Style](shown) : shown;
       return columns[at]!.right === true ? space + painted : painted + space;
     });

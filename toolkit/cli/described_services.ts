@@ -1,0 +1,76 @@
+/**
+ * The services that `muon types` and `muon openapi` describe: running ones, or those of a source file.
+ *
+ * @module
+ */
+
+import { existsSync } from "node:fs";
+import type { CommandLine, Description } from "../../command_line.ts";
+import type { EndpointDescription, EndpointRecord } from "../../plugin.ts";
+import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
+import { describeFile } from "./describe_file.ts";
+import { type Described, describeRecord } from "./nodes.ts";
+import { allServices, findService } from "./services.ts";
+
+/**
+ * Whether a word names a source file instead of a service.
+ *
+ * @throws {CommandError} If it does, and the file is missing or a guest asks.
+ */
+export function namesFile(io: Pick<Io, "guest">, word: string): boolean {
+  if (!/[\\/]|\.[cm]?[jt]sx?$/.test(word)) return false;
+  if (io.guest !== undefined) throw wrongUse("Files cannot be run here", "name a service that is running");
+  if (!existsSync(word)) {
+    throw wrongUse(`There is no file ${word}`, "check the path, or name a service that is running");
+  }
+  return true;
+}
+
+/**
+ * Describes the services and files that a command names, or else all running services. Later versions come last.
+ *
+ * @throws {CommandError} If one is not there.
+ */
+export async function describedServices(
+  io: Io,
+  line: CommandLine<typeof COMMON_FLAGS>,
+): Promise<readonly Described[]> {
+  const { signal } = io;
+  const running = async (name?: string) => {
+    const registry = await line.registry();
+    const records = name === undefined
+      ? (await allServices(registry, signal)).flatMap((service) => service.records)
+      : await findService(registry, name, signal);
+    return await Promise.all(records.map((record) => describeRecord(line, record, signal)));
+  };
+  if (line.words.length === 0) return await running();
+  const described: Described[] = [];
+  for (const word of new Set(line.words)) {
+    described.push(...await (namesFile(io, word) ? servicesOfFile(word, signal) : running(word)));
+  }
+  return described;
+}
+
+async function servicesOfFile(file: string, signal: AbortSignal): Promise<readonly Described[]> {
+  const services = await describeFile<Omit<Description, "node">>(file, { flag: "--describe", signal });
+  return services.map((service) => ({
+    name: service.name,
+    version: service.version,
+    metadata: {},
+    nodes: [],
+    endpoints: service.endpoints.map(recordOf),
+    describe: { ...service, node: "" },
+  }));
+}
+
+function recordOf(
+  { name, member, kind = "unary", readOnly = false, http }: EndpointDescription,
+): EndpointRecord {
+  const metadata = { member, kind, stream: String(kind !== "unary"), readOnly: String(readOnly) };
+  return {
+    name,
+    request: null,
+    response: null,
+    metadata: http === undefined ? metadata : { ...metadata, http },
+  };
+}
