@@ -100,6 +100,11 @@ export function lacksEndpoint({ answered, status }: MuonError): boolean {
   return answered && (status === "not_found" || status === "unimplemented");
 }
 
+/** Whether a node is a plain web server, as of Go Micro's package `web`: its metadata names no protocol for calls. */
+export function isWebServer({ metadata }: Node): boolean {
+  return !["muon", "protocol", "server", "transport"].some((label) => label in metadata);
+}
+
 /** Asks nodes, 32 at a time, and returns the results in the order of the nodes. */
 export async function askEach<T>(places: readonly Place[], ask: (place: Place) => Promise<T>): Promise<T[]> {
   const results: T[] = [];

@@ -5,7 +5,7 @@
  */
 
 import { type CommandLine, type Description, MuonError } from "../../command_line.ts";
-import { askEach, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
+import { askEach, isWebServer, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 
 export { toNode };
@@ -72,9 +72,9 @@ export async function eachNode<T>(
 }
 
 /** Whether a node answered, if only that it has no `Debug`, as Go Micro's of some versions have none. */
-export function isAlive({ error }: NodeAnswer<unknown>): boolean {
-  return error === undefined ||
-    lacksEndpoint(error);
+export function isAlive({ node, error }: NodeAnswer<unknown>): boolean {
+  if (error === undefined || lacksEndpoint(error)) return true;
+  return isWebServer(node) && MuonError.from(error.cause ?? error).code === 404;
 }
 
 /** Why a node did not answer, in a few words. */

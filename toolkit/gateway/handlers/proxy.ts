@@ -5,6 +5,7 @@
  */
 
 import { type Logger, MuonError } from "../../../mod.ts";
+import { isWebServer } from "../../../os/nodes/places.ts";
 import type { Node } from "../../../plugin.ts";
 import { pathOfUrl, ROUTES_ONLY } from "../../../rest.ts";
 import type { Exposure } from "../../exposure.ts";
@@ -30,8 +31,6 @@ export interface ProxyOptions {
 const WHOLE = { name: "", request: null, response: null, metadata: {} };
 /** Nodes that a request without a body tries, if they cannot be reached. */
 const ATTEMPTS = 3;
-/** Metadata that marks a node of muon or Go Micro whose port serves calls. */
-const RPC_LABELS = ["muon", "protocol", "server", "transport"];
 
 /**
  * Passes `/shop/cart` on to the service `shop`: to its public port (the option `publicAddress`), or to a plain web server
@@ -97,7 +96,8 @@ function headersFor(
   return headers;
 }
 
-function urlOf({ address, metadata }: Node): string | undefined {
-  if (metadata.public !== undefined || RPC_LABELS.some((label) => label in metadata)) return metadata.public;
+function urlOf(node: Node): string | undefined {
+  const { address, metadata } = node;
+  if (metadata.public !== undefined || !isWebServer(node)) return metadata.public;
   return `${metadata.secure === "true" ? "https" : "http"}://${address}`;
 }

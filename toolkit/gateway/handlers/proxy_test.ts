@@ -11,7 +11,7 @@ import { connect as connectTls } from "node:tls";
 import { WebSocketServer } from "ws";
 import { connect, SILENT } from "../../../mod.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
-import { startMuon } from "../../../tests/support/command.ts";
+import { runMuon, startMuon } from "../../../tests/support/command.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 const stack = new AsyncDisposableStack();
@@ -26,7 +26,8 @@ before(async () => {
     if (url === "/slow") seen.emit("slow", response);
     else if (url === "/echo") {
       response.end(JSON.stringify({ ...headers, body: (await request.toArray()).join("") }));
-    } else response.end(`${url} for ${headers["x-forwarded-for"]}`);
+    } else if (request.method === "POST") response.writeHead(404).end();
+    else response.end(`${url} for ${headers["x-forwarded-for"]}`);
   });
   const sockets = new WebSocketServer({ noServer: true });
   server.on("upgrade", (request, socket, head) => {
@@ -223,4 +224,9 @@ test("a streamed response of known length ends", async () => {
   await once(client, "data");
   response.end("b");
   await once(client, "end");
+});
+
+test("a 404 is healthy for a web server, but not for a port for calls", async () => {
+  assert.match(await runMuon("health one --timeout 30s", { code: memory }), / ok /);
+  assert.match(await runMuon("health calls --timeout 30s", { code: memory }), /exit 1/);
 });
