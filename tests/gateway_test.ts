@@ -1,12 +1,14 @@
 /** `muon api` as a process of its own: what strangers cannot reach, and calls while a service is replaced. */
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, Method, Service, SILENT, system } from "../mod.ts";
 import { currentRuntime } from "../tools/runtimes.ts";
+import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "./fixtures/tls.ts";
+import { startMuon } from "./support/command.ts";
 import { type Spawned, spawnOn } from "./processes.ts";
 
 const Id = z.object({ id: z.string() });
@@ -169,4 +171,23 @@ test("a gateway that stops finishes its calls", async () => {
   released.resolve();
   assert.equal((await slow).status, 204);
   assert.equal(await stopped, 130);
+});
+
+test("with --tls_client_ca_file, only clients with a certificate get a response", async () => {
+  await using stack = new AsyncDisposableStack();
+  const folder = stack.adopt(
+    await mkdtemp(join(tmpdir(), "muon-pem-")),
+    (path) => rm(path, { recursive: true }),
+  );
+  let line = "api --api_address :0";
+  for (const [name, text] of Object.entries({ cert: SERVER_CERT, key: SERVER_KEY, client_ca: CA_CERT })) {
+    await writeFile(join(folder, name), text);
+    line += ` --tls_${name}_file '${join(folder, name)}'`;
+  }
+  const muon = stack.use(startMuon(line, { code: { registryAddress, broker: "memory" } }));
+  const order = `${await muon.printed(/https:\S+/)}/orders/7`;
+  const { platform } = await system();
+  const response = await platform.fetchWith!({ ca: CA_CERT, cert: CLIENT_CERT, key: CLIENT_KEY })(order);
+  assert.equal(await response.text(), '"7"');
+  await assert.rejects(platform.fetchWith!({ ca: CA_CERT })(order));
 });

@@ -78,6 +78,15 @@ export function methodPatterns(
   };
 }
 
+/** Whether one pattern, with or without `!`, names a service or a method in the records. If not, it may have a typo. */
+export function matchesAny(pattern: string, records: readonly ServiceRecord[]): boolean {
+  const decide = methodPatterns(pattern, "--expose");
+  return records.some((record) =>
+    matcher(pattern.replace(/^!/, "")).test(record.name) ||
+    record.endpoints.some((endpoint) => decide(record, endpoint) !== undefined)
+  );
+}
+
 function matcher(pattern: string): RegExp {
   return new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`);
 }

@@ -210,6 +210,7 @@ describe("in Discord", () => {
     assert.deepEqual(server.connections, ["/", "/resume", "/"].map((path) => `${path}?v=10&encoding=json`));
     server.close(4014);
     await ended;
+    assertGolden("real/discord_log", `${logged.join("\n")}\n`);
   });
 });
 

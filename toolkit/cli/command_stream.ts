@@ -7,15 +7,20 @@
 import type { Clock } from "../../plugin.ts";
 import { type BareAnswer, LIMITS, utf8 } from "../../rest.ts";
 import type { Io } from "./command.ts";
+import { type Failure, writeFailure } from "./errors.ts";
 import { type CommandOutput, KEEP_ALIVE, OUTPUT_TYPE } from "./proxy.ts";
 
 /** Bytes of output that may wait for a slow client. Beyond that, the command is ended. */
 const MAX_BUFFERED = 4 * LIMITS.maxMessage;
-const OVERFLOW =
-  "error  The output comes faster than it is read\n    → write it to a file, or ask for less with --first\n";
+const OVERFLOW: Failure = {
+  detail: "The output comes faster than it is read",
+  next: "write it to a file, or ask for less with --first",
+  status: "resource_exhausted",
+  exitCode: 1,
+};
 
 /** How a client wants its output. */
-interface Client extends Pick<Io, "terminal" | "colour" | "input"> {
+interface Client extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
   readonly clock: Clock;
   /** Columns, as the client sent them. */
   readonly width: unknown;
@@ -38,8 +43,10 @@ export function streamCommand(
   const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
     const send = (output: CommandOutput) => {
       if (signal.aborted) return;
-      const isFull = controller.desiredSize! <= 0;
-      const sent = isFull ? { err: OVERFLOW, code: 1 } : output;
+      let sent = output;
+      if (controller.desiredSize! <= 0) {
+        writeFailure({ ...io, err: (err) => sent = { err, code: 1 } }, OVERFLOW);
+      }
       controller.enqueue(utf8(`${JSON.stringify(sent)}\n`));
       if (sent.code === undefined) return;
       controller.close();
@@ -52,7 +59,6 @@ export function streamCommand(
     const io: Io = {
       out: (out) => send({ out }),
       err: (err) => send({ err }),
-      json: false,
       ...client,
       width: typeof width === "number" && width >= 20 ? width : Infinity,
       signal,

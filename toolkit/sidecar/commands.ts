@@ -20,6 +20,7 @@ export async function serveCommand(request: Request, guest: Guest): Promise<Bare
   return streamCommand(request, {
     clock: guest.line.system.clock,
     width,
+    json: args.includes("--json"),
     terminal: terminal === true,
     colour: colour === true,
     async *input() {

@@ -21,7 +21,14 @@ import { fields } from "./stats.ts";
 export function runInConsole(line: CommandLine, request: Request, asked: unknown): Response {
   const { text, width, confirmed } = fields(asked);
   if (typeof text !== "string") throw new MuonError("invalid_argument", "text must be a command");
-  const client = { clock: line.system.clock, width, terminal: true, colour: false, input: noStdin };
+  const client = {
+    clock: line.system.clock,
+    width,
+    json: false,
+    terminal: true,
+    colour: false,
+    input: noStdin,
+  };
   const { body, headers } = streamCommand(request, client, (io, send) =>
     new Bot({
       line,

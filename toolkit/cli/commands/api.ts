@@ -2,7 +2,7 @@
 import { type CommandLine, isLoopback, parseAddress } from "../../../command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { exposureOf } from "../../exposure.ts";
+import { exposureOf, matchesAny } from "../../exposure.ts";
 import { authorizeBy } from "../../gateway/authorize.ts";
 import { createGateway, type Gateway } from "../../gateway/gateway.ts";
 import type { GatewayHandler } from "../../gateway/handler.ts";
@@ -15,6 +15,7 @@ import type { Routes } from "../../gateway/routes.ts";
 import { parseOrigin } from "../../../rest.ts";
 import { serveGuarded } from "../../guard.ts";
 import { checked, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
+import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
@@ -138,6 +139,10 @@ export default defineCommand({
         : { answer: (request, peer) => gateway.answer(request, peer) }),
       sockets: gateway,
     });
+    const unmatched = listOf(flags.expose).filter((pattern) => !matchesAny(pattern, gateway.catalog.records));
+    for (const pattern of unmatched) {
+      writeNote(io, `--expose ${pattern} matches nothing that is running now`, "muon list");
+    }
     io.endWithin?.(DRAIN + 1_000);
     report(io, { url: server.url, gateway });
     await interrupted(io).catch(() => {});
@@ -225,8 +230,9 @@ interface Line {
 }
 
 /** One line for each route, and one for each service whose methods are served by their names. */
-function linesOf({ methods }: Routes): readonly Line[] {
-  const routed = methods.flatMap(({ route, service, member, streams }): readonly Line[] =>
+function linesOf({ methods, conflicts }: Routes): readonly Line[] {
+  const served = methods.filter((method) => !conflicts.some(({ second }) => second === method));
+  const routed = served.flatMap(({ route, service, member, streams }): readonly Line[] =>
     route === undefined
       ? []
       : [{ method: route.method, path: route.path, service, methods: [member], stream: streams, by: "" }]
