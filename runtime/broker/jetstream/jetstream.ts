@@ -29,7 +29,7 @@ import { checkSubscribe, STORED_RETRY } from "../delivery_policy.ts";
 import { DISK_RETENTION, RETENTION_FLAG } from "../retention.ts";
 import { checkSize, checkSubject } from "../nats/message.ts";
 import { JetStreamDeadLetters } from "./dead_letters.ts";
-import { readStream } from "./read.ts";
+import { readStream, timeOf } from "./read.ts";
 import { encodeStored, readStored } from "./stored_message.ts";
 import { type JetStream, openJetStream, Streams } from "./streams.ts";
 import { JetStreamSubscription } from "./subscription.ts";
@@ -153,7 +153,7 @@ class Stored implements JetStreamBroker {
     for await (const stored of readStream(this.#jetstream, stream, { ...options, subject: topic })) {
       const position = `${stored.seq}`;
       const { message } = readStored(stored, `${stream}:${position}`);
-      yield { position, time: stored.time.getTime(), message };
+      yield { position, time: timeOf(stored), message };
     }
   }
 

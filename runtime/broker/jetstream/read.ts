@@ -39,6 +39,14 @@ export async function* readStream(
   }
 }
 
+/**
+ * Returns when a message was stored, in ms since the epoch. The package's own `time` comes from a float, and may be
+ * rounded up: reading from that time would skip the message.
+ */
+export function timeOf({ timestampNanos }: Pick<JsMsg, "timestampNanos">): number {
+  return Number(timestampNanos / 1_000_000n);
+}
+
 /** Where a consumer starts. */
 export function startOf(
   from: ReadFrom = "new",
