@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { connect, type Context, createService, type Mesh, Method, Service, SILENT, system } from "../mod.ts";
 import { kv, lock } from "../os/mod.ts";
-import { RedisLink } from "../runtime/util/redis.ts";
+import { RedisLink } from "../runtime/engine/redis.ts";
 import { without } from "../tools/programs.ts";
 import { currentRuntime } from "../tools/runtimes.ts";
 import { startServer } from "../tools/servers/server.ts";

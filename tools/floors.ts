@@ -10,7 +10,7 @@
  * | 3 | `decorators/`, `deprecated/` |
  * | 2 | `runtime/service`, `runtime/server`, `runtime/client`, `runtime/config`, `runtime/protobuf` |
  * | 1 | `runtime/registry`, `selector`, `transport`, `broker`, `codec`, `plugin`: the concepts |
- * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2` |
+ * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2`, `runtime/engine` |
  * | leaf | `adapters/`: imported only by `preset.ts`, and `adapters/workers/` by `edge.ts` |
  *
  * @module
@@ -26,7 +26,7 @@ export interface Place {
 
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
 const COMPOSITION = new Set(["service", "server", "client", "config", "rest", "protobuf"]);
-const SHARED = new Set(["model", "system", "util", "http2"]);
+const SHARED = new Set(["model", "system", "util", "http2", "engine"]);
 const ENTRIES = new Set([
   "mod.ts",
   "preset.ts",

@@ -5,7 +5,7 @@
  */
 import process from "node:process";
 import { system } from "../../mod.ts";
-import { SqliteKv } from "../../os/kv/sqlite.ts";
+import { SqliteKv } from "../../os/kv/drivers/sqlite.ts";
 import { measure, settings } from "../load.ts";
 
 const { calls, directory } = settings();

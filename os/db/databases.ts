@@ -20,9 +20,9 @@ export const KIND: StoreKind = {
   kind: "db",
   methods: [...KV_METHODS, ...DB_METHODS],
   builtIn: {
-    memory: () => import("../kv/memory.ts").then(asDb),
-    sqlite: () => import("../kv/sqlite.ts").then(asDb),
-    postgres: () => import("../kv/postgres.ts").then(asDb),
+    memory: () => import("../kv/drivers/memory.ts").then(asDb),
+    sqlite: () => import("../kv/drivers/sqlite.ts").then(asDb),
+    postgres: () => import("../kv/drivers/postgres.ts").then(asDb),
     muon: () => import("./service.ts"),
   },
 };

@@ -6,7 +6,7 @@
 
 import type { SqlDatabase } from "../../runtime/system/database.ts";
 import type { KvEntry } from "../kv/kv.ts";
-import { ALIVE } from "../kv/sqlite_table.ts";
+import { ALIVE } from "../kv/drivers/sqlite_table.ts";
 import type { DbFilter, DbQuery } from "./db.ts";
 import { columnsOf, type Dialect, inTable, searchSql } from "./sql_search.ts";
 

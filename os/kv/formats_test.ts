@@ -8,7 +8,7 @@ import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { auth, config, configStore, event, kv, lock, router } from "../mod.ts";
-import { KvMemory, MemoryKv } from "./memory.ts";
+import { KvMemory, MemoryKv } from "./drivers/memory.ts";
 import { stores } from "./stores.ts";
 
 const NEWER = /later version of muon, in format 2/;

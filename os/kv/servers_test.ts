@@ -13,7 +13,7 @@ import { sharedServers, testStore, withStore } from "../../tests/support/stores.
 import { without } from "../../tools/programs.ts";
 import { searchSql } from "../db/sql_search.ts";
 import { table } from "../mod.ts";
-import { DIALECT } from "./postgres_sql.ts";
+import { DIALECT } from "./drivers/postgres_sql.ts";
 
 const { serverOf, suiteOf } = sharedServers();
 

@@ -9,7 +9,7 @@ import { createJetStreamBroker } from "../../runtime/broker/jetstream/jetstream.
 import { openJetStream } from "../../runtime/broker/jetstream/streams.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { SILENT } from "../../runtime/system/log.ts";
-import { connectNats } from "../../runtime/util/nats.ts";
+import { connectNats } from "../../runtime/engine/nats.ts";
 import type { BrokerHarness } from "../../testing/conformance/broker.ts";
 
 /** Connects brokers to a NATS server. Disposing them deletes all its streams. */

@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../model/errors.ts";
 import type { Clock } from "../../system/clock.ts";
-import type { Nats } from "../../util/nats.ts";
+import type { Nats } from "../../engine/nats.ts";
 import type { DeadLetter, DeadLetters } from "../broker.ts";
 import { readStream } from "./read.ts";
 import { encodeStored, readStored } from "./stored_message.ts";

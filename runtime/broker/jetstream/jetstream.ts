@@ -10,7 +10,7 @@ import { definePlugin } from "../../plugin/plugin.ts";
 import { sleep } from "../../system/clock.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
-import { connectNats, type Nats } from "../../util/nats.ts";
+import { connectNats, type Nats } from "../../engine/nats.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import type {
   Broker,

@@ -7,7 +7,7 @@ import { serverOrSkip } from "../../../tests/support/server.ts";
 import { sleep } from "../../system/clock.ts";
 import { SILENT } from "../../system/log.ts";
 import { text } from "../../util/bytes.ts";
-import { connectNats, type Nats } from "../../util/nats.ts";
+import { connectNats, type Nats } from "../../engine/nats.ts";
 import type { Delivery } from "../broker.ts";
 import { createJetStreamBroker, type JetStreamBroker } from "./jetstream.ts";
 import { type JetStream, nameOf, openJetStream } from "./streams.ts";

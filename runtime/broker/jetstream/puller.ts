@@ -7,7 +7,7 @@
 import type { Msg, Subscription } from "@nats-io/transport-node";
 import type { Clock, Timer } from "../../system/clock.ts";
 import { utf8 } from "../../util/bytes.ts";
-import type { Nats } from "../../util/nats.ts";
+import type { Nats } from "../../engine/nats.ts";
 import { NANOS } from "./streams.ts";
 
 /** How long a request waits on the server, in ms. */

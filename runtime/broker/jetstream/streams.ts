@@ -9,7 +9,7 @@ import { isError, messageOf } from "../../model/errors.ts";
 import { loadPackage, rethrow } from "../../system/packages.ts";
 import { StartError } from "../../system/start_error.ts";
 import { utf8 } from "../../util/bytes.ts";
-import { type Nats } from "../../util/nats.ts";
+import { type Nats } from "../../engine/nats.ts";
 import { checkFormat, markerIn } from "../../model/stored_format.ts";
 
 /** Nanoseconds in a millisecond: JetStream counts in nanoseconds. */

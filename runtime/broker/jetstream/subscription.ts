@@ -11,7 +11,7 @@ import { sleep, type Timer } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { utf8 } from "../../util/bytes.ts";
-import type { Nats } from "../../util/nats.ts";
+import type { Nats } from "../../engine/nats.ts";
 import type { Delivery, DeliveryResult, RetryPolicy, SubscribeOptions, Subscription } from "../broker.ts";
 import { Consumer, type Reserved } from "../consumer.ts";
 import type { JetStreamDeadLetters } from "./dead_letters.ts";

@@ -3,7 +3,7 @@ import { type BrokerHarness, testBroker } from "../../../testing/conformance/bro
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { sleep } from "../../system/clock.ts";
 import { SILENT } from "../../system/log.ts";
-import { connectNats } from "../../util/nats.ts";
+import { connectNats } from "../../engine/nats.ts";
 import { createNatsBroker } from "./nats.ts";
 
 const system = await machine();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { RedisScript } from "../../util/redis.ts";
+import type { RedisScript } from "../../engine/redis.ts";
 
 /** Keys of a queue, in the order that the scripts expect. */
 const QUEUE_KEYS = 5;

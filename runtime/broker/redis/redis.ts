@@ -13,7 +13,7 @@ import { uuid } from "../../system/entropy.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
 import { untilAborted } from "../../util/async.ts";
-import { RedisLink } from "../../util/redis.ts";
+import { RedisLink } from "../../engine/redis.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import type {
   Broker,

@@ -20,7 +20,7 @@
  * @module
  */
 
-import type { RedisScript } from "../../util/redis.ts";
+import type { RedisScript } from "../../engine/redis.ts";
 import { QUEUE_SCRIPTS } from "./queue_scripts.ts";
 
 /** The scripts by name. */

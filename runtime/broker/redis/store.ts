@@ -6,7 +6,7 @@
 
 import type { Redis } from "ioredis";
 import { plainBytes, text } from "../../util/bytes.ts";
-import { argumentOf, type RedisLink } from "../../util/redis.ts";
+import { argumentOf, type RedisLink } from "../../engine/redis.ts";
 import type { DeadLetter, Message, StoredMessage } from "../broker.ts";
 
 /** How long an event stays reserved for a member that does not renew it, in ms. */

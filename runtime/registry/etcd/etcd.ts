@@ -12,7 +12,7 @@ import { type Clock, sleep } from "../../system/clock.ts";
 import { fetchOf } from "../../system/fetch.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { looseText, utf8 } from "../../util/bytes.ts";
-import { encodeRange, EtcdClient, type EtcdOptions, type EtcdPair } from "../../util/etcd.ts";
+import { encodeRange, EtcdClient, type EtcdOptions, type EtcdPair } from "../../engine/etcd.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 

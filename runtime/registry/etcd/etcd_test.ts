@@ -9,7 +9,7 @@ import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { lineLogger } from "../../system/log.ts";
-import { EtcdClient } from "../../util/etcd.ts";
+import { EtcdClient } from "../../engine/etcd.ts";
 import type { RegistryEvent } from "../registry.ts";
 import { createEtcdRegistry } from "./etcd.ts";
 

@@ -11,7 +11,7 @@ import { definePlugin } from "../../plugin/plugin.ts";
 import { type Clock, sleep } from "../../system/clock.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { text } from "../../util/bytes.ts";
-import { connectNats, type Nats } from "../../util/nats.ts";
+import { connectNats, type Nats } from "../../engine/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { byNode, keyOf } from "../registration.ts";

@@ -4,7 +4,7 @@ import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { sleep } from "../../system/clock.ts";
 import { SILENT } from "../../system/log.ts";
-import { connectNats } from "../../util/nats.ts";
+import { connectNats } from "../../engine/nats.ts";
 import { createNatsRegistry } from "./nats.ts";
 
 const { clock } = await machine();

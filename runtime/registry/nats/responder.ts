@@ -8,7 +8,7 @@ import type { Msg, Subscription } from "@nats-io/transport-node";
 import { sameRecord, type ServiceRecord } from "../../model/record.ts";
 import { mergeRecords } from "../../model/record_set.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
-import type { Nats } from "../../util/nats.ts";
+import type { Nats } from "../../engine/nats.ts";
 import { utf8 } from "../../util/bytes.ts";
 import { byNode, keyOf } from "../registration.ts";
 import { CHANGES, decodeResult, encodeResult, QUERY } from "./messages.ts";

@@ -8,7 +8,7 @@ import type { Msg, Subscription } from "@nats-io/transport-node";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { untilAborted } from "../../util/async.ts";
 import { text, utf8 } from "../../util/bytes.ts";
-import { connectNats, type Nats } from "../../util/nats.ts";
+import { connectNats, type Nats } from "../../engine/nats.ts";
 import type { TransportContext } from "../requests/requests.ts";
 import type { TransportSocket } from "../sockets/socket_transport.ts";
 import { transportOverSockets } from "../sockets/sockets.ts";

@@ -5,11 +5,11 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import { fetchOf } from "../../runtime/system/fetch.ts";
-import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
-import { EtcdClient, type EtcdOptions } from "../../runtime/util/etcd.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { fetchOf } from "../../../runtime/system/fetch.ts";
+import { fromBase64, text, toBase64, utf8 } from "../../../runtime/util/bytes.ts";
+import { EtcdClient, type EtcdOptions } from "../../../runtime/engine/etcd.ts";
 import {
   byUtf8,
   type Kv,
@@ -19,8 +19,8 @@ import {
   type KvOptions,
   type KvStep,
   LAST,
-} from "./kv.ts";
-import { Watches, type WatchSession } from "./watches.ts";
+} from "../kv.ts";
+import { Watches, type WatchSession } from "../watches.ts";
 
 /** Before each key, so that muon's entries are apart from others. */
 const PREFIX = "muon/";

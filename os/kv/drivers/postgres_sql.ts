@@ -4,8 +4,8 @@
  * @module
  */
 
-import { rankOf } from "../db/memory_search.ts";
-import type { Dialect } from "../db/sql_search.ts";
+import { rankOf } from "../../db/memory_search.ts";
+import type { Dialect } from "../../db/sql_search.ts";
 
 /** Version of the tables and functions. */
 export const VERSION = 1;

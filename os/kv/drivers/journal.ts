@@ -8,10 +8,10 @@
  * @module
  */
 
-import { concat, text, utf8 } from "../../runtime/util/bytes.ts";
-import { LAYOUT_MARKER } from "./formats.ts";
-import type { KvAbilities, KvOptions } from "./kv.ts";
-import { type Backend, type Swap, type Versioned, withRevision } from "./versioned.ts";
+import { concat, text, utf8 } from "../../../runtime/util/bytes.ts";
+import { LAYOUT_MARKER } from "../formats.ts";
+import type { KvAbilities, KvOptions } from "../kv.ts";
+import { type Backend, type Swap, type Versioned, withRevision } from "../versioned.ts";
 
 const JOURNAL = "muon.journal";
 const STEPS = 64;

@@ -5,11 +5,11 @@
  */
 
 import type { Redis } from "ioredis";
-import { isError, MuonError } from "../../runtime/model/errors.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { plainBytes, utf8 } from "../../runtime/util/bytes.ts";
-import { argumentOf, bufferOf, RedisLink } from "../../runtime/util/redis.ts";
+import { isError, MuonError } from "../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
+import { argumentOf, bufferOf, RedisLink } from "../../../runtime/engine/redis.ts";
 import {
   bucketOf,
   byUtf8,
@@ -19,9 +19,9 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
-} from "./kv.ts";
+} from "../kv.ts";
 import { CHANNEL, KEYS, SCRIPTS, TAG } from "./redis_scripts.ts";
-import { Watches, type WatchSession } from "./watches.ts";
+import { Watches, type WatchSession } from "../watches.ts";
 
 const PAGE = 256;
 /** How often a watch looks for changes if none is announced, in ms. */

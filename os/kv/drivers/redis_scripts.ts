@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { RedisScript } from "../../runtime/util/redis.ts";
+import type { RedisScript } from "../../../runtime/engine/redis.ts";
 
 /** All keys have the same hash tag, so that a cluster keeps them on one node. */
 export const TAG = "{muon.kv}";

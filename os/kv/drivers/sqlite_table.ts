@@ -4,8 +4,8 @@
  * @module
  */
 
-import { createTables, type SqlDatabase, type SqlStatement } from "../../runtime/system/database.ts";
-import { type KvChange, type KvEntry, type KvStep, LAST, nextRevision } from "./kv.ts";
+import { createTables, type SqlDatabase, type SqlStatement } from "../../../runtime/system/database.ts";
+import { type KvChange, type KvEntry, type KvStep, LAST, nextRevision } from "../kv.ts";
 
 /** Version of the tables, stored in the file's `user_version`. */
 const VERSION = 1;

@@ -5,12 +5,19 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import { fetchOf } from "../../runtime/system/fetch.ts";
-import type { DialTlsOptions, System } from "../../runtime/system/platform.ts";
-import { fromBase64, toBase64 } from "../../runtime/util/bytes.ts";
-import { type Backend, escapeKey, type Swap, unescapeKey, type Versioned, VersionedKv } from "./versioned.ts";
+import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { fetchOf } from "../../../runtime/system/fetch.ts";
+import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
+import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
+import {
+  type Backend,
+  escapeKey,
+  type Swap,
+  unescapeKey,
+  type Versioned,
+  VersionedKv,
+} from "../versioned.ts";
 
 const PREFIX = "muon/";
 /** How long a request may take, and how long a blocking query waits in addition, in ms. */

@@ -6,7 +6,7 @@
 
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
-import { fromBase64, text, toBase64, utf8 } from "./bytes.ts";
+import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 
 /** Where a server is that runs on the same machine with its default settings. */
 const DEFAULT_SERVER = "127.0.0.1:2379";

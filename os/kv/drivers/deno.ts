@@ -4,13 +4,13 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import type { DenoKvEntry, DenoKvKey, DenoKvStore } from "../../runtime/system/kv_store.ts";
-import { concat } from "../../runtime/util/bytes.ts";
-import { bucketOf, nextRevision } from "./kv.ts";
-import { type Backend, HEADER, type Swap, type Versioned, VersionedKv } from "./versioned.ts";
+import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import type { DenoKvEntry, DenoKvKey, DenoKvStore } from "../../../runtime/system/kv_store.ts";
+import { concat } from "../../../runtime/util/bytes.ts";
+import { bucketOf, nextRevision } from "../kv.ts";
+import { type Backend, HEADER, type Swap, type Versioned, VersionedKv } from "../versioned.ts";
 
 const ROOT = "muon.kv";
 /** Has the last version. A versionstamp of Deno KV is too long for a number. */

@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { openSqlite } from "../../adapters/node/sqlite.ts";
-import { manualWall } from "../../tests/support/stores.ts";
+import { openSqlite } from "../../../adapters/node/sqlite.ts";
+import { manualWall } from "../../../tests/support/stores.ts";
 import { SqliteKv } from "./sqlite.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-kv-"));

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { FairLoop } from "../../runtime/broker/fair_loop.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import type { Timer } from "../../runtime/system/clock.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import { plainBytes } from "../../runtime/util/bytes.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
-import { sharedBy } from "../../runtime/util/shared.ts";
-import type { Db, DbFilter, DbQuery } from "../db/db.ts";
-import { search } from "../db/memory_search.ts";
+import { FairLoop } from "../../../runtime/broker/fair_loop.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Timer } from "../../../runtime/system/clock.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import { plainBytes } from "../../../runtime/util/bytes.ts";
+import { PushIterator } from "../../../runtime/util/push_iterator.ts";
+import { sharedBy } from "../../../runtime/util/shared.ts";
+import type { Db, DbFilter, DbQuery } from "../../db/db.ts";
+import { search } from "../../db/memory_search.ts";
 import {
   byUtf8,
   type KvChange,
@@ -21,7 +21,7 @@ import {
   type KvOptions,
   type KvStep,
   nextRevision,
-} from "./kv.ts";
+} from "../kv.ts";
 
 interface Kept {
   readonly entry: KvEntry;

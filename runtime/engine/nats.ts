@@ -12,7 +12,7 @@ import type { Logger } from "../system/log.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
 import { StartError } from "../system/start_error.ts";
-import { sharedBy } from "./shared.ts";
+import { sharedBy } from "../util/shared.ts";
 
 /** What muon uses of the package. */
 interface Library {

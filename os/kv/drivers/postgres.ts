@@ -4,12 +4,12 @@
  * @module
  */
 
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import { plainBytes, toBase64 } from "../../runtime/util/bytes.ts";
-import type { Db, DbFilter, DbQuery } from "../db/db.ts";
-import { columnsOf, inTable, searchSql } from "../db/sql_search.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
+import type { Db, DbFilter, DbQuery } from "../../db/db.ts";
+import { columnsOf, inTable, searchSql } from "../../db/sql_search.ts";
 import {
   bucketOf,
   byUtf8,
@@ -20,10 +20,10 @@ import {
   type KvOptions,
   type KvStep,
   LAST,
-} from "./kv.ts";
+} from "../kv.ts";
 import { PostgresLink } from "./postgres_link.ts";
 import { ALIVE, CHANGES, DIALECT, REMEMBERED, SCHEMA_LOCK } from "./postgres_sql.ts";
-import { Watches, type WatchSession } from "./watches.ts";
+import { Watches, type WatchSession } from "../watches.ts";
 
 const PAGE = 256;
 /** How often a watch looks for changes if none is announced, in ms. */

@@ -5,15 +5,15 @@
  */
 
 import type { Options, Sql } from "postgres";
-import { messageOf, MuonError, type Status } from "../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import { redact } from "../../runtime/system/log.ts";
-import type { DialTlsOptions } from "../../runtime/system/platform.ts";
-import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
-import type { KvOptions } from "./kv.ts";
+import { messageOf, MuonError, type Status } from "../../../runtime/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { redact } from "../../../runtime/system/log.ts";
+import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
+import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import type { KvOptions } from "../kv.ts";
 import { CHANNEL, SCHEMA, VERSION } from "./postgres_sql.ts";
-import { checkFormat } from "../../runtime/model/stored_format.ts";
+import { checkFormat } from "../../../runtime/model/stored_format.ts";
 
 /** What muon uses of the package. */
 interface Library {

@@ -4,18 +4,18 @@
  * @module
  */
 
-import { FairLoop } from "../../runtime/broker/fair_loop.ts";
-import { fileError, type FileKind, replacedError, Writer } from "../../runtime/broker/sqlite/writer.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import { sleep } from "../../runtime/system/clock.ts";
-import { type SqlDatabase, sqlFailure } from "../../runtime/system/database.ts";
-import type { System } from "../../runtime/system/platform.ts";
-import type { Db, DbFilter, DbQuery } from "../db/db.ts";
-import { SqliteSearch } from "../db/sqlite_search.ts";
-import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "./kv.ts";
+import { FairLoop } from "../../../runtime/broker/fair_loop.ts";
+import { fileError, type FileKind, replacedError, Writer } from "../../../runtime/broker/sqlite/writer.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { sleep } from "../../../runtime/system/clock.ts";
+import { type SqlDatabase, sqlFailure } from "../../../runtime/system/database.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import type { Db, DbFilter, DbQuery } from "../../db/db.ts";
+import { SqliteSearch } from "../../db/sqlite_search.ts";
+import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../kv.ts";
 import { KvTable } from "./sqlite_table.ts";
-import { Watches, type WatchSession } from "./watches.ts";
+import { Watches, type WatchSession } from "../watches.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPENING = 5_000;

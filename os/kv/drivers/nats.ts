@@ -7,14 +7,14 @@
 
 import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
 import type { Msg } from "@nats-io/transport-node";
-import { MuonError } from "../../runtime/model/errors.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
-import { plainBytes } from "../../runtime/util/bytes.ts";
-import { connectNats, isNatsDown, type Nats } from "../../runtime/util/nats.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
+import { plainBytes } from "../../../runtime/util/bytes.ts";
+import { connectNats, isNatsDown, type Nats } from "../../../runtime/engine/nats.ts";
 import { Journal } from "./journal.ts";
-import { bucketOf, type KvAbilities } from "./kv.ts";
+import { bucketOf, type KvAbilities } from "../kv.ts";
 import {
   type Backend,
   escapeKey,
@@ -23,7 +23,7 @@ import {
   unescapeKey,
   type Versioned,
   VersionedKv,
-} from "./versioned.ts";
+} from "../versioned.ts";
 
 const BUCKET = "muon";
 const OUTBOX = `${escapeKey("muon.outbox")}.`;

@@ -1,11 +1,11 @@
 /** Writers that stop in the middle of a commit. servers_test.ts runs the conformance suites on NATS. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { VirtualClock } from "../../testing/virtual_clock.ts";
+import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { Journal } from "./journal.ts";
-import type { Kv } from "./kv.ts";
-import { type Versioned, VersionedKv } from "./versioned.ts";
+import type { Kv } from "../kv.ts";
+import { type Versioned, VersionedKv } from "../versioned.ts";
 
 /** Returns a function that connects to one backend in memory. It awaits `beforeSwap` before each write. */
 function backend(): (beforeSwap?: () => unknown) => Kv {
