@@ -5,7 +5,7 @@
  */
 
 import type { Receipt } from "../model/call.ts";
-import { textOf } from "../model/errors.ts";
+import { MuonError, textOf } from "../model/errors.ts";
 import type { ReadFrom, ReadOptions } from "../model/event.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Protocol } from "../system/host.ts";
@@ -70,6 +70,52 @@ export function verdictOf(returned: unknown): Exclude<DeliveryResult, void> | un
   };
 }
 
+/**
+ * The broker will never accept this message, for example because it is too large. A full server fails with the same
+ * status, but may accept the message later.
+ */
+export class RefusedMessage extends MuonError {
+  /** @param detail What is wrong with the message, and what to do. */
+  constructor(detail: string, options: { readonly cause?: unknown } = {}) {
+    super("resource_exhausted", detail, { ...options, id: "muon.broker", notProcessed: true });
+  }
+}
+
+/** Options of {@link Broker.publish}. */
+export interface PublishMessageOptions {
+  /** Ends the wait. The broker may still accept the message. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * When to publish the message, in ms since the epoch. Needs `can.schedule`. It replaces a message of the topic with the
+   * same id that is not due yet. @default {now}
+   */
+  readonly at?: number | undefined;
+}
+
+/** The backlog of a queue. */
+export interface QueueState {
+  /** Its topic. */
+  readonly topic: string;
+  /** Its name. */
+  readonly queue: string;
+  /** Number of subscriptions that receive from it now. */
+  readonly members: number;
+  /** Number of messages that are not handled yet, including those that a handler has now. */
+  readonly waiting: number;
+  /** When the oldest of them was published, in ms since the epoch. `undefined`: none waits. */
+  readonly oldest: number | undefined;
+}
+
+/** The messages of a topic that are kept for later. */
+export interface ScheduledState {
+  /** The topic. */
+  readonly topic: string;
+  /** Number of messages. */
+  readonly count: number;
+  /** When the first is due, in ms since the epoch. */
+  readonly next: number;
+}
+
 /** Options of {@link Broker.subscribe}. A broker rejects options that it does not support. */
 export interface SubscribeOptions {
   /**
@@ -97,6 +143,8 @@ export interface Subscription extends AsyncDisposable {
   drain(signal?: AbortSignal): Promise<void>;
   /** Resolves when the subscription has ended. If nobody asked for that, the value is the reason. */
   readonly closed: Promise<Error | undefined>;
+  /** Why it cannot receive messages now. It recovers by itself. @default {it can} */
+  readonly problem?: Error | undefined;
 }
 
 /** What a broker supports. */
@@ -113,6 +161,8 @@ export interface BrokerAbilities {
   readonly delay: boolean;
   /** Accepts patterns as topics. */
   readonly wildcard: boolean;
+  /** Can keep a message until a given time, and cancel it before. @default {false} */
+  readonly schedule?: boolean;
 }
 
 /** A message that is not delivered again, and why. */
@@ -186,13 +236,23 @@ export interface Broker extends AsyncDisposable {
   /**
    * Resolves when the broker has accepted the message. With `can.durable`, the message is stored by then. Without
    * subscribers, `accepted` is 0, which is not an error. A broker that does not know its subscribers returns 1, as it
-   * keeps the message.
+   * keeps the message. So does a broker for a message that is due later.
+   *
+   * @throws {RefusedMessage} If the broker will never accept this message.
    */
-  publish(
-    topic: string,
-    message: Message,
-    options?: { readonly signal?: AbortSignal | undefined },
-  ): Promise<Receipt>;
+  publish(topic: string, message: Message, options?: PublishMessageOptions): Promise<Receipt>;
+  /** Deletes a message that was published with `at`. Returns `false` if it is due already, or unknown. */
+  cancel?(topic: string, id: string): Promise<boolean>;
+  /** Returns the topics that have messages for later. */
+  scheduled?(): Promise<readonly ScheduledState[]>;
+  /** Returns the queues of all topics, also those without members. */
+  queues?(): Promise<readonly QueueState[]>;
+  /**
+   * Deletes a queue with the messages that it has not handled. Returns `false` if it did not exist.
+   *
+   * @throws {MuonError} `failed_precondition`, if it has members.
+   */
+  deleteQueue?(topic: string, queue: string): Promise<boolean>;
   /**
    * Subscribes a handler to a topic.
    *
