@@ -25,7 +25,7 @@ import { environmentOf, headOf, peerOf, waitUntilOf } from "./adapters/workers/r
 import { scan } from "./decorators/scan.ts";
 import type { Runnable } from "./decorators/types.ts";
 import type { Broker } from "./runtime/broker/broker.ts";
-import { createHttpBroker } from "./runtime/broker/http/http.ts";
+import { HttpPublisher } from "./runtime/broker/http/publisher.ts";
 import { createCodecs } from "./runtime/codec/default_codecs.ts";
 import { MuonError } from "./runtime/model/errors.ts";
 import { loggerFor } from "./runtime/system/log.ts";
@@ -166,7 +166,7 @@ function assemble(options: EdgeOptions, { system, log, codecs, transports }: Edg
   const registry = options.registry ??
     createMemoryRegistry({ system, store: new MemoryRegistryStore(system.clock) });
   const broker = options.broker as Broker | undefined ??
-    createHttpBroker({ system, registry, log, maxMessage: limits.maxMessage });
+    new EdgeBroker({ system, registry, log, maxMessage: limits.maxMessage });
   const selector = options.registry === undefined ? NOBODY_KNOWN : createSelector({
     system,
     registry,
@@ -187,6 +187,14 @@ function assemble(options: EdgeOptions, { system, log, codecs, transports }: Edg
     codecs,
     owned,
   };
+}
+
+/** The `http` broker without the code that receives: nothing on the edge subscribes. */
+class EdgeBroker extends HttpPublisher implements Broker {
+  subscribe(topic: string): Promise<never> {
+    const text = `cannot subscribe to "${topic}": a service on the edge cannot handle events`;
+    return Promise.reject(new MuonError("failed_precondition", text, { id: "muon.broker" }));
+  }
 }
 
 /** Where no registry is given: nobody can be looked up. */

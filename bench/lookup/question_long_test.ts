@@ -1,4 +1,0 @@
-import { smoke } from "../smoke.ts";
-import question from "./question.ts";
-
-smoke(question);

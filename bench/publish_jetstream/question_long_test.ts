@@ -1,8 +1,0 @@
-import { test } from "node:test";
-import { without } from "../../tools/programs.ts";
-import { smoke } from "../smoke.ts";
-import question from "./question.ts";
-
-const missing = without("nats");
-if (missing === false) smoke(question);
-else test("bench publish_jetstream", { skip: missing }, () => {});

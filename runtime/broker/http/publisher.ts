@@ -1,0 +1,221 @@
+/**
+ * The half of the `http` broker that sends. A service on the edge has no subscriptions, so it bundles only this half.
+ *
+ * @module
+ */
+
+import { checkTopicName } from "../../model/definition.ts";
+import { MuonError } from "../../model/errors.ts";
+import { LIMITS } from "../../model/policy.ts";
+import { type Logger, SILENT } from "../../system/log.ts";
+import type { Platform, System } from "../../system/platform.ts";
+import type { Registry } from "../../registry/registry.ts";
+import { brokersThat } from "../abilities.ts";
+import type { Broker, Message, Receipt } from "../broker.ts";
+import { INBOX_ABILITIES } from "../delivery_policy.ts";
+import { encodeMessage } from "../envelope.ts";
+import { FairLoop } from "../fair_loop.ts";
+import { type Handed, type History, type Inbox, NEW, type Passing } from "../inbox.ts";
+import { Directory } from "./directory.ts";
+import { FanOut, type Group, groupsOf, sumUp } from "./fan_out.ts";
+import { type Posted, Sender } from "./sender.ts";
+import { deliveryLimit, type Subscriber } from "./wire.ts";
+
+/** Options of {@link HttpPublisher}. */
+export interface HttpPublisherOptions {
+  /** Clock, random numbers and ids. With `platform`, a loop that publishes still lets timers and other calls run. */
+  readonly system: Pick<System, "clock" | "random" | "entropy"> & {
+    readonly platform?: Pick<Platform, "endOfTurn">;
+  };
+  /** The registry of the subscriptions. The broker does not close it. */
+  readonly registry: Registry;
+  /** Logs each subscriber that does not respond, and each dead letter. @default {SILENT} */
+  readonly log?: Logger;
+  /** Sends the requests. Pass your own to trust a private certificate authority. @default {globalThis.fetch} */
+  readonly fetch?: typeof globalThis.fetch;
+  /** Maximum size of a message body, sent or received, in bytes. @default {4_194_304} */
+  readonly maxMessage?: number;
+  /** Maximum wait for a subscriber to accept a message, in ms. @default {5000} */
+  readonly timeout?: number;
+  /** How long `publish` waits for a subscriber that does not respond, in ms. @default {500} */
+  readonly patience?: number;
+  /** Whether the user chose this broker. If not, its first use logs that it does not store events. @default {true} */
+  readonly chosen?: boolean;
+}
+
+/** Time between two warnings about subscribers that do not accept events, in ms. */
+const WARNINGS = 10_000;
+
+/** Finds the subscribers of a topic, and sends them messages. */
+export class HttpPublisher implements Omit<Broker, "subscribe"> {
+  readonly name = "http";
+  readonly can = INBOX_ABILITIES;
+  /** The inboxes of this process, by subscription. They get messages without a request. */
+  readonly inboxes = new Map<string, Inbox>();
+  /** The subscriptions of this process that take new messages, by id. */
+  readonly subscribers = new Map<string, Subscriber>();
+  readonly #options: HttpPublisherOptions;
+  readonly #log: Logger;
+  readonly #maxMessage: number;
+  readonly #directory: Directory;
+  readonly #sender: Sender;
+  readonly #fanOut: FanOut;
+  readonly #loop: FairLoop;
+  #told: boolean;
+  #nextWarning = 0;
+  readonly #abort = new AbortController();
+  readonly #groups = new WeakMap<readonly Subscriber[], readonly Group[]>();
+
+  constructor(options: HttpPublisherOptions) {
+    const { system, registry } = options;
+    const timeout = options.timeout ?? 5_000;
+    if (!(timeout > 0 && timeout < Infinity)) {
+      throw new RangeError(
+        `Timeout of the http broker must be above 0 ms and finite: current value is ${timeout}`,
+      );
+    }
+    this.#options = options;
+    this.#told = options.chosen ?? true;
+    this.#loop = new FairLoop(system.platform);
+    this.#log = options.log ?? SILENT;
+    this.#maxMessage = options.maxMessage ?? LIMITS.maxMessage;
+    this.#directory = new Directory({ registry, system, log: this.#log, timeout });
+    this.#sender = new Sender({
+      fetch: options.fetch ?? ((input, init) => globalThis.fetch(input, init)),
+      clock: system.clock,
+      log: this.#log,
+      timeout,
+      patience: options.patience ?? 500,
+    });
+    this.#fanOut = new FanOut({ sender: this.#sender, inboxes: this.inboxes, random: system.random });
+  }
+
+  /** Whether {@link abort} was called. */
+  get closed(): boolean {
+    return this.#abort.signal.aborted;
+  }
+
+  async publish(
+    topic: string,
+    message: Message,
+    options: { readonly signal?: AbortSignal | undefined } = {},
+  ): Promise<Receipt> {
+    checkTopicName(topic);
+    const { signal } = options;
+    const signals = signal === undefined ? [this.#abort.signal] : [this.#abort.signal, signal];
+    signal?.throwIfAborted();
+    this.mustBeOpen("publish");
+    if (message.body.length > this.#maxMessage) {
+      throw new MuonError(
+        "resource_exhausted",
+        `the message for "${topic}" has ${message.body.length} bytes: at most ${this.#maxMessage} are sent`,
+        { id: "muon.broker", notProcessed: true },
+      );
+    }
+    const pause = this.#loop.next();
+    if (pause !== undefined) await pause;
+    let groups = this.#groupsOf(topic, await this.#directory.find(topic, signal));
+    if (groups.length === 0) groups = this.#groupsOf(topic, await this.#directory.look(topic, signal));
+    if (groups.length === 0) return { id: message.id, accepted: 0 };
+
+    let encoded: Uint8Array | undefined;
+    const posted: Posted = { encode: () => encoded ??= this.#encode(topic, message), signals };
+    const window = this.#sender.window(posted);
+    const outcomes = await this.#fanOut.toAll(groups, { message, history: NEW, posted, window });
+    const { accepted, refusal } = sumUp(topic, outcomes);
+    if (refusal !== undefined) {
+      // Throw only if nobody has the event. Otherwise a retry would send it twice to those who have it.
+      if (accepted === 0) throw refusal;
+      this.#warn(topic, refusal);
+    }
+    return { id: message.id, accepted };
+  }
+
+  /** Offers a message that a member of a queue has not handled to the members that have not received it. */
+  async pass(
+    { topic, queue }: Subscriber,
+    { message, history, signal }: Passing & { readonly message: Message },
+  ): Promise<Handed> {
+    const found = await this.#directory.find(topic, signal);
+    const others = this.#subscribersOf(topic, found).filter((subscriber) =>
+      subscriber.queue === queue && !history.tried.includes(subscriber.id)
+    );
+    let encoded: Uint8Array | undefined;
+    const posted: Posted = {
+      encode: () => encoded ??= this.#encode(topic, message, history),
+      signals: [signal],
+    };
+    using window = this.#sender.window(posted);
+    const { type } = await this.#fanOut.toOne(others, { message, history, posted, window });
+    if (type === "gone") return "none";
+    if (type !== "accepted") return "busy";
+    this.#log.debug("event handed over", { topic, queue, id: message.id, attempt: history.attempt });
+    return "taken";
+  }
+
+  /** Throws if the broker is closed. Its first use also logs that events are not kept. */
+  mustBeOpen(doing: string): void {
+    if (!this.#told) {
+      this.#told = true;
+      this.#log.info(`events are not kept for subscribers that are not running${brokersThat("durable")}`, {
+        broker: this.name,
+      });
+    }
+    if (!this.#abort.signal.aborted) return;
+    throw new MuonError("failed_precondition", `The http broker is closed: ${doing} cannot be done`, {
+      id: "muon.broker",
+    });
+  }
+
+  /** Ends the publications under way, and refuses new ones. */
+  abort(): void {
+    this.#abort.abort(new MuonError("canceled", "the http broker was closed", { id: "muon.broker" }));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.abort();
+    return this.#directory[Symbol.asyncDispose]();
+  }
+
+  /** Returns the subscriptions to a topic. Those of this process are known before the registry reports them. */
+  #subscribersOf(topic: string, found: readonly Subscriber[]): readonly Subscriber[] {
+    if (this.inboxes.size === 0) return found;
+    const own = [...this.subscribers.values()].filter((subscriber) => subscriber.topic === topic);
+    // The registry still lists subscriptions of this process that are draining. Skip them.
+    return [...own, ...found.filter(({ id }) => !this.inboxes.has(id))];
+  }
+
+  /**
+   * Returns the subscriptions in groups. Groups are cached, as the directory returns the same list until it changes.
+   */
+  #groupsOf(topic: string, found: readonly Subscriber[]): readonly Group[] {
+    const subscribers = this.#subscribersOf(topic, found);
+    if (
+      subscribers.length !== found.length || subscribers.some((subscriber, at) => subscriber !== found[at])
+    ) {
+      return groupsOf(subscribers);
+    }
+    let groups = this.#groups.get(found);
+    if (groups === undefined) this.#groups.set(found, groups = groupsOf(subscribers));
+    return groups;
+  }
+
+  /** Logs from time to time that some subscribers do not accept events that others accept. */
+  #warn(topic: string, { detail }: MuonError): void {
+    const now = this.#options.system.clock.now();
+    if (now < this.#nextWarning) return;
+    this.#nextWarning = now + WARNINGS;
+    this.#log.warn("some subscribers did not accept an event", { topic, reason: detail });
+  }
+
+  #encode(topic: string, message: Message, history: History = NEW): Uint8Array {
+    const encoded = encodeMessage(topic, message, history);
+    const limit = deliveryLimit(this.#maxMessage);
+    if (encoded.length <= limit) return encoded;
+    throw new MuonError(
+      "resource_exhausted",
+      `the message for "${topic}" has ${encoded.length} bytes with its headers: at most ${limit} are sent`,
+      { id: "muon.broker", notProcessed: true },
+    );
+  }
+}
