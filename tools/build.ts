@@ -13,11 +13,12 @@
 
 import { build as bundle, type BuildOptions, type Metafile, stop } from "esbuild";
 import { copyFile, readdir, readFile, rm, writeFile } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import process from "node:process";
 import { bundlePage } from "./build_page.ts";
 import { mergeChunks } from "./merge_chunks.ts";
 import { unbuiltFiles } from "./npm/unbuilt.ts";
+import { pruneDeclarations } from "./prune_declarations.ts";
 import { step } from "./steps.ts";
 import { currentRuntime, ROOT } from "./runtimes.ts";
 
@@ -105,7 +106,7 @@ const built = await step("build", [
 ]);
 if (built) {
   await putTogether();
-  await removeUnreachedDeclarations();
+  await pruneDeclarations(out, library.map((file) => file.replace(/\.js$/, ".d.ts")));
   await copyFile(join(CBOR_X, "LICENSE"), join(out, "cbor-x.LICENSE"));
 }
 process.exit(built ? 0 : 1);
@@ -173,20 +174,5 @@ async function writeUnbuiltFiles({ outputs }: Metafile): Promise<void> {
   );
   for (const [file, text] of unbuiltFiles(entries)) {
     await writeFile(join(out, file), text, { mode: text.startsWith("#!") ? 0o755 : 0o644 });
-  }
-}
-
-/** tsc writes a declaration file for each source, and most are of no export. */
-async function removeUnreachedDeclarations(): Promise<void> {
-  const reached = new Set(library.map((file) => join(out, file.replace(/\.js$/, ".d.ts"))));
-  for (const file of reached) {
-    // Examples in comments have imports, too.
-    const code = (await readFile(file, "utf8")).replaceAll(/^\s*\/?\*.*$/gm, "");
-    for (const [, path] of code.matchAll(/(?:from |import[ (])"(\.[^"]*)\.[jt]s"/g)) {
-      reached.add(join(dirname(file), `${path}.d.ts`));
-    }
-  }
-  for (const file of await readdir(out, { recursive: true })) {
-    if (file.endsWith(".d.ts") && !reached.has(join(out, file))) await rm(join(out, file));
   }
 }
