@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { ProgramName } from "../tools/programs.ts";
 import type { Runtime } from "../tools/runtimes.ts";
 
 /** A program that the harness starts in a process of its own, on a core of its own. */
@@ -91,10 +92,12 @@ export interface Goal {
   readonly atLeast?: Threshold;
 }
 
-/** A question, the default export of `bench/<name>/question.ts`. */
+/** A question. `bench/<name>/question.ts` exports one as its default, or a list with one for each engine. */
 export interface Question {
-  /** The folder's name. */
+  /** The folder's name, or `<folder>_<engine>`. */
   readonly name: string;
+  /** The programs that it starts, such as `redis`. @default {none} */
+  readonly needs?: readonly ProgramName[];
   /** What is asked, in a sentence or two that say how it is measured. */
   readonly asks: string;
   /** Where it stands among the questions on the page: ascending. */

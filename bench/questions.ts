@@ -1,5 +1,5 @@
 /**
- * Finds the questions: every folder with a `question.ts`.
+ * Finds the questions: the default exports of every `question.ts`.
  *
  * @module
  */
@@ -16,25 +16,32 @@ import type { Question } from "./question.ts";
  */
 export async function questions(names: readonly string[] = []): Promise<Question[]> {
   const root = new URL("./", import.meta.url);
-  const all = (await readdir(fileURLToPath(root), { withFileTypes: true }))
-    .filter((entry) => entry.isDirectory() && existsSync(new URL(`${entry.name}/question.ts`, root)))
-    .map(({ name }) => name)
+  const folders = (await readdir(fileURLToPath(root)))
+    .filter((folder) => existsSync(new URL(`${folder}/question.ts`, root)))
     .sort();
+  const all = (await Promise.all(folders.map(async (folder) => {
+    const exported = await import(new URL(`${folder}/question.ts`, root).href) as {
+      default: Question | readonly Question[];
+    };
+    const found = [exported.default].flat();
+    const stranger = found.find(({ name }) => !isOf(name, folder));
+    if (stranger !== undefined) {
+      throw new TypeError(`bench/${folder}/question.ts calls itself "${stranger.name}"`);
+    }
+    return found;
+  }))).flat();
   const chosen = names.flatMap((name) => {
-    const found = all.includes(name) ? [name] : all.filter((one) => one.startsWith(`${name}_`));
+    const same = all.filter((one) => one.name === name);
+    const found = same.length > 0 ? same : all.filter((one) => isOf(one.name, name));
     if (found.length === 0) {
-      throw new RangeError(`No question is called "${name}". There are: ${all.join(", ")}`);
+      const known = all.map((one) => one.name).sort().join(", ");
+      throw new RangeError(`No question is called "${name}". There are: ${known}`);
     }
     return found;
   });
-  const loaded = await Promise.all((names.length === 0 ? all : chosen).map(async (name) => {
-    const { default: question } = await import(new URL(`${name}/question.ts`, root).href) as {
-      default: Question;
-    };
-    if (question.name !== name) {
-      throw new TypeError(`bench/${name}/question.ts calls itself "${question.name}"`);
-    }
-    return question;
-  }));
-  return loaded.sort((a, b) => a.order - b.order);
+  return (names.length === 0 ? all : chosen).sort((a, b) => a.order - b.order);
+}
+
+function isOf(name: string, group: string): boolean {
+  return name === group || name.startsWith(`${group}_`);
 }

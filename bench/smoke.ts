@@ -6,13 +6,14 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { without } from "../tools/programs.ts";
 import { currentRuntime, RUNTIMES } from "../tools/runtimes.ts";
 import { isOn, type Question } from "./question.ts";
 import { judge, plain, table } from "./report.ts";
 import { run } from "./run.ts";
 
 /**
- * Tests a question; for the test file beside it.
+ * Tests a question.
  *
  * @param question The question.
  */
@@ -20,7 +21,8 @@ export function smoke(question: Question): void {
   const ours = question.variants.filter((variant) =>
     (variant.kind === "limit" || variant.kind === "muon") && isOn(variant, currentRuntime())
   );
-  test(`bench ${question.name}: every variant runs, and every answer is right`, async () => {
+  const skip = without(...question.needs ?? []);
+  test(`bench ${question.name}: every variant runs, and every answer is right`, { skip }, async () => {
     const runtime = currentRuntime();
     const variants = await run(question, {
       runtime,

@@ -1,9 +1,19 @@
 /**
- * What a bucket costs on top of SQLite.
+ * What a bucket costs on top of its engine.
  *
  * @module
  */
 import type { Question, Variant } from "../question.ts";
+
+/** The stores on a server. `load_server.ts` has the load with each library alone. */
+const ENGINES = [
+  {
+    engine: "redis",
+    title: "Redis",
+    library: "ioredis",
+    bare: "`GET` and `SET` of `ioredis` with auto-pipelining",
+  },
+] as const;
 
 const WORK = { get: "get", set: "set, one by one", burst: "set, 64 at once" } as const;
 
@@ -25,7 +35,7 @@ const goal = (work: keyof typeof WORK, atMost: number) => ({
   atMost,
 });
 
-const question: Question = {
+const sqlite: Question = {
   name: "buckets",
   asks:
     "What does a read or a write of `{ id, cents }` in a bucket cost, compared with `node:sqlite` and JSON?",
@@ -38,4 +48,36 @@ const question: Question = {
   figures: ({ load: { cpu, calls } }) => ({ cpu: cpu! / calls! }),
   goals: [goal("get", 1.5), goal("set", 3), goal("burst", 1.2)],
 };
-export default question;
+
+export default [sqlite, ...ENGINES.map(compareWithLibrary)];
+
+function compareWithLibrary({ engine, title, library, bare }: typeof ENGINES[number]): Question {
+  const nameOf = (kind: string, work: string) => `${kind}: ${kind === "muon" ? "bucket" : library}, ${work}`;
+  return {
+    name: `buckets_${engine}`,
+    asks:
+      `What does a read or a write of \`{ id, cents }\` in ${title} cost the client, 64 at once, compared with ${bare}?`,
+    needs: [engine],
+    order: 96,
+    calls: 100_000,
+    inflight: 64,
+    variants: ["get", "set"].flatMap((work) =>
+      (["limit", "muon"] as const).map((kind) => ({
+        name: nameOf(kind, work),
+        kind,
+        server: { script: "events/server.ts", args: [engine] },
+        load: { script: "buckets/load_server.ts", args: [engine, kind, work] },
+      }))
+    ),
+    measures: sqlite.measures,
+    baseline: nameOf("limit", "get"),
+    figures: sqlite.figures,
+    goals: Object.entries({ get: 1.2, set: 1.5 }).map(([work, atMost]) => ({
+      says: `${work} ≤ ${atMost} × ${library}'s CPU`,
+      measure: "cpu",
+      divide: nameOf("muon", work),
+      by: nameOf("limit", work),
+      atMost,
+    })),
+  };
+}

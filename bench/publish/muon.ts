@@ -6,7 +6,7 @@
 import process from "node:process";
 import { createService, SILENT } from "../../mod.ts";
 import { settings } from "../load.ts";
-import { EVENT, handle, publishAndHandle, TOPIC } from "./events.ts";
+import { EVENT, handle, publishAndHandle, TOPIC } from "../events/events.ts";
 
 const service = createService({
   name: "bench",
