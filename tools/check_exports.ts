@@ -12,7 +12,8 @@ import process from "node:process";
 import { importCycles } from "./import_cycles.ts";
 import { ROOT } from "./runtimes.ts";
 
-interface Manifest {
+/** What is read of `package.json` and `deno.json`. */
+export interface Manifest {
   readonly name: string;
   readonly version: string;
   readonly license: string;
@@ -66,7 +67,7 @@ function sameExports(root: string, npm: Manifest, jsr: Manifest): string[] {
     const target = npm.exports[name];
     const built = source.replace(/^\.\//, "./dist/").replace(/\.ts$/, "");
     if (target === undefined) {
-      found.push(`deno.json exports "${name}", package.json does not`);
+      found.push(`deno.json exports "${name}", package.json does not: run deno task exports`);
     } else if (
       typeof target === "string" || target.default !== `${built}.js` || target.types !== `${built}.d.ts`
     ) {
@@ -140,7 +141,7 @@ function read(root: string, file: string): Promise<string> {
 }
 
 /** Removes comments that fill a whole line. */
-function withoutComments(text: string): string {
+export function withoutComments(text: string): string {
   return text.replaceAll(/^\s*\/\/.*$/gm, "");
 }
 

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { disagreements } from "./check_exports.ts";
+import { writeExports } from "./write_exports.ts";
 
 const NPM = {
   name: "@a/b",
@@ -18,7 +19,10 @@ const NPM = {
 };
 const JSR = { name: "@a/b", version: "1.0.0", license: "Apache-2.0", exports: { ".": "./mod.ts" } };
 
-async function found(files: Record<string, unknown>): Promise<string[]> {
+async function found(
+  files: Record<string, unknown>,
+  first?: (root: string) => Promise<void>,
+): Promise<string[]> {
   const root = await mkdtemp(join(tmpdir(), "muon-exports-"));
   try {
     const all = { "package.json": NPM, "deno.json": JSR, "package-lock.json": {}, "mod.ts": "", ...files };
@@ -26,6 +30,7 @@ async function found(files: Record<string, unknown>): Promise<string[]> {
       await mkdir(dirname(join(root, path)), { recursive: true });
       await writeFile(join(root, path), typeof content === "string" ? content : JSON.stringify(content));
     }
+    await first?.(root);
     return await disagreements(root);
   } finally {
     await rm(root, { recursive: true, force: true });
@@ -68,4 +73,14 @@ test("each difference between package.json and deno.json is reported", async () 
   await one({ "package.json": { ...NPM, dependencies: { ws: "8.0.0" } } }, /must import "ws" as "npm:ws@8/);
   await one({ ".ci/run": "npx deno@2.8.0" }, /\.ci\/run names deno@2\.8\.0/);
   await one({ "package-lock.json": { packages: { x: { resolved: "x" } } } }, /names the registry/);
+});
+
+test("the exports that are written from deno.json agree with it", async () => {
+  const files = {
+    "deno.json": { ...JSR, exports: { ...JSR.exports, "./x": "./deep/x.ts" } },
+    "deep/x.ts": "",
+    "tsconfig.json": '{\n  // why\n  "compilerOptions": {\n    "paths": {}\n  }\n}\n',
+  };
+  assert.equal((await found(files)).length, 3);
+  assert.deepEqual(await found(files, writeExports), []);
 });

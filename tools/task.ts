@@ -16,6 +16,7 @@ const FILES: Readonly<Record<string, string>> = {
   ok: "tools/ok.ts",
   check: "tools/check.ts",
   build: "tools/build.ts",
+  exports: "tools/write_exports.ts",
   bench: "bench/main.ts",
   simulate: "tools/simulate.ts",
   servers: "tools/servers/main.ts",
