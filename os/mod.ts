@@ -14,7 +14,19 @@ export type { EveryOptions, Tick } from "./sync/schedule.ts";
 export { lock, type LockOptions } from "./sync/lock.ts";
 export type { Lease, Lock, LockHolder, WaitOptions } from "./sync/sync.ts";
 export { kvDefinition, type KvMethods, kvService } from "./kv/service.ts";
-export type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "./kv/kv.ts";
+export type {
+  Kv,
+  KvAbilities,
+  KvChange,
+  KvDumped,
+  KvEntry,
+  KvListOptions,
+  KvMigrateOptions,
+  KvMigration,
+  KvOptions,
+  KvStep,
+} from "./kv/kv.ts";
+export { type Backend, type Swap, type Versioned, VersionedKv } from "./kv/versioned.ts";
 export { event, type EventToPublish } from "./event/waiting_event.ts";
 export {
   type Outbox,

@@ -8,7 +8,9 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
 import { type Kv, KV_METHODS } from "../kv/kv.ts";
-import { parseUrls, type Store, type StoreKind, type Stores, stores } from "../kv/stores.ts";
+import type { StoreKind } from "../kv/kinds.ts";
+import { type Store, type Stores, stores } from "../kv/stores.ts";
+import { parseUrls } from "../kv/urls.ts";
 import { type Db, DB_METHODS } from "./db.ts";
 
 const asDb = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({

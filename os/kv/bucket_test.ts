@@ -211,6 +211,27 @@ describe("--kv", () => {
     ]);
   });
 
+  test("keeps a comma in a password, a list of hosts and a parameter", async () => {
+    const urls = [
+      "postgres://u:a,b,c=d@h/db",
+      "postgres://u:p@a,b,c:5433/db",
+      "postgres://h/db?options=-csearch_path%3Dstaging,public&sslmode=require",
+      "postgres://h/db?search_path=staging,public",
+      "redis://h:6379",
+    ];
+    for (const url of urls) {
+      for (const other of ["memory", "sqlite:a@b", "./store.ts", "@acme/kv"]) {
+        await using mesh = await open({ settings: { kv: `x=${url},${other},y=${url},z=${other}` } });
+        assert.deepEqual(["x", "", "y", "z"].map((name) => mesh.use(stores).urlOf(name)), [
+          url,
+          other,
+          url,
+          other,
+        ]);
+      }
+    }
+  });
+
   test("ends the start of a service if it names no store", async () => {
     const start = (url: string) =>
       createService({ ...inMemory(), log: SILENT, name: "x", uses: [orders], settings: { kv: url } }).start();

@@ -12,7 +12,7 @@ import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
-import type { Kv, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "./kv.ts";
+import type { Kv, KvChange, KvDumped, KvEntry, KvListOptions, KvOptions, KvStep } from "./kv.ts";
 
 const MARKER = "!format";
 /** The marker of how a store lays out all its entries. */
@@ -61,7 +61,7 @@ export function withFormatChecks(kv: Kv, options: FormatOptions): Kv {
   });
 }
 
-class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch"> {
+class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "dump"> {
   readonly #kv: Kv;
   /** All markers, by key. */
   readonly #markers = new Map<string, Marker>();
@@ -69,13 +69,19 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch"> {
   readonly #parts: readonly { readonly prefix: string; readonly markers: readonly Marker[] }[];
 
   constructor(kv: Kv, options: FormatOptions) {
-    const add = (key: string, what: string): Marker => {
-      const marker = new Marker(kv, { ...options, key, what: `the ${what} in the store ${options.url}` });
+    const add = (key: string, what: string, known?: number): Marker => {
+      const marker = new Marker(kv, {
+        ...options,
+        key,
+        known,
+        what: `the ${what} in the store ${options.url}`,
+      });
       this.#markers.set(key, marker);
       return marker;
     };
-    const layout = add(LAYOUT_MARKER, "entries");
+    const layout = add(LAYOUT_MARKER, "entries", kv.format);
     this.#kv = kv;
+    this.dump = kv.dump && ((options) => this.#dump(options));
     this.#layout = WITH_LAYOUT.includes(kv.name) ? [layout] : [];
     this.#parts = Object.entries(PARTS).map(([prefix, what]) => (
       { prefix, markers: [...this.#layout, add(prefix + MARKER, what)] }
@@ -103,6 +109,14 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch"> {
 
   readonly watch = (prefix: string, options?: KvOptions): AsyncIterable<KvChange> =>
     this.#watch(prefix, options);
+
+  /** Refuses a store with newer entries as a whole: a copy without their marker would pass them off as older ones. */
+  readonly dump: Kv["dump"];
+
+  async *#dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
+    for (const marker of this.#markers.keys()) await this.#check(marker.slice(0, -MARKER.length), options);
+    for await (const entry of this.#kv.dump!(options)) if (!this.#noted(entry)) yield entry;
+  }
 
   async *#list(prefix: string, options?: KvListOptions): AsyncGenerator<KvEntry, void> {
     await this.#check(prefix, options);
@@ -166,7 +180,11 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch"> {
   }
 }
 
-type MarkerOptions = FormatOptions & { readonly key: string; readonly what: string };
+type MarkerOptions = FormatOptions & {
+  readonly key: string;
+  readonly what: string;
+  readonly known: number | undefined;
+};
 
 /** What a process knows of one marker. */
 class Marker {
@@ -197,7 +215,7 @@ class Marker {
 
   update(entry: KvEntry | undefined): void {
     try {
-      checkFormat(this.#options.what, entry && looseText(entry.value));
+      checkFormat(this.#options.what, entry && looseText(entry.value), this.#options.known);
       this.#refusal = undefined;
     } catch (error) {
       this.#refusal = error;

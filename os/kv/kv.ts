@@ -33,6 +33,35 @@ export interface KvStep {
    * @default {never; without `value`, as before}
    */
   readonly ttl?: number;
+  /**
+   * With a `value`: an entry that exists expires when it would have, and `ttl` applies only to a new one. Only for stores
+   * with {@link KvAbilities.keepTtl}.
+   *
+   * @default {false}
+   */
+  readonly keepTtl?: boolean;
+}
+
+/** An entry of {@link Kv.dump}. */
+export interface KvDumped extends KvEntry {
+  /** The time that it has left, in ms; `undefined`: it does not expire. */
+  readonly ttl?: number | undefined;
+}
+
+/** Options of {@link Kv.migrate}. */
+export interface KvMigrateOptions extends KvOptions {
+  /** Only reports the formats, and changes nothing. @default {false} */
+  readonly dryRun?: boolean | undefined;
+  /** Told what happens next, in a few words for people. @default {nobody} */
+  readonly progress?: ((step: string) => void) | undefined;
+}
+
+/** The format of a store before and after {@link Kv.migrate}. They are equal if there was nothing to do. */
+export interface KvMigration {
+  /** The format that it had. */
+  readonly from: number;
+  /** The newest format. */
+  readonly to: number;
 }
 
 /** What a watch reports: all entries at first and after an interruption, and then each change. */
@@ -51,6 +80,8 @@ export interface KvAbilities {
   readonly minTtl: number;
   /** Maximum size of a value, in bytes. */
   readonly maxValue: number;
+  /** Whether a step can have `keepTtl`. @default {false} */
+  readonly keepTtl?: boolean;
 }
 
 /** Options that all operations have. */
@@ -90,6 +121,23 @@ export interface Kv extends AsyncDisposable {
    * changes of one key, it may report only the last; of a key that is created and deleted again, nothing.
    */
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange>;
+  /**
+   * Returns all entries with the time that they have left, in any order, for `muon store backup` and `copy`. If the
+   * engine has snapshots, they are the entries of one moment.
+   *
+   * @default {the commands use `list`, and only if they are forced to lose the expiries}
+   */
+  dump?(options?: KvOptions): AsyncIterable<KvDumped>;
+  /**
+   * Converts the stored data to the newest format, for `muon store migrate`. Nothing else may change the format of a
+   * store that exists. Running processes of this release must go on, and older ones must fail without damage. It must be
+   * safe to run it again, also after it was interrupted.
+   *
+   * @default {the store has only one format}
+   */
+  migrate?(options?: KvMigrateOptions): Promise<KvMigration>;
+  /** The newest value of the marker `muon.kv/!format` that it reads. @default {1} */
+  readonly format?: number;
 }
 
 /** The methods that a plugin of the kind `kv` must create. */

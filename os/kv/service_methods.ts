@@ -81,6 +81,9 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
       const revision = await storeOf(ctx, key).use(
         (kv, options) => {
           const { steps: most, maxValue } = kv.can;
+          if (!kv.can.keepTtl && steps.some(({ keepTtl }) => keepTtl)) {
+            throw new MuonError("unimplemented", `The store ${kv.name} cannot keep a ttl`, { id: "muon.kv" });
+          }
           if (steps.length <= most && steps.every(({ value }) => (value?.length ?? 0) <= maxValue)) {
             return kv
               .commit(steps, options);
@@ -137,6 +140,7 @@ function stepOf(step: KvStep, ctx: Context): KvStep {
     key,
     ...(step.value === undefined ? {} : { value: bytesOf(step.value) }),
     ...writeOptionsOf(step),
+    ...(step.keepTtl === true ? { keepTtl: true } : {}),
   });
 }
 

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { PluginChoice, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { captureContext } from "../../runtime/system/async_context.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { redact } from "../../runtime/system/log.ts";
@@ -21,35 +21,9 @@ import { Relay } from "../event/relay.ts";
 import { encodeWaiting, type EventToPublish } from "../event/waiting_event.ts";
 import { withFormatChecks } from "./formats.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import {
-  bucketOf,
-  isUnavailable,
-  type Kv,
-  KV_METHODS,
-  type KvEntry,
-  type KvOptions,
-  type KvStep,
-} from "./kv.ts";
-
-/** A kind of plugin that creates stores. */
-export type StoreKind = Omit<PluginChoice, "url"> & { readonly kind: "kv" | "db" };
-
-/** The stores of `--kv`. */
-export const KV: StoreKind = {
-  kind: "kv",
-  methods: KV_METHODS,
-  builtIn: {
-    memory: () => import("./drivers/memory.ts"),
-    sqlite: () => import("./drivers/sqlite.ts"),
-    redis: () => import("./drivers/redis.ts"),
-    postgres: () => import("./drivers/postgres.ts"),
-    etcd: () => import("./drivers/etcd.ts"),
-    consul: () => import("./drivers/consul.ts"),
-    nats: () => import("./drivers/nats.ts"),
-    deno: () => import("./drivers/deno.ts"),
-    muon: () => import("./service.ts"),
-  },
-};
+import { bucketOf, isUnavailable, type Kv, type KvEntry, type KvOptions, type KvStep } from "./kv.ts";
+import { KV, type StoreKind } from "./kinds.ts";
+import { parseUrls } from "./urls.ts";
 
 /** How often a process that does not publish looks for the events of one that died, in ms. */
 const ORPHANS = 2_000;
@@ -264,30 +238,6 @@ export class Store {
       await kv?.[Symbol.asyncDispose]();
     }
   }
-}
-
-/** Separates the parts of a setting. A comma before `host:port` separates the servers of one URL instead. */
-const SEPARATOR = /,(?!(?:(?:https?|tls):\/\/)?(?:[\w.-]+|\[[\da-f:]+\]):\d+(?:[,/?]|$))/i;
-
-/**
- * Reads `--kv` or `--db`. Returns the URLs by bucket; that for all others has the name `""`.
- *
- * @throws {TypeError} If the setting is invalid.
- */
-export function parseUrls(context: ResourceContext, flag: StoreKind["kind"]): ReadonlyMap<string, string> {
-  const urls = new Map<string, string>();
-  for (const part of context.setting(flag, null)?.split(SEPARATOR) ?? []) {
-    const [, bucket = "", url = ""] = /^(?:([\w.-]+)=)?(.*)$/s.exec(part.trim())!;
-    if (url === "" || urls.has(bucket)) {
-      // After a comma in a password, the part begins with the rest of that password.
-      const shown = redact(part).replace(/^[^:]*@/, "…@");
-      const problem = url === "" ? "has no URL" : "is set twice";
-      throw new TypeError(`--${flag} must be a URL, or BUCKET=URL for some buckets: "${shown}" ${problem}`);
-    }
-    // Providers hand out URLs with these schemes.
-    urls.set(bucket, url.replace(/^postgresql:/, "postgres:").replace(/^rediss:/, "redis:rediss:"));
-  }
-  return urls;
 }
 
 /** The stores of a mesh or a service. */

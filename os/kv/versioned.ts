@@ -14,6 +14,7 @@ import {
   type Kv,
   type KvAbilities,
   type KvChange,
+  type KvDumped,
   type KvEntry,
   type KvListOptions,
   type KvOptions,
@@ -21,7 +22,7 @@ import {
 } from "./kv.ts";
 import { Watches, type WatchSession } from "./watches.ts";
 
-/** Maximum size of what is added to a value, in bytes. */
+/** Maximum size of what {@link VersionedKv} adds to a value, in bytes. */
 export const HEADER = 64;
 /** Time after which a process deletes the expired entries of a bucket in which it wrote with a `ttl`, in ms. */
 const SWEEP = 600_000;
@@ -47,7 +48,7 @@ export interface Swap {
 }
 
 /** What {@link VersionedKv} needs. Methods reject with `unavailable` if the server cannot be reached. */
-export interface Backend extends AsyncDisposable {
+export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate"> {
   /** Name of the store. */
   readonly name: string;
   /** What it can do. */
@@ -73,10 +74,19 @@ interface Stored extends KvEntry {
   readonly expires: number;
 }
 
-/** A store on a {@link Backend}. */
+/**
+ * A store on a {@link Backend}: it adds expiry, revisions and watches.
+ *
+ * @example
+ * ```ts
+ * definePlugin({ kind: "kv", name: "acme", create: ({ system }) => new VersionedKv(new AcmeBackend(), system.clock) });
+ * ```
+ */
 export class VersionedKv implements Kv {
   readonly name: string;
   readonly can: KvAbilities;
+  readonly format: Kv["format"];
+  readonly migrate: Kv["migrate"];
   readonly #backend: Backend;
   readonly #clock: Clock;
   readonly #watches: Watches;
@@ -85,7 +95,9 @@ export class VersionedKv implements Kv {
 
   constructor(backend: Backend, clock: Clock) {
     this.name = backend.name;
-    this.can = backend.can;
+    this.can = { ...backend.can, keepTtl: true };
+    this.format = backend.format;
+    this.migrate = backend.migrate?.bind(backend);
     this.#backend = backend;
     this.#clock = clock;
     this.#watches = new Watches(clock, backend);
@@ -118,6 +130,13 @@ export class VersionedKv implements Kv {
     yield* all.filter(({ key, expires }) => expires > now && byUtf8(key, after) > 0).map(entryOf);
   }
 
+  async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+    for (const stored of await untilAborted(this.#scan(""), signal)) {
+      const ttl = stored.expires - this.#clock.wall();
+      if (ttl > 0) yield { ...entryOf(stored), ttl: ttl === Infinity ? undefined : ttl };
+    }
+  }
+
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
     return this.#watches.run((session) => this.#follow(prefix, session), options);
   }
@@ -134,12 +153,15 @@ export class VersionedKv implements Kv {
   }
 
   /** Returns the step for the backend, or `undefined` if its condition does not hold. */
-  async #plan({ key, value, revision, ttl }: KvStep): Promise<Swap | undefined> {
-    const found = revision === undefined && value !== undefined ? undefined : await this.#backend.read(key);
+  async #plan({ key, value, revision, ttl, keepTtl }: KvStep): Promise<Swap | undefined> {
+    const found = revision === undefined && value !== undefined && !keepTtl
+      ? undefined
+      : await this.#backend.read(key);
     const old = found && this.#alive(found);
     if (revision !== undefined && revision !== (old?.revision ?? 0)) return undefined;
     if (ttl !== undefined) this.#sweepLater(key.slice(0, key.indexOf("/") + 1) || key);
-    const expires = ttl === undefined ? undefined : Math.ceil(this.#clock.wall() + ttl);
+    const until = value && keepTtl && old ? old.expires : Math.ceil(this.#clock.wall() + (ttl ?? Infinity));
+    const expires = until === Infinity ? undefined : until;
     const extended = value === undefined && old !== undefined && ttl !== undefined;
     const data = extended
       ? encode(old.value, { expires, revision: old.revision })

@@ -124,6 +124,43 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       );
     });
 
+    run(
+      "with keepTtl an entry expires when it would have, and ttl applies only to a new one",
+      async (harness) => {
+        const { here, there, advance } = harness;
+        if (!here.can.keepTtl) return;
+        const ttl = 2 * ttlOf(here);
+        await here.commit([{ key: "old", value: utf8("1"), ttl }]);
+        await here.commit([{ key: "lasting", value: utf8("1") }]);
+        await there.commit([{ key: "old", value: utf8("2"), ttl: 100 * ttl, keepTtl: true }]);
+        for (const key of ["lasting", "new"]) {
+          await there.commit([{ key, value: utf8("2"), ttl, keepTtl: true }]);
+        }
+        assert.equal(text((await here.get("old"))!.value), "2");
+        await advance(2 * ttl);
+        assert.deepEqual(await keysOf(here.list("")), ["lasting"]);
+      },
+    );
+
+    run("dump returns all entries, with the time that they have left", async ({ here, there }) => {
+      if (there.dump === undefined) {
+        return;
+      }
+      const revision = await here.commit([{ key: "a/1", value: utf8("1") }]);
+      await here.commit([{ key: "b", value: utf8("2"), ttl: 600_000 }]);
+      await here.commit([{ key: "c", value: utf8("3") }]);
+      await here.commit([{ key: "c", value: null }]);
+      const [a, b, ...rest] = (await Array.fromAsync(there.dump())).sort((x, y) => x.key < y.key ? -1 : 1);
+      assert.deepEqual([a!.key, text(a!.value), a!.revision, a!.ttl, rest], [
+        "a/1",
+        "1",
+        revision,
+        undefined,
+        [],
+      ]);
+      assert.ok(b!.ttl! > 300_000 && b!.ttl! <= 601_000, `${b!.ttl} ms`);
+    });
+
     run("list returns all entries with a prefix, in the order of UTF-8", async ({ here, there }) => {
       const steps = Array.from(
         { length: 300 },

@@ -10,7 +10,7 @@ import { setImmediate } from "node:timers/promises";
 import { createService, type Service, SILENT, system as realSystem } from "../../mod.ts";
 import { BUILT_IN as AUTH } from "../../os/auth/provider.ts";
 import { KIND as DB } from "../../os/db/databases.ts";
-import { KV } from "../../os/kv/stores.ts";
+import { KV } from "../../os/kv/kinds.ts";
 import { serveOs } from "../../os/services.ts";
 import type { System } from "../../plugin.ts";
 import { BUILT_IN } from "../../preset.ts";

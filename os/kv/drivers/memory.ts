@@ -16,6 +16,7 @@ import { search } from "../../db/memory_search.ts";
 import {
   byUtf8,
   type KvChange,
+  type KvDumped,
   type KvEntry,
   type KvListOptions,
   type KvOptions,
@@ -50,6 +51,12 @@ export class KvMemory {
     return kept === undefined || kept.until <= this.#system.clock.now() ? undefined : kept.entry;
   }
 
+  /** Returns the time that an entry has left, in ms; `undefined`: it does not expire. */
+  ttlOf(key: string): number | undefined {
+    const until = this.#kept.get(key)?.until ?? Infinity;
+    return until === Infinity ? undefined : until - this.#system.clock.now();
+  }
+
   /** Performs all steps or none. */
   commit(steps: readonly KvStep[]): number | undefined {
     for (const { key, revision } of steps) {
@@ -57,7 +64,7 @@ export class KvMemory {
     }
     const revision = this.#next();
     const changes: KvChange[] = [];
-    for (const { key, value, ttl } of steps) {
+    for (const { key, value, ttl, keepTtl } of steps) {
       const old = this.get(key);
       if (value === undefined) {
         if (ttl !== undefined && old !== undefined) this.#keep(old, ttl);
@@ -66,7 +73,7 @@ export class KvMemory {
         this.#remove(key);
       } else {
         const entry = { key, value: plainBytes(value).slice(), revision };
-        this.#keep(entry, ttl);
+        this.#keep(entry, keepTtl && old !== undefined ? this.ttlOf(key) : ttl);
         changes.push({ type: "set", entry });
       }
     }
@@ -125,7 +132,7 @@ export class KvMemory {
 /** A store in memory. */
 export class MemoryKv implements Db {
   readonly name = "memory";
-  readonly can = { steps: 10_000, durable: false, minTtl: 1, maxValue: 64 * 2 ** 20 };
+  readonly can = { steps: 10_000, durable: false, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
   readonly #memory: KvMemory;
   readonly #loop: FairLoop;
   readonly #ending = new AbortController();
@@ -154,6 +161,13 @@ export class MemoryKv implements Db {
       if (after !== undefined && byUtf8(entry.key, after) <= 0) continue;
       await this.#loop.next();
       signal?.throwIfAborted();
+      yield entry;
+    }
+  }
+
+  async *dump(): AsyncGenerator<KvDumped, void> {
+    for (const entry of this.#memory.list("").map((one) => ({ ...one, ttl: this.#memory.ttlOf(one.key) }))) {
+      await this.#loop.next();
       yield entry;
     }
   }
