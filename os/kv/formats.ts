@@ -7,6 +7,7 @@
  * @module
  */
 
+import type { EngineError } from "../../runtime/engine/errors.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
@@ -255,5 +256,5 @@ class Marker {
 function isDenied(error: unknown): boolean {
   return error instanceof MuonError &&
     (error.status === "permission_denied" || error.status === "unauthenticated" ||
-      /^Consul at \S+ 403 /.test(error.detail));
+      (error as Partial<EngineError>).failure === "denied");
 }

@@ -4,14 +4,43 @@
  * @module
  */
 
-import { isError, messageOf, MuonError } from "../model/errors.ts";
+import { messageOf } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
+import { untilAborted } from "../util/async.ts";
 import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
+import { type AddressForm, parseAddress } from "./address.ts";
+import { type Failure, failureOf } from "./errors.ts";
+import { HttpCluster, type HttpRequest, type HttpResponse } from "./http.ts";
 
 /** Where a server is that runs on the same machine with its default settings. */
 const DEFAULT_SERVER = "127.0.0.1:2379";
-/** How long a server may take to respond, in ms. */
-const TIMEOUT = 5_000;
+
+const FORM: AddressForm = {
+  engine: "etcd",
+  usage: "host:port, or https://user:password@host:port for TLS",
+  port: 2379,
+  schemes: { http: { secure: false }, https: { secure: true } },
+  urls: true,
+};
+
+/** The flags of the registry and the store. */
+export const ETCD_FLAGS = {
+  etcd_username: { type: "string", help: "User for etcd", env: "ETCD_USERNAME" },
+  etcd_password: { type: "string", help: "Password for etcd", env: "ETCD_PASSWORD" },
+} as const;
+
+/** etcd's messages, first match first. Source: `api/v3rpc/rpctypes/error.go` of etcd. */
+const FAILURES: readonly (readonly [RegExp, Failure, string?])[] = [
+  [/authentication failed|invalid auth token|user name is empty|revision (of|in) auth store is old/, "login"],
+  [/permission denied/, "denied"],
+  [
+    /database space exceeded/,
+    "full",
+    'Delete entries, then run "etcdctl compact", "defrag" and "alarm disarm"',
+  ],
+  // Refused before they reach the log.
+  [/etcdserver: (no leader|too many requests|rpc not supported for learner)/, "unreachable"],
+];
 
 /** Options of {@link EtcdClient}. */
 export interface EtcdOptions {
@@ -47,49 +76,75 @@ export interface EtcdPair {
 /** Keys: one, or all that begin with `prefix`. */
 export type EtcdRange = { readonly key: string } | { readonly prefix: string };
 
-interface RawPair {
+/** A key as etcd sends it. Numbers of 64 bits are text. */
+export interface RawPair {
+  /** The key, in base64. */
   readonly key: string;
+  /** The value, in base64. */
   readonly value?: string;
+  /** The revision of its last change. */
   readonly mod_revision: string;
+  /** Id of its lease. */
   readonly lease?: string;
 }
 
-/** Asks a cluster. If a server does not respond, asks the next one. */
+/** The response of `kv/range`. */
+export interface RawRange {
+  /** The store's state. */
+  readonly header: { readonly revision: string; readonly cluster_id: string };
+  /** The keys. */
+  readonly kvs?: readonly RawPair[];
+  /** Whether the limit has left some out. */
+  readonly more?: boolean;
+  /** Number of keys in the range, whatever the limit and the filters are. */
+  readonly count?: string;
+}
+
+/** A change of a key. */
+export interface RawEvent {
+  /** A write has none. */
+  readonly type?: "DELETE";
+  /** The key after the change. */
+  readonly kv: RawPair;
+}
+
+/** A line of a stream. */
+interface Streamed<T> {
+  readonly result?: T;
+  readonly error?: { readonly message?: string };
+}
+
+/** Asks a cluster. Methods reject with an `EngineError`. */
 export class EtcdClient {
   /** Addresses of the servers, without passwords, for messages. */
   readonly servers: string;
-  readonly #options: EtcdOptions;
-  readonly #urls: readonly string[];
+  readonly #cluster: HttpCluster;
   readonly #user: { readonly name: string; readonly password: string } | undefined;
   #token: Promise<string> | undefined;
-  /** Index of the server that responded last. */
-  #current = 0;
 
   /** @throws {TypeError} If the address is invalid. */
-  constructor(options: EtcdOptions) {
-    const urls = (options.address ?? DEFAULT_SERVER).split(",").map(parseServer);
-    const { username, password } = urls.find(({ username }) => username !== "") ?? urls[0]!;
-    const name = decodeURIComponent(username) || options.username;
-    this.#options = options;
-    this.#urls = urls.map(({ protocol, host }) => `${protocol}//${host}`);
-    this.#user = name
-      ? { name, password: decodeURIComponent(password) || options.password || "" }
-      : undefined;
-    this.servers = this.#urls.join(",");
+  constructor({ address = DEFAULT_SERVER, username, password, fetch, clock }: EtcdOptions) {
+    const { servers, ...login } = parseAddress(address, FORM);
+    const name = login.user || username;
+    this.#user = name ? { name, password: login.password || password || "" } : undefined;
+    this.#cluster = new HttpCluster({ engine: "etcd", servers, ping: "/version", judge, fetch, clock });
+    this.servers = this.#cluster.servers;
   }
 
-  /**
-   * Calls a method, such as `kv/range`. Keys and values are base64, numbers of 64 bits are text.
-   *
-   * @throws {MuonError} `unavailable`, if no server responds. Errors of etcd with a status that fits.
-   */
+  /** Calls a method that may run any number of times, such as `kv/range`. */
   async call<T>(method: string, body: unknown, signal?: AbortSignal): Promise<T> {
-    const response = await this.#send(method, body, { signal, timeout: TIMEOUT });
-    return await response.json() as T;
+    const request = requestOf(method, body, signal);
+    return this.#cluster.json(await this.#loggedIn(request, (request) => this.#cluster.read(request)));
+  }
+
+  /** Calls a method that must not run twice. Its failure is `unknown` if it may have run. */
+  async write<T>(method: string, body: unknown, signal?: AbortSignal): Promise<T> {
+    const request = requestOf(method, body, signal);
+    return this.#cluster.json(await this.#loggedIn(request, (request) => this.#cluster.write(request)));
   }
 
   /**
-   * Reads ranges of keys at one moment, at most 128. `keysOnly`: without the values.
+   * Reads ranges of keys, at most 128. `keysOnly`: without the values.
    *
    * @returns The keys, sorted, and the store's id, which changes if the cluster is created again.
    */
@@ -97,18 +152,29 @@ export class EtcdClient {
     ranges: readonly EtcdRange[],
     { keysOnly = false, signal }: { readonly keysOnly?: boolean; readonly signal?: AbortSignal } = {},
   ): Promise<{ readonly pairs: readonly EtcdPair[]; readonly cluster: string }> {
-    const success = ranges.map((range) => ({
-      request_range: { ...encodeRange(range), keys_only: keysOnly },
-    }));
-    const { header, responses = [] } = await this.call<{
-      readonly header: { readonly cluster_id: string };
-      readonly responses?: readonly { readonly response_range: { readonly kvs?: readonly RawPair[] } }[];
-    }>("kv/txn", { success }, signal);
-    const pairs = responses.flatMap(({ response_range: { kvs = [] } }) => kvs.map(decodePair));
-    return { pairs, cluster: header.cluster_id };
+    const requests = ranges.map((range) => ({ ...encodeRange(range), keys_only: keysOnly }));
+    const resultOf = ({ header }: RawRange, found: readonly RawRange[]) => (
+      { pairs: found.flatMap(({ kvs = [] }) => kvs.map(decodePair)), cluster: header.cluster_id }
+    );
+    try {
+      const success = requests.map((request_range) => ({ request_range }));
+      const all = await this.call<RawRange & { readonly responses?: { response_range: RawRange }[] }>(
+        "kv/txn",
+        { success },
+        signal,
+      );
+      return resultOf(all, all.responses?.map(({ response_range }) => response_range) ?? []);
+    } catch (error) {
+      // A full etcd refuses even transactions that only read.
+      if (failureOf(error) !== "full" || ranges.length === 0) throw error;
+      const found = await Promise.all(
+        requests.map((range) => this.call<RawRange>("kv/range", range, signal)),
+      );
+      return resultOf(found[0]!, found);
+    }
   }
 
-  /** Writes a key. With a lease, it is deleted when the lease expires. */
+  /** Writes a key, perhaps twice. With a lease, it is deleted when the lease expires. */
   async put(key: string, value: Uint8Array, lease = "0"): Promise<void> {
     await this.call("kv/put", { key: encodeKey(key), value: toBase64(value), lease });
   }
@@ -122,16 +188,19 @@ export class EtcdClient {
   }
 
   /** Creates a lease for `ttl` ms, which etcd rounds up to seconds, and to its minimum of 2 or more. */
-  async grant(ttl: number): Promise<string> {
-    return (await this.call<{ readonly ID: string }>("lease/grant", { TTL: `${Math.ceil(ttl / 1_000)}` })).ID;
+  async grant(ttl: number, signal?: AbortSignal): Promise<string> {
+    const body = { TTL: `${Math.ceil(ttl / 1_000)}` };
+    return (await this.call<{ readonly ID: string }>("lease/grant", body, signal)).ID;
   }
 
   /** Renews a lease. Returns `false` if it has expired. */
-  async keepAlive(lease: string): Promise<boolean> {
-    const { result } = await this.call<{ readonly result?: { readonly TTL?: string } }>("lease/keepalive", {
-      ID: lease,
-    });
-    return Number(result?.TTL ?? 0) > 0;
+  async keepAlive(lease: string, signal?: AbortSignal): Promise<boolean> {
+    const response = await this.call<Streamed<{ readonly TTL?: string }>>(
+      "lease/keepalive",
+      { ID: lease },
+      signal,
+    );
+    return Number(this.#resultOf(response).TTL ?? 0) > 0;
   }
 
   /** Ends a lease, and deletes its keys. */
@@ -140,122 +209,103 @@ export class EtcdClient {
   }
 
   /**
-   * Calls a method that responds until the signal is aborted, such as `watch`. Ends when the connection is lost.
-   *
-   * @throws As {@link call}, if there is no response.
+   * Yields no changes as soon as none can be missed, and then the changes of the keys with a prefix. Ends or throws after
+   * an interruption. It does not notice if its member goes silent.
    */
-  async *stream<T>(method: string, body: unknown, signal: AbortSignal): AsyncGenerator<T, void> {
-    const response = await this.#send(method, body, { signal });
-    const decoder = new TextDecoder();
-    let rest = "";
-    for await (const part of response.body!) {
-      const lines = (rest + decoder.decode(part, { stream: true })).split("\n");
-      rest = lines.pop()!;
-      for (const line of lines) {
-        const { result } = JSON.parse(line) as { readonly result?: T };
-        if (result === undefined) return;
-        yield result;
-      }
-    }
-  }
-
-  async #send(
-    method: string,
-    body: unknown,
-    { signal, timeout }: { readonly signal?: AbortSignal | undefined; readonly timeout?: number },
-  ): Promise<Response> {
-    signal?.throwIfAborted();
-    let failure: unknown;
-    for (let tries = 0; tries < this.#urls.length; tries++) {
-      const url = `${this.#urls[this.#current]}/v3/${method}`;
-      try {
-        let response = await this.#post(url, body, { signal, timeout });
-        if (response.status === 401 && this.#user !== undefined) {
-          this.#token = undefined; // It has expired.
-          response = await this.#post(url, body, { signal, timeout });
+  async *watch(prefix: string, signal: AbortSignal): AsyncGenerator<readonly RawEvent[], void> {
+    type Watched = {
+      readonly events?: RawEvent[];
+      readonly canceled?: boolean;
+      readonly cancel_reason?: string;
+    };
+    const end = new AbortController();
+    const body = { create_request: encodeRange({ prefix }) };
+    const own = AbortSignal.any([signal, end.signal]);
+    try {
+      const lines = await this.#loggedIn(requestOf("watch", body, own), async (request) => {
+        const lines = this.#cluster.lines<Streamed<Watched>>({ ...request, signal: own });
+        try {
+          const { canceled, cancel_reason: reason = "" } = this.#resultOf((await lines.next()).value ?? {});
+          if (canceled) throw this.#cluster.error(...failureIn(reason) ?? ["unreachable", reason]);
+          return lines;
+        } catch (error) {
+          await lines.return();
+          throw error;
         }
-        if (response.ok) return response;
-        throw await this.#refused(response);
+      });
+      yield [];
+      for await (const { result } of lines) {
+        if (result === undefined || result.canceled) return;
+        if (result.events !== undefined) yield result.events;
+      }
+    } finally {
+      end.abort();
+    }
+  }
+
+  #resultOf<T>({ result, error }: Streamed<T>): T {
+    if (result !== undefined) return result;
+    const reason = error?.message ?? "the response has ended early";
+    throw this.#cluster.error(...failureIn(reason) ?? ["unreachable", reason]);
+  }
+
+  /** A token ends when it expires, and with JWT at any change of users or roles. etcd does nothing for an ended one. */
+  async #loggedIn<T>(request: HttpRequest, send: (request: HttpRequest) => Promise<T>): Promise<T> {
+    if (this.#user === undefined) return await send(request);
+    for (let tries = 1;; tries++) {
+      const token = this.#token ??= this.#authenticate();
+      const authorization = await untilAborted(token, request.signal);
+      try {
+        return await send(
+          authorization ? { ...request, headers: { ...request.headers, authorization } } : request,
+        );
       } catch (error) {
-        signal?.throwIfAborted();
-        failure = error;
-        if (error instanceof MuonError && error.status !== "unavailable") throw error;
-        this.#current = (this.#current + 1) % this.#urls.length;
+        // For a watch, etcd 3.4 reports an ended token as a missing right.
+        const isEnded = failureOf(error) === "login" ||
+          (failureOf(error) === "denied" && request.path === "/v3/watch" && tries === 1);
+        if (!isEnded || tries === 3) throw error;
+        if (this.#token === token) this.#token = undefined;
       }
     }
-    if (failure instanceof MuonError) throw failure;
-    throw this.#error("unavailable", reasonOf(failure), failure);
   }
 
-  async #post(
-    url: string,
-    body: unknown,
-    { signal, timeout }: { readonly signal?: AbortSignal | undefined; readonly timeout?: number | undefined },
-  ): Promise<Response> {
-    const headers: Record<string, string> = { "content-type": "application/json" };
-    if (this.#user !== undefined && !url.endsWith("/auth/authenticate")) {
-      headers.authorization = await (this.#token ??= this.#authenticate(signal));
-    }
-    const late = new AbortController();
-    const stop = () => late.abort(signal!.reason);
-    signal?.addEventListener("abort", stop, { once: true });
-    const timer = timeout === undefined ? undefined : this.#options.clock.after(timeout, () => {
-      late.abort(this.#error("unavailable", `no response within ${timeout / 1_000} s`));
-    });
+  /** Returns `""` if the cluster has no users yet, so that they can be turned on while services run. */
+  async #authenticate(): Promise<string> {
     try {
-      const response = await this.#options.fetch(url, {
-        method: "POST",
-        headers,
-        body: JSON.stringify(body),
-        redirect: "error",
-        signal: late.signal,
-      });
-      // A watch reads its response later.
-      if (timeout === undefined) return response;
-      return new Response(await response.arrayBuffer(), { status: response.status });
-    } finally {
-      timer?.cancel();
-      if (timeout !== undefined) signal?.removeEventListener("abort", stop);
-    }
-  }
-
-  async #authenticate(signal: AbortSignal | undefined): Promise<string> {
-    try {
-      return (await this.call<{ readonly token: string }>("auth/authenticate", this.#user, signal)).token;
+      const response = await this.#cluster.read(requestOf("auth/authenticate", this.#user));
+      return this.#cluster.json<{ readonly token: string }>(response).token;
     } catch (error) {
+      if (/authentication is not enabled/.test(messageOf(error))) return "";
       this.#token = undefined;
       throw error;
     }
   }
-
-  async #refused(response: Response): Promise<MuonError> {
-    const body = await response.text();
-    let message = body.slice(0, 200);
-    let code: unknown;
-    try {
-      ({ message, code } = JSON.parse(body));
-    } catch {
-      // A proxy may respond with a page.
-    }
-    const status = /authentication failed|invalid auth token|user name is empty/.test(message) || code === 16
-      ? "unauthenticated"
-      : /permission denied/.test(message) || code === 7
-      ? "permission_denied"
-      : response.status >= 500 || code === 14
-      ? "unavailable"
-      : "failed_precondition";
-    return this.#error(status, `${message} (${response.status})`);
-  }
-
-  #error(status: MuonError["status"], why: string, cause?: unknown): MuonError {
-    return new MuonError(status, `etcd at ${this.servers}: ${why}`, { id: "muon.etcd", cause });
-  }
 }
 
-/** The errors of `fetch` say little. Their causes have the system's error. */
-function reasonOf(error: unknown): string {
-  const { cause } = error as { readonly cause?: unknown };
-  return isError(cause) ? messageOf(cause) : messageOf(error);
+function requestOf(method: string, body: unknown, signal?: AbortSignal): HttpRequest {
+  // A member that is cut off from the others then refuses at once, and ends its watches.
+  const headers = { "grpc-metadata-hasleader": "true" };
+  return { path: `/v3/${method}`, method: "POST", headers, body, signal };
+}
+
+function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+  if (status === 200) return undefined;
+  let message = text.slice(0, 200);
+  try {
+    const body = JSON.parse(text);
+    message = body.message ?? body.error.message;
+  } catch {
+    // A proxy may respond with a page.
+  }
+  const reason = `${message} (${status})`;
+  const isTemporary = status >= 500 || status === 408 || status === 499;
+  return failureIn(reason) ??
+    [status === 401 ? "login" : status === 403 ? "denied" : isTemporary ? "unknown" : "refused", reason];
+}
+
+function failureIn(reason: string): readonly [Failure, string] | undefined {
+  const [, failure, advice] = FAILURES.find(([pattern]) => pattern.test(reason)) ?? [];
+  return failure && [failure, advice === undefined ? reason : `${reason}. ${advice}`];
 }
 
 function encodeKey(key: string): string {
@@ -270,20 +320,7 @@ export function encodeRange(range: EtcdRange): { readonly key: string; readonly 
   return { key: encodeKey(range.prefix), range_end: toBase64(end) };
 }
 
-function decodePair({ key, value, mod_revision: revision, lease = "0" }: RawPair): EtcdPair {
+/** Returns a key as etcd has sent it, with its texts decoded. */
+export function decodePair({ key, value, mod_revision: revision, lease = "0" }: RawPair): EtcdPair {
   return { key: text(fromBase64(key)), value: fromBase64(value ?? ""), revision, lease };
-}
-
-/** @throws {TypeError} If the address is invalid. The message has no password. */
-function parseServer(address: string): URL {
-  const server = address.trim();
-  const url = URL.parse(server.includes("://") ? server : `http://${server}`);
-  if (url !== null && /^https?:$/.test(url.protocol)) {
-    if (url.port === "") url.port = "2379";
-    return url;
-  }
-  throw new TypeError(
-    "Address of etcd must be host:port, or https://user:password@host:port for TLS: current value is " +
-      JSON.stringify(server.replace(/^(.*:\/\/)?.*@/s, "$1")),
-  );
 }

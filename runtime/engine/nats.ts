@@ -13,11 +13,15 @@ import type { DialTlsOptions } from "../system/platform.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
 import { StartError } from "../system/start_error.ts";
 import { sharedBy } from "../util/shared.ts";
+import { type Address, type AddressForm, BOOLEAN, hostAndPort, parseAddress, TEXT } from "./address.ts";
+import { EngineError, type Failure } from "./errors.ts";
+import type { Environment } from "./files.ts";
+import { type Authenticators, loginOf } from "./nats_login.ts";
 
 /** What muon uses of the package. */
-interface Library {
+interface Library extends Authenticators {
   connect(options: NodeConnectionOptions): Promise<NatsConnection>;
-  createInbox(): string;
+  createInbox(prefix?: string): string;
 }
 
 /** Where a server is that runs on the same machine with its default settings. */
@@ -26,16 +30,37 @@ const DEFAULT_SERVER = "127.0.0.1:4222";
 const START = 15_000;
 /** Pause before the next attempt to connect, in ms. */
 const RETRY = 250;
-/** How often to check that the server is still there, in ms. After two checks without a response, it is not. */
-const PING = 10_000;
+/**
+ * In ms: how often to check that the server is still there, and how long it may take to accept a connection. After two
+ * checks without a response, it is gone. That is decided sooner if there are others to turn to.
+ */
+const PATIENCE = {
+  alone: { pingInterval: 10_000, timeout: 20_000 },
+  several: { pingInterval: 1_500, timeout: 2_000 },
+} as const;
+
+const FORM: AddressForm = {
+  engine: "NATS",
+  usage: "host:port, nats://host:port or tls://host:port",
+  port: 4222,
+  schemes: { nats: { secure: false }, tls: { secure: true } },
+  urls: true,
+  options: { creds: TEXT, nkey: TEXT, inbox_prefix: /^[^\s.*>]+(\.[^\s.*>]+)*$/, tls_first: BOOLEAN },
+};
+
+/** The server's messages. Any other failure means that it cannot be reached. */
+const FAILURES: readonly (readonly [RegExp, Failure])[] = [
+  [/permissions violation/i, "denied"],
+  [/authorization violation|authentication (expired|revoked)/i, "login"],
+];
 
 /** Options of {@link connectNats}. */
 export interface NatsOptions {
   /**
    * The servers: `host:port`, several separated by commas, each optionally with `nats://` or `tls://` and
-   * `user:password@` or `token@`.
+   * `user:password@` or `token@`. Options follow the last one: `?creds=FILE`, `nkey`, `inbox_prefix`, `tls_first`.
    *
-   * @default {"127.0.0.1:4222"}
+   * @default {NATS_URL, or "127.0.0.1:4222"}
    */
   readonly address?: string | undefined;
   /** Clock. Users with the same clock and address share a connection. */
@@ -44,6 +69,8 @@ export interface NatsOptions {
   readonly log: Logger;
   /** Certificates for `tls://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
+  /** Has the variables of the `nats` command, such as `NATS_CREDS`, and the files that they name. @default {none} */
+  readonly platform?: Environment | undefined;
 }
 
 /**
@@ -60,12 +87,13 @@ export interface NatsOptions {
  * ```
  */
 export async function connectNats(options: NatsOptions): Promise<Nats> {
-  const servers = parseServers(options.address ?? DEFAULT_SERVER);
-  const name = `nats ${options.address ?? DEFAULT_SERVER}`;
+  const written = options.address ?? (options.platform?.env("NATS_URL") || DEFAULT_SERVER);
+  const address = parseAddress(written, FORM);
+  const name = `nats ${written}`;
   const shared = sharedBy(options.clock, name, () => ({ users: 0, opening: undefined } as Shared));
   shared.users++;
   try {
-    const opened = await (shared.opening ??= open(servers, options));
+    const opened = await (shared.opening ??= open(address, options));
     return new Nats(opened, shared);
   } catch (error) {
     if (--shared.users === 0) shared.opening = undefined;
@@ -79,7 +107,7 @@ interface Shared {
 }
 
 interface Opened {
-  readonly library: Library;
+  readonly createInbox: () => string;
   readonly connection: NatsConnection;
   readonly servers: string;
   readonly reconnected: Set<() => void>;
@@ -115,7 +143,7 @@ export class Nats implements AsyncDisposable {
 
   /** Returns a new subject that nobody else uses. */
   createInbox(): string {
-    return this.#opened.library.createInbox();
+    return this.#opened.createInbox();
   }
 
   /** Calls back each time that a lost connection is back. Returns a function that ends this. */
@@ -133,6 +161,14 @@ export class Nats implements AsyncDisposable {
   /** Returns an error for a failed operation. `doing` completes the sentence "NATS at … cannot …". */
   error(doing: string, cause: unknown, notProcessed = false): MuonError {
     if (cause instanceof MuonError) return cause;
+    const [, failure] = FAILURES.find(([pattern]) => pattern.test(messageOf(cause))) ?? [];
+    if (failure !== undefined) {
+      return new EngineError(failure, `cannot ${doing}: ${messageOf(cause)}`, {
+        engine: "NATS",
+        servers: this.servers,
+        cause,
+      });
+    }
     return new MuonError("unavailable", `NATS at ${this.servers} cannot ${doing}: ${messageOf(cause)}`, {
       id: "muon.nats",
       cause,
@@ -151,20 +187,27 @@ export class Nats implements AsyncDisposable {
   }
 }
 
-async function open(servers: Servers, { clock, log, tls }: NatsOptions): Promise<Opened> {
+async function open(address: Address, { clock, log, tls, platform }: NatsOptions): Promise<Opened> {
   const library = await loadPackage<Library>("@nats-io/transport-node", {
     neededBy: "NATS",
     load: () => import("@nats-io/transport-node").catch(rethrow),
   });
+  const login = await loginOf(address, { library, platform });
+  const handshakeFirst = address.options.get("tls_first") === "true";
+  const inboxPrefix = address.options.get("inbox_prefix");
+  const certificates = { ca: tls?.ca, cert: tls?.cert, key: tls?.key, ...login.certificates };
+  const secure = address.secure || handshakeFirst || Object.keys(login.certificates).length > 0;
   const options: NodeConnectionOptions = {
-    ...servers.options,
-    ...(servers.secure ? { tls: { ca: tls?.ca, cert: tls?.cert, key: tls?.key } } : {}),
+    servers: address.servers.map(hostAndPort),
+    ...login.options,
+    ...(secure ? { tls: { ...certificates, handshakeFirst } } : {}),
+    ...(inboxPrefix === undefined ? {} : { inboxPrefix }),
+    ...PATIENCE[address.servers.length === 1 ? "alone" : "several"],
     name: "muon",
     maxReconnectAttempts: -1,
     // A server that starts again may refuse the password until it has read its configuration.
     ignoreAuthErrorAbort: true,
     reconnectTimeWait: RETRY,
-    pingInterval: PING,
     // They cost a stack trace for each request.
     noAsyncTraces: true,
   };
@@ -173,11 +216,11 @@ async function open(servers: Servers, { clock, log, tls }: NatsOptions): Promise
     try {
       const connection = await library.connect(options);
       const opened: Opened = {
-        library,
+        createInbox: () => library.createInbox(inboxPrefix),
         connection,
-        servers: servers.text,
+        servers: address.text,
         reconnected: new Set(),
-        disconnected: new Set(),
+        disconnected: new Set([login.reload]),
         connected: true,
       };
       void watch(opened, log);
@@ -187,13 +230,15 @@ async function open(servers: Servers, { clock, log, tls }: NatsOptions): Promise
         await sleep(clock, RETRY);
         continue;
       }
-      throw new StartError(
-        `Cannot connect to NATS at ${servers.text}: ${
-          messageOf(cause)
-        }. Start a server with "nats-server -js", or say ` +
-          "where it is, as in --kv, --registry_address, --broker_address or --transport_address",
-        { cause },
-      );
+      const advice = isRefused(cause)
+        ? 'Start a server with "nats-server -js", or say where it is, as in --kv, --registry_address, --broker_address ' +
+          "or --transport_address"
+        : isLoginRefused(cause)
+        ? "Write the user and password into the address, or name a file in NATS_CREDS or NATS_NKEY"
+        : "Check the address and the certificates";
+      throw new StartError(`Cannot connect to NATS at ${address.text}: ${messageOf(cause)}. ${advice}`, {
+        cause,
+      });
     }
   }
 }
@@ -205,7 +250,11 @@ export function isNatsDown(error: unknown): error is StartError {
 
 /** Whether a server may only need more time. A wrong password stays wrong. */
 function isRefused(error: unknown): boolean {
-  return !isError(error) || error.name !== "AuthorizationError";
+  return !isLoginRefused(error) && !/certificate|does not support '?tls/i.test(messageOf(error));
+}
+
+function isLoginRefused(error: unknown): boolean {
+  return isError(error) && /^(Authorization|UserAuthenticationExpired)Error$/.test(error.name);
 }
 
 async function watch(opened: Opened, log: Logger): Promise<void> {
@@ -224,33 +273,4 @@ async function watch(opened: Opened, log: Logger): Promise<void> {
     }
   }
   opened.connected = false;
-}
-
-interface Servers {
-  readonly options: Pick<NodeConnectionOptions, "servers" | "user" | "pass" | "token">;
-  readonly secure: boolean;
-  /** Without passwords. */
-  readonly text: string;
-}
-
-/** @throws {TypeError} If an address is invalid. */
-function parseServers(address: string): Servers {
-  const urls = address.split(",").map((part) => {
-    const server = part.trim();
-    const url = URL.parse(server.includes("://") ? server : `nats://${server}`);
-    if (url !== null && /^(nats|tls):$/.test(url.protocol) && url.hostname !== "") return url;
-    throw new TypeError(
-      `Address of NATS must be host:port, nats://host:port or tls://host:port: current value is ${
-        JSON.stringify(server.replace(/^(.*:\/\/)?.*@/, "$1"))
-      }`,
-    );
-  });
-  const { username, password } = urls.find(({ username }) => username !== "") ?? urls[0]!;
-  const [user, pass] = [username, password].map(decodeURIComponent);
-  const hosts = urls.map(({ hostname, port }) => `${hostname}:${port || 4222}`);
-  return {
-    options: { servers: hosts, ...(user === "" ? {} : pass === "" ? { token: user } : { user, pass }) },
-    secure: urls.some(({ protocol }) => protocol === "tls:"),
-    text: hosts.join(", "),
-  };
 }

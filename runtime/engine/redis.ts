@@ -10,6 +10,8 @@ import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import { loadPackage, PackageError, rethrow } from "../system/packages.ts";
+import { type Address, type AddressForm, BOOLEAN, parseAddress, TEXT } from "./address.ts";
+import { EngineError, type Failure } from "./errors.ts";
 
 /** How long a command waits for a connection, if it does not say, in ms. */
 const PATIENCE = 5_000;
@@ -17,6 +19,15 @@ const PATIENCE = 5_000;
 const RETRY = 100;
 /** How long the server may take to respond, in ms, before the connection counts as lost. */
 const SILENCE = 10_000;
+
+const FORM: AddressForm = {
+  engine: "Redis",
+  usage: "host:port, or redis://user:password@host:port/database, with rediss: for TLS",
+  port: 6379,
+  schemes: { redis: { secure: false }, rediss: { secure: true } },
+  path: /^\d+$/,
+  options: { db: /^\d+$/, family: /^[046]$/, username: TEXT, password: TEXT, tls: BOOLEAN },
+};
 
 /** A script that runs on the server, and how many of its arguments are keys. */
 export interface RedisScript {
@@ -84,14 +95,12 @@ export class RedisLink implements AsyncDisposable {
   #closed = false;
 
   private constructor(library: Library, options: RedisLinkOptions) {
-    const { server, settings } = parseAddress(options.address ?? "127.0.0.1:6379");
-    const { ca, cert, key } = options.tls ?? {};
-    this.server = server;
+    const address = parseAddress(options.address ?? "127.0.0.1:6379", FORM);
+    this.server = address.text;
     this.#library = library;
     this.#options = options;
     this.#settings = {
-      ...settings,
-      ...(settings.tls === undefined ? {} : { tls: { ...settings.tls, ca, cert, key } }),
+      ...settingsOf(address, options.tls),
       scripts: { ...options.scripts },
       connectionName: "muon",
       disableClientInfo: true,
@@ -252,25 +261,21 @@ export class RedisLink implements AsyncDisposable {
   #explain(error: unknown): MuonError {
     if (error instanceof MuonError) return error;
     const message = messageOf(error);
-    const [, status, advice] = ADVICE.find(([pattern]) => pattern.test(message)) ??
-      [undefined, "unavailable", ""] as const;
-    return new MuonError(status, `Redis at ${this.server}: ${message}${advice}`, {
-      id: "muon.redis",
+    const [, failure = "unreachable", advice = ""] = ADVICE.find(([pattern]) => pattern.test(message)) ?? [];
+    return new EngineError(failure, message + advice, {
+      engine: "Redis",
+      servers: this.server,
       cause: error,
     });
   }
 }
 
-const ADVICE: readonly (readonly [RegExp, MuonError["status"], string])[] = [
-  [/^OOM /, "resource_exhausted", ". Give it more memory, or keep less"],
-  [/^MISCONF /, "resource_exhausted", ". Its disk may be full"],
-  [
-    /^(WRONGPASS|NOAUTH) /,
-    "unauthenticated",
-    ". Write the password into the address: redis://user:password@host:port",
-  ],
-  [/^NOPERM /, "permission_denied", ""],
-  [/ECONNREFUSED/, "unavailable", ". Is it running there?"],
+const ADVICE: readonly (readonly [RegExp, Failure, string])[] = [
+  [/^OOM /, "full", ". Give it more memory, or keep less"],
+  [/^MISCONF /, "full", ". Its disk may be full"],
+  [/^(WRONGPASS|NOAUTH) /, "login", ". Write the password into the address: redis://user:password@host:port"],
+  [/^NOPERM /, "denied", ""],
+  [/ECONNREFUSED/, "unreachable", ". Is it running there?"],
 ];
 
 /** Whether a new connection may help: the server starts, or is a replica since a moment ago. */
@@ -283,29 +288,25 @@ function isFinal(error: unknown): boolean {
   return error instanceof MuonError || /^(WRONGPASS|NOAUTH|NOPERM) |certificate/i.test(messageOf(error));
 }
 
-/** @throws {TypeError} If the address is invalid. The message has no password. */
-function parseAddress(address: string): { readonly server: string; readonly settings: RedisOptions } {
-  const url = URL.parse(address.includes("://") ? address : `redis://${address}`);
-  const path = /^\/?(\d*)$/.exec(url?.pathname ?? "x");
-  if (url === null || !/^rediss?:$/.test(url.protocol) || url.hostname === "" || path === null) {
-    throw new TypeError(
-      "Address of Redis must be host:port, or redis://user:password@host:port/database, with rediss: for TLS: current " +
-        `value is ${JSON.stringify(address.replace(/^(.*:\/\/)?.*@/s, "$1"))}`,
-    );
+function settingsOf(address: Address, { ca, cert, key }: DialTlsOptions = {}): RedisOptions {
+  const { servers, options } = address;
+  if (servers.length > 1) throw new TypeError("Address of Redis must name one server");
+  if (address.path !== "" && Number(options.get("db") ?? address.path) !== Number(address.path)) {
+    throw new TypeError("Address of Redis names two databases: leave out ?db=");
   }
-  const host = url.hostname.replace(/^\[|\]$/g, "");
-  const port = Number(url.port || 6379);
-  const [username, password] = [url.username, url.password].map(decodeURIComponent);
+  const { host, port } = servers[0]!;
+  const username = address.user || options.get("username");
+  const password = address.password || options.get("password");
+  // Node sends no name by itself, and refuses an IP address as one.
+  const name = /^[\d.]+$|:/.test(host) ? {} : { servername: host };
   return {
-    server: `${url.hostname}:${port}`,
-    settings: {
-      host,
-      port,
-      db: Number(path[1]),
-      ...(username ? { username } : {}),
-      ...(password ? { password } : {}),
-      ...(url.protocol === "rediss:" ? { tls: {} } : {}),
-    },
+    host,
+    port,
+    db: Number(address.path || (options.get("db") ?? 0)),
+    ...(options.has("family") ? { family: Number(options.get("family")) } : {}),
+    ...(username ? { username } : {}),
+    ...(password ? { password } : {}),
+    ...(address.secure || options.get("tls") === "true" ? { tls: { ...name, ca, cert, key } } : {}),
   };
 }
 

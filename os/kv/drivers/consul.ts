@@ -5,11 +5,11 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import { ConsulClient } from "../../../runtime/engine/consul.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import { fetchOf } from "../../../runtime/system/fetch.ts";
-import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
+import type { System } from "../../../runtime/system/platform.ts";
 import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
+import type { KvOptions } from "../kv.ts";
 import {
   type Backend,
   escapeKey,
@@ -18,10 +18,11 @@ import {
   type Versioned,
   VersionedKv,
 } from "../versioned.ts";
+import { WatchSession } from "../watches.ts";
+import { Feeds } from "./feeds.ts";
 
-const PREFIX = "muon/";
-/** How long a request may take, and how long a blocking query waits in addition, in ms. */
-const TIMEOUT = { request: 5_000, blocking: 20_000 } as const;
+/** The longest wait of a watch for its feed, in ms. Any time would do. */
+const IDLE = 600_000;
 
 interface Pair {
   readonly Key: string;
@@ -39,74 +40,64 @@ class ConsulBackend implements Backend {
   // Consul's own limits: 64 operations, and 512 KiB for all of them in base64.
   readonly can = { steps: 64, durable: true, minTtl: 1, maxValue: 256 * 1_024 };
   readonly keepsAlive = true;
-  readonly #origin: string;
-  readonly #headers: Record<string, string>;
-  readonly #fetch: ReturnType<typeof fetchOf>;
+  readonly #client: ConsulClient;
+  readonly #prefix: string;
   readonly #system: System;
+  readonly #feeds = new Feeds((prefix, signal) => this.#poll(prefix, signal));
 
   constructor(
-    address: string,
-    { system, tls }: { readonly system: System; readonly tls: DialTlsOptions | undefined },
+    client: ConsulClient,
+    { prefix, system }: { readonly prefix: string; readonly system: System },
   ) {
-    const url = URL.parse(address.includes("://") ? address : `http://${address}`);
-    if (
-      url === null || !/^https?:$/.test(url.protocol) || url.pathname !== "/" ||
-      url.username + url.password !== ""
-    ) {
-      throw new TypeError(
-        "The address must be host:port or https://host:port. Put a token into CONSUL_HTTP_TOKEN",
-      );
-    }
-    const token = system.platform.env("CONSUL_HTTP_TOKEN");
-    this.#origin = address.includes(":") ? url.origin : `${url.origin}:8500`;
-    this.#headers = token ? { "x-consul-token": token } : {};
-    this.#fetch = fetchOf(system.platform, tls);
+    this.#client = client;
+    this.#prefix = prefix;
     this.#system = system;
   }
 
   async read(key: string): Promise<Versioned> {
-    const { body } = await this.#ask<Pair[]>(`kv/${pathOf(key)}?consistent`);
-    return body === undefined ? { key, data: undefined, version: 0 } : versionedOf(body[0]!);
+    const { body } = await this.#client.get<Pair[]>(`kv/${this.#pathOf(key)}?consistent`);
+    return body === undefined ? { key, data: undefined, version: 0 } : this.#versionedOf(body[0]!);
   }
 
   async scan(prefix: string): Promise<Versioned[]> {
-    return (await this.#ask<Pair[]>(`kv/${pathOf(prefix)}?consistent&recurse`)).body?.map(versionedOf) ?? [];
+    const { body = [] } = await this.#client.get<Pair[]>(`kv/${this.#pathOf(prefix)}?consistent&recurse`);
+    // Consul leaves out what a token may not read. Only the read of one key is refused.
+    if (body.length === 0) await this.read(prefix);
+    return body.map((pair) => this.#versionedOf(pair));
   }
 
-  async swap(steps: readonly Swap[]): Promise<number | undefined> {
+  async swap(steps: readonly Swap[], { signal }: KvOptions = {}): Promise<number | undefined> {
     // Consul keeps the index of an entry if neither its value nor its flags change.
     const Flags = Math.floor(this.#system.random.next() * Number.MAX_SAFE_INTEGER);
     const operations = steps.map((step) => ({
       KV: {
         Verb: verbOf(step),
-        Key: pathOf(step.key),
+        Key: this.#pathOf(step.key),
         Index: step.version,
         Flags,
         Value: step.data && toBase64(step.data),
       },
     }));
-    const { body } = await this.#ask<Transaction>("txn", { method: "PUT", body: JSON.stringify(operations) });
-    if (body === undefined) {
-      throw this.#error("failed_precondition", "it has no /v1/txn. Is it a Consul agent?");
-    }
+    const { body } = await this.#client.put<Transaction>("txn", operations, signal);
+    if (body === undefined) throw this.#client.error("refused", "it has no /v1/txn. Is it a Consul agent?");
     const { Results, Errors } = body;
     if (!Errors?.length) return Math.max(0, ...Results?.map(({ KV }) => KV.ModifyIndex) ?? []);
     const other = Errors.find(({ What }) =>
       !/index is stale|failed index check|doesn't exist|" exists/.test(What)
     );
-    if (other !== undefined) throw this.#error("failed_precondition", other.What);
-    return undefined;
+    if (other === undefined) return undefined;
+    throw this.#client.error(/Permission denied/.test(other.What) ? "denied" : "refused", other.What);
   }
 
-  async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<undefined, void> {
-    for (let seen = 0;;) {
-      const { index } = await this.#ask(
-        `kv/${pathOf(prefix)}?keys&index=${seen}&wait=${TIMEOUT.blocking}ms`,
-        { signal },
-      );
-      if (index < seen) return; // Consul has lost data.
-      if (index > seen) yield undefined;
-      seen = index;
+  async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<string | undefined, void> {
+    const session = new WatchSession(this.#system.clock, signal);
+    const share = await this.#feeds.join(prefix, session);
+    yield undefined;
+    for (;;) {
+      await session.wait(IDLE);
+      const changes = share.take();
+      if (changes === undefined) throw this.#client.error("unreachable", "a watch was interrupted");
+      for (const { key } of changes) yield key;
     }
   }
 
@@ -114,47 +105,36 @@ class ConsulBackend implements Backend {
     return Promise.resolve();
   }
 
-  /** Sends a request. With a signal, it is a blocking query. `body` is `undefined` if nothing was found. */
-  async #ask<T>(
-    path: string,
-    init: RequestInit = {},
-  ): Promise<{ readonly body: T | undefined; readonly index: number }> {
-    const late = new AbortController();
-    const timeout = TIMEOUT.request + (init.signal ? TIMEOUT.blocking : 0);
-    const timer = this.#system.clock.after(
-      timeout,
-      () => late.abort(new Error(`no response within ${timeout} ms`)),
-    );
-    const signal = init.signal ? AbortSignal.any([init.signal, late.signal]) : late.signal;
-    const send = this.#fetch;
-    try {
-      const response = await send(`${this.#origin}/v1/${path}`, {
-        ...init,
-        signal,
-        headers: this.#headers,
-        redirect: "manual",
-      });
-      const { status } = response;
-      const text = await response.text();
-      if (![200, 404, 409].includes(status)) {
-        throw this.#error(
-          status >= 500 || status === 429 ? "unavailable" : "failed_precondition",
-          `${status} ${text.slice(0, 200)}`,
-        );
+  /** Yields the keys that have changed. Consul only tells that some have, so all are read and compared. */
+  async *#poll(prefix: string, signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
+    const path = `kv/${this.#pathOf(prefix)}`;
+    await this.read(prefix); // Fails without the right to read, where the others would find nothing.
+    for (let known: Map<string, number> | undefined;;) {
+      const { body = [], index } = await this.#client.get<Pair[]>(`${path}?consistent&recurse`, signal);
+      const before = known;
+      const now = known = new Map(body.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
+      const paths = before === undefined ? [] : [...new Set([...before.keys(), ...now.keys()])];
+      yield paths.filter((path) => before!.get(path) !== now.get(path)).map((path) => ({
+        key: this.#keyOf(path),
+      }));
+      let next = index;
+      while (next === index) {
+        ({ index: next } = await this.#client.block(`${path}?keys&separator=/`, { index, signal }));
       }
-      return {
-        body: status === 404 ? undefined : JSON.parse(text),
-        index: Number(response.headers.get("x-consul-index")) || 1,
-      };
-    } catch (error) {
-      throw error instanceof MuonError ? error : this.#error("unavailable", messageOf(error));
-    } finally {
-      timer.cancel();
     }
   }
 
-  #error(status: MuonError["status"], reason: string): MuonError {
-    return new MuonError(status, `Consul at ${this.#origin}: ${reason}`, { id: "muon.kv" });
+  /** A bucket is a folder. Other slashes are escaped, because Consul normalizes paths. */
+  #pathOf(key: string): string {
+    return this.#prefix + escapeKey(key).replace(/(?<=.)=2F/, "/");
+  }
+
+  #keyOf(path: string): string {
+    return unescapeKey(path.slice(this.#prefix.length));
+  }
+
+  #versionedOf({ Key, Value, ModifyIndex }: Pair): Versioned {
+    return { key: this.#keyOf(Key), data: fromBase64(Value ?? ""), version: ModifyIndex };
   }
 }
 
@@ -164,18 +144,11 @@ function verbOf({ data, version }: Swap): string {
   return version === 0 ? "check-not-exists" : data === null ? "delete-cas" : "check-index";
 }
 
-/** A bucket is a folder. Other slashes are escaped, because Consul normalizes paths. */
-function pathOf(key: string): string {
-  return PREFIX + escapeKey(key).replace(/(?<=.)=2F/, "/");
-}
-
-function versionedOf({ Key, Value, ModifyIndex }: Pair): Versioned {
-  return { key: unescapeKey(Key.slice(PREFIX.length)), data: fromBase64(Value ?? ""), version: ModifyIndex };
-}
-
 export default definePlugin({
   kind: "kv",
   name: "consul",
-  create: ({ address = "127.0.0.1", system, tls }) =>
-    new VersionedKv(new ConsulBackend(address, { system, tls }), system.clock),
+  async create({ address, system, tls }) {
+    const client = await ConsulClient.open({ address, system, tls });
+    return new VersionedKv(new ConsulBackend(client, { prefix: "muon/", system }), system.clock);
+  },
 });

@@ -183,12 +183,12 @@ function versionedOf({ key, operation, value, revision }: NatsEntry): Versioned 
 export default definePlugin({
   kind: "kv",
   name: "nats",
-  async create({ address, tls, log, system: { clock } }) {
+  async create({ address, tls, log, system: { clock, platform } }) {
     const library = await loadPackage<{ readonly Kvm: typeof Kvm }>("@nats-io/kv", {
       neededBy: "NATS",
       load: () => import("@nats-io/kv").catch(rethrow),
     });
-    const nats = await connectNats({ address, tls, log, clock }).catch((cause) => {
+    const nats = await connectNats({ address, tls, log, clock, platform }).catch((cause) => {
       throw isNatsDown(cause) ? new MuonError("unavailable", cause.message, { id: "muon.kv", cause }) : cause;
     });
     return new VersionedKv(

@@ -169,7 +169,7 @@ describe("redis broker", { skip }, () => {
     for (const user of ["", ":wr0ng@", "me:wr0ng@"]) {
       await using wrong = await open(`redis://${user}${own.address}`, { log });
       await assert.rejects(wrong.publish("t", messageOf("1")), (error: Error & { status: string }) => {
-        assert.equal(error.status, "unauthenticated");
+        assert.equal(error.status, "failed_precondition");
         assert.match(error.message, /Write the password into the address/);
         assert.doesNotMatch(error.message, /wr0ng/);
         return true;

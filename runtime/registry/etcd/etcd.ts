@@ -12,7 +12,7 @@ import { type Clock, sleep } from "../../system/clock.ts";
 import { fetchOf } from "../../system/fetch.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { looseText, utf8 } from "../../util/bytes.ts";
-import { encodeRange, EtcdClient, type EtcdOptions, type EtcdPair } from "../../engine/etcd.ts";
+import { ETCD_FLAGS, EtcdClient, type EtcdOptions, type EtcdPair } from "../../engine/etcd.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 
@@ -25,6 +25,8 @@ const MAX_RECORD = 1_000_000;
 const POLL = 30_000;
 /** Time between two reads while it cannot report them, and between two attempts to connect, in ms. */
 const RETRY = 1_000;
+/** How long a watch stays without a change, in ms. Then it moves to a new connection, in case its member has gone silent. */
+const QUIET = 8_000;
 
 /** Options of {@link createEtcdRegistry}. */
 export interface EtcdRegistryOptions extends EtcdOptions {
@@ -176,18 +178,31 @@ class EtcdBackend implements PolledBackend {
 
   async #follow(changed: () => void, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      try {
-        if (this.#stays()) {
-          // The first response says that the watch has begun: something may have changed before.
-          const watch = { create_request: encodeRange({ prefix: ROOT }) };
-          for await (const _ of this.#client.stream("watch", watch, signal)) changed();
-        }
-      } catch {
-        // Reads fail, too, and log that.
-      }
+      if (this.#stays() && await this.#watchUntilQuiet(changed, signal)) continue;
       await sleep(this.#clock, RETRY, { signal, background: true }).catch(() => {});
       if (!signal.aborted) changed();
     }
+  }
+
+  /** Returns `false` if the watch has failed. */
+  async #watchUntilQuiet(changed: () => void, signal: AbortSignal): Promise<boolean> {
+    const quiet = new AbortController();
+    const stop = () => quiet.abort();
+    let timer = this.#clock.after(QUIET, stop);
+    signal.addEventListener("abort", stop);
+    try {
+      // The first response says that the watch has begun: something may have changed before.
+      for await (const _ of this.#client.watch(ROOT, quiet.signal)) {
+        timer.cancel();
+        timer = this.#clock.after(QUIET, stop);
+        changed();
+      }
+    } catch {
+      // Reads fail, too, and log that.
+    }
+    timer.cancel();
+    signal.removeEventListener("abort", stop);
+    return quiet.signal.aborted;
   }
 
   /**
@@ -229,10 +244,7 @@ function secondKeyOf(record: ServiceRecord, node: Node): string {
 export default definePlugin({
   kind: "registry",
   name: "etcd",
-  flags: {
-    etcd_username: { type: "string", help: "User for etcd", env: "ETCD_USERNAME" },
-    etcd_password: { type: "string", help: "Password for etcd", env: "ETCD_PASSWORD" },
-  },
+  flags: ETCD_FLAGS,
   create: ({ address, options, system: { clock, platform }, log, tls, advertised }) =>
     createEtcdRegistry({
       address,

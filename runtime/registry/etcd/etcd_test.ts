@@ -123,7 +123,7 @@ describe("etcd registry", { skip }, () => {
     for (const wrong of [{ address: `http://root:wr0ng@${own.address}` }, { address: own.address }]) {
       await using registry = open(wrong);
       await assert.rejects(registry.getService("greeter"), (error: Error & { status: string }) => {
-        assert.match(error.status, /unauthenticated|permission_denied/);
+        assert.equal(error.status, "failed_precondition");
         assert.doesNotMatch(error.message, /wr0ng|s3cret/);
         return true;
       });

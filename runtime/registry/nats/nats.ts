@@ -265,6 +265,6 @@ class NatsBackend implements PolledBackend {
 export default definePlugin({
   kind: "registry",
   name: "nats",
-  create: async ({ address, system: { clock }, log, tls }) =>
-    createNatsRegistry({ nats: await connectNats({ address, clock, log, tls }), clock, log }),
+  create: async ({ address, system: { clock, platform }, log, tls }) =>
+    createNatsRegistry({ nats: await connectNats({ address, clock, log, tls, platform }), clock, log }),
 });

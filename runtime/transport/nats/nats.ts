@@ -131,7 +131,7 @@ export default definePlugin({
   kind: "transport",
   name: "nats",
   create: async (context) => {
-    const { address, system: { clock }, log, tls } = context;
-    return createNatsTransport(await connectNats({ address, clock, log, tls }), context);
+    const { address, system: { clock, platform }, log, tls } = context;
+    return createNatsTransport(await connectNats({ address, clock, log, tls, platform }), context);
   },
 });

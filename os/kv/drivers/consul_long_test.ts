@@ -1,0 +1,45 @@
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { utf8 } from "../../../runtime/util/bytes.ts";
+import { mirror, openStore, until } from "../../../tests/support/engines.ts";
+import { without } from "../../../tools/programs.ts";
+import { startServer } from "../../../tools/servers/server.ts";
+
+const value = utf8("1");
+
+describe("store consul", { skip: without("consul") }, () => {
+  test("300 watches leave room for requests", async () => {
+    await using consul = await startServer("consul");
+    await using store = await openStore(`consul://${consul.address}`);
+    const seen = await Promise.all(
+      Array.from({ length: 300 }, (_, n) => mirror(store.kv, `b${n % 50}/${n}.`)),
+    );
+    await store.kv.commit([0, 299].map((n) => ({ key: `b${n % 50}/${n}.`, value })));
+    await until(() => seen[0].size === 1 && seen[299].size === 1);
+    assert.equal(seen.filter(({ size }) => size > 0).length, 2);
+  });
+
+  test("it follows Consul's variables, and a token without rights gets no empty list", async () => {
+    const acl = 'acl { enabled = true, default_policy = "deny", tokens { master = "root" } }';
+    await using consul = await startServer("consul", { args: [`-hcl=${acl}`] });
+    const file = join(consul.setup.folder, "token");
+    await writeFile(file, "root\n");
+    const env = { CONSUL_HTTP_ADDR: consul.address, CONSUL_HTTP_TOKEN_FILE: file };
+    await using root = await openStore("consul:", env);
+    // The leader starts its ACLs a little later.
+    await until(() => root.kv.commit([{ key: "a/1", value }]));
+    for (const token of ["", "wrong"]) {
+      await using other = await openStore(`consul://${consul.address}`, { CONSUL_HTTP_TOKEN: token });
+      await assert.rejects(Array.fromAsync(other.kv.list("a/")), { status: "failed_precondition" });
+      await assert.rejects(mirror(other.kv, "a/"), { status: "failed_precondition" });
+    }
+    await using secure = await openStore("consul:", { ...env, CONSUL_HTTP_SSL: "true" });
+    await assert.rejects(secure.kv.get("a/1"), /Consul at https:/);
+    await using here = await openStore(`consul://127.0.0.1:1,${consul.address}?dc=dc1`, env);
+    assert.ok(await here.kv.get("a/1"));
+    await using elsewhere = await openStore(`consul://${consul.address}?dc=other`, env);
+    await assert.rejects(elsewhere.kv.get("a/1"), { status: "failed_precondition" });
+  });
+});

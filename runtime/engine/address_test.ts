@@ -1,0 +1,106 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { below, seeded } from "../system/random.ts";
+import { hostAndPort, parseAddress, TEXT } from "./address.ts";
+
+const ONE = {
+  engine: "X",
+  usage: "host:port",
+  port: 7,
+  schemes: { x: { secure: false }, xs: { secure: true }, https: { secure: true, port: 443 } },
+  path: /^\d+$/,
+  options: { name: TEXT, size: /^\d+$/ },
+};
+const URLS = { engine: "X", usage: "host:port", port: 7, schemes: ONE.schemes, urls: true };
+
+test("ports are kept as they are written, also the usual ones of the web", () => {
+  assert.equal(
+    parseAddress("a, xs://b:443,x://c:80/,https://d,[::1]", URLS).text,
+    "a:7, b:443, c:80, d:443, [::1]:7",
+  );
+});
+
+test("a server without a scheme uses TLS if another one does", () => {
+  const secure = (address) => parseAddress(address, URLS).servers.map(({ secure }) => secure);
+  assert.deepEqual(secure("xs://a,b"), [true, true]);
+  assert.deepEqual(secure("a,XS://b,x://c"), [true, true, false]);
+  assert.deepEqual(secure("a,b"), [false, false]);
+});
+
+test("a login stands once, or is the same for each server", () => {
+  const login = (address, form) =>
+    (({ user, password, text }) => [user, password, text])(parseAddress(address, form));
+  assert.deepEqual(login("x://ann:12,a@b:c@h,i", ONE), ["ann", "12,a@b:c", "h:7, i:7"]);
+  assert.deepEqual(login("h,x://ann:pw@i,ann:pw@j", URLS), ["ann", "pw", "h:7, i:7, j:7"]);
+  assert.throws(() => parseAddress("ann:one@h,ann:two@i", URLS), /different logins$/);
+});
+
+test("no part is ignored", () => {
+  const refusals = [
+    ["h/staging", URLS, /"h\/staging"\. A path would not keep data apart/],
+    ["h/a,i", URLS, /A path/],
+    ["h?tls=true", URLS, /"h\?…"\. It takes no options/],
+    ["h?tls=true", ONE, /Its options are name, size$/],
+    ["h?size=1&size=2", ONE, /twice/],
+    ["h?size=big", ONE, /The value of size is invalid/],
+    ["h#a", ONE, /%23/],
+    ["ann:100%@h", ONE, /%25/],
+    ["ann:12/3@h", ONE, /%2F/],
+    ...["", "h,", "h:0", "h:65536", "h:x", "y://h", "h/x", "::1", "a b"].map((
+      one,
+    ) => [one, ONE, /^Address of X must/]),
+  ];
+  for (const [address, form, message] of refusals) {
+    assert.throws(() => parseAddress(address, form), { name: "TypeError", message }, address);
+  }
+});
+
+function generator(seed) {
+  const random = seeded(seed);
+  const pick = (items) => items[below(random, items.length)];
+  const some = (most, make) => Array.from({ length: 1 + below(random, most) }, make);
+  return {
+    random,
+    pick,
+    some,
+    odd: () => some(4, () => pick([..."a1:/@,?#%&=+ []é\\", "://", "😀"])).join(""),
+  };
+}
+
+test("any address is read as it was written", () => {
+  for (let seed = 0; seed < 2_000; seed++) {
+    const { random, pick, some, odd } = generator(seed);
+    const secure = pick([true, false]);
+    const hosts = ["a", "db-1.example.com", "my_host", "10.0.0.2", "::1", "fe80::1"];
+    const servers = some(
+      3,
+      () => ({ host: pick(hosts), port: pick([80, 443, 1 + below(random, 65_535)]), secure }),
+    );
+    const [user, password, name] = [odd(), odd(), odd()];
+    const head = `${secure ? "xs" : "x"}://${encodeURIComponent(user)}:${encodeURIComponent(password)}@`;
+    const form = pick([ONE, { ...ONE, urls: true }]);
+    const list = servers.map(hostAndPort).join(form.urls ? pick([",", `,${head}`]) : ",");
+    assert.deepEqual(parseAddress(`${head}${list}/3?name=${encodeURIComponent(name)}`, form), {
+      servers,
+      secure,
+      user,
+      password,
+      path: "3",
+      options: new Map([["name", name]]),
+      text: servers.map(hostAndPort).join(", "),
+    }, `seed ${seed}`);
+  }
+});
+
+test("an error shows no secret, whatever it contains unescaped", () => {
+  for (let seed = 0; seed < 5_000; seed++) {
+    const { pick, odd } = generator(seed);
+    const secret = `secret${odd()}secret`;
+    const address = pick([`x://ann:${secret}@h/x`, `ann:${secret}@h:x`, `x://h:x?name=${secret}`]);
+    assert.throws(
+      () => parseAddress(address, pick([ONE, URLS])),
+      (error) => error.name === "TypeError" && !error.message.includes("secret"),
+      `seed ${seed}: ${address}`,
+    );
+  }
+});

@@ -1,0 +1,147 @@
+/**
+ * A small client for Consul's HTTP API: {@link https://developer.hashicorp.com/consul/api-docs/api-structure}.
+ *
+ * @module
+ */
+
+import { fetchOf } from "../system/fetch.ts";
+import type { DialTlsOptions, System } from "../system/platform.ts";
+import { toBase64, utf8 } from "../util/bytes.ts";
+import { type AddressForm, parseAddress, TEXT } from "./address.ts";
+import type { EngineError, Failure } from "./errors.ts";
+import { fileOfVariable } from "./files.ts";
+import { HttpCluster, type HttpRequest, type HttpResponse } from "./http.ts";
+
+/** How long a blocking query waits, in ms. A silent agent is noticed only after that. */
+const WAIT = 5_000;
+
+const FORM: AddressForm = {
+  engine: "Consul",
+  usage: "host:port or https://host:port, with a token in CONSUL_HTTP_TOKEN",
+  port: 8500,
+  schemes: { http: { secure: false, port: 80 }, https: { secure: true, port: 443 } },
+  urls: true,
+  options: { dc: TEXT },
+};
+
+/** Options of {@link ConsulClient.open}. */
+export interface ConsulOptions {
+  /**
+   * The agents: `host:port`, or `https://host:port` for TLS; several with commas between them. `?dc=` names a datacenter.
+   *
+   * @default {CONSUL_HTTP_ADDR, or "127.0.0.1:8500"}
+   */
+  readonly address?: string | undefined;
+  /** Certificates, unless Consul's variables name others. @default {the system's authorities} */
+  readonly tls?: DialTlsOptions | undefined;
+  /** Clock, variables and files. */
+  readonly system: Pick<System, "clock" | "platform">;
+}
+
+/** What Consul has responded. */
+export interface ConsulResponse<T> {
+  /** The JSON; `undefined` if nothing was found. */
+  readonly body: T | undefined;
+  /** The index for the next blocking query, at least 1. */
+  readonly index: number;
+}
+
+/** Asks Consul's agents. Paths begin after `/v1/`. Methods reject with an `EngineError`. */
+export class ConsulClient {
+  readonly #cluster: HttpCluster;
+  readonly #headers: Readonly<Record<string, string>>;
+  readonly #datacenter: string | undefined;
+
+  private constructor(cluster: HttpCluster, headers: Record<string, string>, datacenter: string | undefined) {
+    this.#cluster = cluster;
+    this.#headers = headers;
+    this.#datacenter = datacenter;
+  }
+
+  /**
+   * Reads the address, and the variables of the `consul` command.
+   *
+   * @throws {TypeError} If the address is invalid.
+   * @throws {StartError} If a file that a variable names cannot be read.
+   */
+  static async open({ address, tls, system: { platform, clock } }: ConsulOptions): Promise<ConsulClient> {
+    const parsed = parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), FORM);
+    const secure = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
+    const servers = parsed.servers.map((server) => ({ ...server, secure: secure || server.secure }));
+    const [tokenFile, ca, cert, key] = await Promise.all(
+      ["HTTP_TOKEN_FILE", "CACERT", "CLIENT_CERT", "CLIENT_KEY"].map((name) =>
+        fileOfVariable(`CONSUL_${name}`, platform)
+      ),
+    );
+    const token = platform.env("CONSUL_HTTP_TOKEN") || tokenFile?.trim();
+    const login = parsed.user + parsed.password === ""
+      ? platform.env("CONSUL_HTTP_AUTH")
+      : `${parsed.user}:${parsed.password}`;
+    const headers = {
+      ...(token ? { "x-consul-token": token } : {}),
+      ...(login ? { authorization: `Basic ${toBase64(utf8(login))}` } : {}),
+    };
+    // muon's own certificates are renewed in place, so they are not copied without need.
+    const certificates = (ca ?? cert) === undefined
+      ? tls
+      : { ca: ca ?? tls?.ca, cert: cert ?? tls?.cert, key: key ?? tls?.key };
+    const fetch = fetchOf(platform, certificates);
+    const cluster = new HttpCluster({
+      engine: "Consul",
+      servers,
+      ping: "/v1/status/leader",
+      judge,
+      fetch,
+      clock,
+    });
+    return new ConsulClient(cluster, headers, parsed.options.get("dc"));
+  }
+
+  /** Reads. */
+  async get<T>(path: string, signal?: AbortSignal): Promise<ConsulResponse<T>> {
+    return this.#resultOf(await this.#cluster.read(this.#request(path, { signal })));
+  }
+
+  /** Reads as soon as the result has passed an index, or after some seconds. The path must have a query. */
+  async block<T>(
+    path: string,
+    { index, signal }: { readonly index: number; readonly signal: AbortSignal },
+  ): Promise<ConsulResponse<T>> {
+    const request = this.#request(`${path}&index=${index}&wait=${WAIT}ms`, { signal });
+    return this.#resultOf(await this.#cluster.poll(request, WAIT));
+  }
+
+  /** Writes, at most once. Its failure is `unknown` if it may have happened. */
+  async put<T>(path: string, body: unknown, signal?: AbortSignal): Promise<ConsulResponse<T>> {
+    return this.#resultOf(await this.#cluster.write(this.#request(path, { method: "PUT", body, signal })));
+  }
+
+  /** Returns an error that names the agents. */
+  error(failure: Failure, reason: string): EngineError {
+    return this.#cluster.error(failure, reason);
+  }
+
+  #request(path: string, rest: Omit<HttpRequest, "path">): HttpRequest {
+    const datacenter = this.#datacenter === undefined
+      ? ""
+      : `${path.includes("?") ? "&" : "?"}dc=${encodeURIComponent(this.#datacenter)}`;
+    return { ...rest, path: `/v1/${path}${datacenter}`, headers: this.#headers };
+  }
+
+  #resultOf<T>(response: HttpResponse): ConsulResponse<T> {
+    return {
+      body: response.status === 404 ? undefined : this.#cluster.json<T>(response),
+      index: Number(response.headers.get("x-consul-index")) || 1,
+    };
+  }
+}
+
+function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+  // A transaction whose condition does not hold has the status 409.
+  if (status === 200 || status === 404 || status === 409) return undefined;
+  const reason = `${status} ${text.slice(0, 200).trim()}`;
+  if (status === 401 || /ACL not found/.test(text)) return ["login", reason];
+  if (status === 403) return ["denied", reason];
+  if (status === 429) return ["unreachable", reason];
+  return [status >= 500 && !/No path to datacenter/.test(text) ? "unknown" : "refused", reason];
+}

@@ -1,0 +1,327 @@
+/**
+ * Requests to the members of a cluster with a JSON API, such as etcd and Consul. Any member may be dead or silent.
+ *
+ * @module
+ */
+
+import type { Clock, Timer } from "../system/clock.ts";
+import { neverConnected } from "../system/fetch.ts";
+import { untilAborted } from "../util/async.ts";
+import { utf8 } from "../util/bytes.ts";
+import { hostAndPort, type Server } from "./address.ts";
+import { EngineError, type Failure, failureOf, reasonOf } from "./errors.ts";
+
+/** How long a member may take to respond, in ms. */
+const TIMEOUT = 5_000;
+/** After so long without a response, a read also goes to the next member, and later requests begin there, in ms. */
+const SLOW = 500;
+/** How long a response shows that a member is fit for writes, in ms. */
+const FRESH = 1_000;
+/**
+ * Requests at once; more wait. With the streams, they must stay below the 200 connections that Consul allows an address,
+ * and the 256 of `fetch`.
+ */
+const CONCURRENCY = 64;
+
+/** A request. */
+export interface HttpRequest {
+  /** Path and query, with the first slash. */
+  readonly path: string;
+  /** Method. @default {"GET"} */
+  readonly method?: string;
+  /** Headers. @default {none} */
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Body, which is sent as JSON. @default {none} */
+  readonly body?: unknown;
+  /** Ends the wait. @default {none} */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** A complete response. */
+export interface HttpResponse {
+  /** HTTP status. */
+  readonly status: number;
+  /** Headers. */
+  readonly headers: Headers;
+  /** Body. */
+  readonly text: string;
+}
+
+/** Options of {@link HttpCluster}. */
+export interface HttpClusterOptions {
+  /** Name of the engine, for errors. */
+  readonly engine: string;
+  /** The members. */
+  readonly servers: readonly Server[];
+  /** Path of a cheap `GET`. Any response to it shows that a member runs. */
+  readonly ping: string;
+  /**
+   * Returns why a response is a failure, or `undefined` if it is none. `unreachable` promises that the member has done
+   * nothing, so that a write goes to the next one. Without that promise, return `unknown`.
+   */
+  readonly judge: (response: HttpResponse) => readonly [Failure, string] | undefined;
+  /** Sends the requests. */
+  readonly fetch: typeof globalThis.fetch;
+  /** Clock, for timeouts. */
+  readonly clock: Clock;
+}
+
+/** Sends a request to one member. */
+type Attempt<T> = (member: number, signal: AbortSignal) => Promise<T>;
+
+/** Asks the member that responded last, and others if it fails. Methods reject with an {@link EngineError}. */
+export class HttpCluster {
+  /** The members' URLs, for messages. */
+  readonly servers: string;
+  readonly #options: HttpClusterOptions;
+  readonly #origins: readonly string[];
+  /** Requests that wait for their turn, oldest first. */
+  readonly #waiting = new Set<() => void>();
+  #running = 0;
+  #current = 0;
+  /** When the current member responded last. */
+  #heard = -Infinity;
+  #choosing: Promise<unknown> | undefined;
+
+  constructor(options: HttpClusterOptions) {
+    this.#options = options;
+    this.#origins = options.servers.map((one) => `${one.secure ? "https" : "http"}://${hostAndPort(one)}`);
+    this.servers = this.#origins.join(",");
+  }
+
+  /** Sends a request that may run any number of times. */
+  read(request: HttpRequest): Promise<HttpResponse> {
+    return this.#inTurn(
+      request.signal,
+      () => this.#any((member, signal) => this.#exchange(member, { ...request, signal }), request.signal),
+    );
+  }
+
+  /** Sends a request with a body that must not run twice. If it may have run but is not confirmed, its failure is `unknown`. */
+  write(request: HttpRequest): Promise<HttpResponse> {
+    return this.#inTurn(request.signal, async () => {
+      for (let left = this.#origins.length;; left--) {
+        await this.#choose(request.signal);
+        const member = this.#current;
+        const slow = this.#options.clock.after(SLOW, () => this.#leave(member));
+        try {
+          const response = await this.#exchange(member, request, { once: true });
+          if (member === this.#current) this.#heard = this.#options.clock.now();
+          return response;
+        } catch (error) {
+          if (isFinal(error)) throw error;
+          this.#leave(member);
+          if (failureOf(error) !== "unreachable" || left === 1) throw error;
+        } finally {
+          slow.cancel();
+        }
+      }
+    });
+  }
+
+  /** Sends a read that the server holds back for up to `wait` ms. */
+  async poll(request: HttpRequest, wait: number): Promise<HttpResponse> {
+    await this.#choose(request.signal);
+    return await this.#exchange(this.#current, request, { timeout: wait + TIMEOUT });
+  }
+
+  /** Sends a read whose response is lines of JSON, until the signal is aborted or the server ends it. */
+  async *lines<T>(request: HttpRequest & { readonly signal: AbortSignal }): AsyncGenerator<T, void> {
+    const end = new AbortController();
+    try {
+      const body = await this.#any(async (member, attempt) => {
+        const signal = AbortSignal.any([request.signal, end.signal, attempt]);
+        return await this.#send(
+          member,
+          { request: { ...request, signal }, timeout: TIMEOUT },
+          async (response) => {
+            if (!response.ok) await this.#judge(response, false);
+            return response.body!;
+          },
+        );
+      }, request.signal);
+      const decoder = new TextDecoder();
+      let rest = "";
+      for await (const part of body) {
+        const lines = decoder.decode(part, { stream: true }).split("\n");
+        lines[0] = rest + lines[0];
+        rest = lines.pop()!;
+        for (const line of lines) if (line !== "") yield JSON.parse(line) as T;
+      }
+    } catch (error) {
+      request.signal.throwIfAborted();
+      throw failureOf(error) === undefined ? this.error("unreachable", reasonOf(error), error) : error;
+    } finally {
+      end.abort();
+    }
+  }
+
+  /** Returns the JSON of a response. */
+  json<T>({ text }: HttpResponse): T {
+    try {
+      return JSON.parse(text);
+    } catch (cause) {
+      throw this.error("refused", `the response is not JSON. Is it ${this.#options.engine}?`, cause);
+    }
+  }
+
+  /** Returns an error that names the cluster. */
+  error(failure: Failure, reason: string, cause?: unknown): EngineError {
+    return new EngineError(failure, reason, { engine: this.#options.engine, servers: this.servers, cause });
+  }
+
+  async #inTurn<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
+    signal?.throwIfAborted();
+    if (this.#running < CONCURRENCY) this.#running++;
+    else {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      this.#waiting.add(resolve);
+      await untilAborted(promise, signal).catch((error) => {
+        if (this.#waiting.delete(resolve)) throw error;
+      });
+    }
+    try {
+      return await work();
+    } finally {
+      const [next] = this.#waiting;
+      if (next === undefined) this.#running--;
+      else {
+        this.#waiting.delete(next);
+        next();
+      }
+    }
+  }
+
+  /** Finds a member that runs, unless one has just responded. A write to a silent one could not be sent again. */
+  async #choose(signal: AbortSignal | undefined): Promise<void> {
+    if (this.#origins.length === 1 || this.#options.clock.now() - this.#heard < FRESH) return;
+    const ping: Attempt<string> = (member, signal) =>
+      this.#send(
+        member,
+        { request: { path: this.#options.ping, signal }, timeout: TIMEOUT },
+        (one) => one.text(),
+      );
+    await untilAborted(this.#choosing ??= this.#any(ping).finally(() => this.#choosing = undefined), signal);
+  }
+
+  #leave(member: number): void {
+    if (member !== this.#current) return;
+    this.#current = (member + 1) % this.#origins.length;
+    this.#heard = -Infinity;
+  }
+
+  /** Returns the first result of any member. Each next one is asked when the one before fails or is slow. */
+  async #any<T>(attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+    signal?.throwIfAborted();
+    const { clock } = this.#options;
+    const count = this.#origins.length;
+    const first = this.#current;
+    const running = new Set<AbortController>();
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    let started = 0;
+    let timer: Timer | undefined;
+    const next = (): void => {
+      timer?.cancel();
+      if (started === count) return;
+      const member = (first + started++) % count;
+      const own = new AbortController();
+      running.add(own);
+      if (started < count) timer = clock.after(SLOW, next);
+      attempt(member, own.signal).then((result) => {
+        // From now on, the others are too late.
+        if (!running.delete(own)) return own.abort();
+        stop();
+        this.#current = member;
+        this.#heard = clock.now();
+        resolve(result);
+      }, (error) => {
+        if (!running.delete(own)) return;
+        if (isFinal(error)) return reject(error);
+        this.#leave(member);
+        next();
+        if (running.size === 0) reject(error);
+      });
+    };
+    const stop = (): void => {
+      timer?.cancel();
+      for (const own of running) own.abort();
+      running.clear();
+    };
+    next();
+    try {
+      return await untilAborted(promise, signal);
+    } catch (error) {
+      // Callers with short deadlines would otherwise stay with a silent member.
+      if (signal?.aborted && clock.now() - this.#heard > SLOW) this.#leave(first);
+      throw error;
+    } finally {
+      stop();
+    }
+  }
+
+  #exchange(
+    member: number,
+    request: HttpRequest,
+    { once = false, timeout = TIMEOUT }: { readonly once?: boolean; readonly timeout?: number } = {},
+  ): Promise<HttpResponse> {
+    return this.#send(member, { request, once, timeout }, (response) => this.#judge(response, once));
+  }
+
+  async #judge(received: Response, once: boolean): Promise<HttpResponse> {
+    const response = { status: received.status, headers: received.headers, text: await received.text() };
+    const [failure, reason = ""] = this.#options.judge(response) ?? [];
+    if (failure === undefined) return response;
+    throw this.error(failure === "unknown" && !once ? "unreachable" : failure, reason);
+  }
+
+  /** The timeout includes `receive`. */
+  async #send<T>(
+    member: number,
+    { request, timeout, once }: {
+      readonly request: HttpRequest;
+      readonly timeout: number;
+      readonly once?: boolean;
+    },
+    receive: (response: Response) => Promise<T>,
+  ): Promise<T> {
+    const { path, method = "GET", headers, body, signal } = request;
+    signal?.throwIfAborted();
+    const { fetch, clock } = this.#options;
+    const late = new AbortController();
+    const timer = clock.after(timeout, () => late.abort());
+    try {
+      const response = await fetch(this.#origins[member] + path, {
+        method,
+        headers: body === undefined ? { ...headers } : { "content-type": "application/json", ...headers },
+        ...(body === undefined ? {} : once ? streamed(JSON.stringify(body)) : { body: JSON.stringify(body) }),
+        redirect: "manual",
+        signal: signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]),
+      });
+      return await receive(response);
+    } catch (error) {
+      signal?.throwIfAborted();
+      if (failureOf(error) !== undefined) throw error;
+      const reason = late.signal.aborted ? `no response within ${timeout / 1_000} s` : reasonOf(error);
+      throw this.error(once && !neverConnected(error) ? "unknown" : "unreachable", reason, error);
+    } finally {
+      timer.cancel();
+    }
+  }
+}
+
+/** If a connection breaks that they have used before, Deno and Bun send the request again, unless its body is a stream. */
+function streamed(text: string): { readonly body: ReadableStream<Uint8Array>; readonly duplex: "half" } {
+  const body = new ReadableStream<Uint8Array>({
+    start(controller) {
+      controller.enqueue(utf8(text));
+      controller.close();
+    },
+  });
+  return { body, duplex: "half" };
+}
+
+/** Whether every other member would respond the same. */
+function isFinal(error: unknown): boolean {
+  const failure = failureOf(error);
+  return failure !== undefined && failure !== "unreachable" && failure !== "unknown";
+}
