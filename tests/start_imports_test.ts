@@ -47,7 +47,7 @@ test("a service that uses the defaults loads no code of other registries and bro
 test("the deprecated exports add only code that cannot be loaded later", async () => {
   const current = await loadedWith(DEFAULTS, "deprecated/mod.ts");
   const needed =
-    /^deprecated\/(edge|registries)|\/memory\b|broker\/(http\/|inbox|fair_loop|envelope|dead_letters)|registry\/cache|log_tape/;
+    /^deprecated\/(edge|registries)|\/memory(\b|_schedule)|broker\/(http\/|inbox|fair_loop|envelope|dead_letters)|registry\/cache|log_tape/;
   assert.deepEqual(
     [...await loadedWith(DEFAULTS)].filter((file) => !current.has(file) && !needed.test(file)),
     [],

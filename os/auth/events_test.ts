@@ -11,7 +11,7 @@ import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
 import { createGateway, events } from "../../toolkit/gateway/mod.ts";
 import { BrokerHistory } from "../event/broker_history.ts";
-import { KvOutbox } from "../kv/kv_outbox.ts";
+import { stepOf } from "../kv/outbox_entries.ts";
 import { stores } from "../kv/stores.ts";
 import { accountOf, allow, allowAnyone, auth, event, kv, kvDefinition, outbox } from "../mod.ts";
 import { serveOs } from "../services.ts";
@@ -165,7 +165,7 @@ test("an event that waits in an outbox with its token keeps it", async () => {
   await using world = new AuthWorld();
   const { mesh, shop, user, next } = await start(world);
   await next(shop.store());
-  const step = KvOutbox.step({
+  const step = stepOf({
     id: "old",
     topic: "placed",
     header: user.metadata,
@@ -195,7 +195,7 @@ test("no caller can supply an account", async () => {
   await world.serve((service) => serveOs(service, ["kv"]));
   const stranger = await world.mesh({ files: new VirtualFiles(world.clock) });
   const write = async (topic: string, ...scopes: string[]) => {
-    const step = KvOutbox.step({
+    const step = stepOf({
       id: crypto.randomUUID(),
       topic,
       header: metadata,

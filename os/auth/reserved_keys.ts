@@ -10,7 +10,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ACCOUNT_HEADER } from "../../runtime/service/event_credentials.ts";
 import type { KvChange, KvStep } from "../kv/kv.ts";
-import { KvOutbox } from "../kv/kv_outbox.ts";
+import { eventIn, valueOf } from "../kv/outbox_entries.ts";
 import { accountOf } from "./allow.ts";
 import { isOsService } from "./auth.ts";
 import { SECRETS } from "./layout.ts";
@@ -46,17 +46,17 @@ export function checkAccess(call: Call, access: "read" | "write", key: string): 
  * @throws {MuonError} `permission_denied` if the topic is one of muon's.
  */
 export function checkedEvent(call: Call & Pick<Context, "log">, step: KvStep): KvStep {
-  const event = KvOutbox.eventIn(step);
+  const event = eventIn(step);
   const caller = accountOf(call);
   if (event === undefined || caller === OWNER) return step;
   checkNotReserved(call, event.topic);
-  const { [ACCOUNT_HEADER]: account, ...header } = event.header ?? {};
+  const { [ACCOUNT_HEADER]: account, ...header } = event.header;
   if (account === undefined || caller?.scopes.includes(TRUSTED_PUBLISHER)) return step;
   call.log.warn(`the account of an event is left out: its publisher lacks the scope ${TRUSTED_PUBLISHER}`, {
     publisher: caller?.id,
     topic: event.topic,
   });
-  return { ...step, value: KvOutbox.step({ ...event, header }).value! };
+  return { ...step, value: valueOf({ ...event, header }) };
 }
 
 /** Returns the part of a change that the caller may read, if there is any. */

@@ -10,10 +10,12 @@ import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
+import { checkEventId } from "../../runtime/model/event.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
+import { outboxes } from "../../runtime/service/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { PostgresOutbox, type PostgresPool, type PostgresTransaction } from "./postgres_outbox.ts";
@@ -31,7 +33,8 @@ export type { OutboxPublishOptions } from "./waiting_event.ts";
  */
 export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boolean>> {
   /**
-   * Adds an event to a transaction. It is published after the commit, and not at all after a rollback.
+   * Adds an event to a transaction. It is published after the commit, and not at all after a rollback. With
+   * `delay` or `at`, the outbox keeps it until then, whatever the broker.
    *
    * @returns The id of the event.
    * @throws {TypeError} If the database has no open transaction, or the topic is invalid.
@@ -43,6 +46,12 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
     event: S extends StandardSchemaV1<infer I, unknown> ? I : never,
     options?: OutboxPublishOptions,
   ): Id;
+  /**
+   * Deletes an event with `delay` or `at`, as part of a transaction. Returns `false` if it is published already, or unknown.
+   *
+   * @param id What `publish` returned.
+   */
+  cancelEvent(transaction: Transaction, topic: Pick<Topic, "name">, id: string): First;
   /**
    * Returns `false` if the event was handled before. The result is part of the transaction: after a rollback, the event
    * counts as not handled.
@@ -79,7 +88,7 @@ export function outbox(
 export function outbox(database: Resource<unknown>): Resource<unknown> {
   const resource: Resource<Events> = {
     name: "outbox",
-    open: (context) => openOutbox(context.use(database), context),
+    open: (context) => openOutbox(database, context),
     ready: (events) => events.store.prepare(),
     close: (events) => events.close(),
     bind: (events, context) => events.within(context as ServerCall),
@@ -87,19 +96,22 @@ export function outbox(database: Resource<unknown>): Resource<unknown> {
   return resource;
 }
 
-function openOutbox(database: unknown, context: ResourceContext): Events {
+function openOutbox(resource: Resource<unknown>, context: ResourceContext): Events {
   const { system: { clock, entropy, platform }, log } = context;
+  const database = context.use(resource);
   const codecs = createCodecs([], LIMITS);
+  const how = { clock, log, platform, owner: uuid(entropy) };
   const isSqlite = typeof (database as Partial<SqliteDatabase>)?.prepare === "function";
   const store = isSqlite
-    ? new SqliteOutbox(database as SqliteDatabase, {
-      clock,
-      owner: uuid(entropy),
-      endOfTurn: (callback) => platform.endOfTurn(callback),
-    })
-    : new PostgresOutbox(poolOf(database), log);
-  const relay = new Relay({ store, caller: context.caller, codecs, clock, log });
-  return new Events({ store, relay, codecs, newId: () => uuid(entropy), use: context.use });
+    ? new SqliteOutbox(database as SqliteDatabase, how)
+    : new PostgresOutbox(poolOf(database), how);
+  const relay = new Relay(store, { codecs, context });
+  const listed = context.use(outboxes).add({
+    name: resource.name,
+    backlog: () => store.backlog(),
+    reassign: (from, to) => store.reassign(from, to).finally(() => relay.wake()),
+  });
+  return new Events({ store, relay, listed, codecs, context });
 }
 
 async function poolOf(database: unknown): Promise<PostgresPool> {
@@ -114,8 +126,8 @@ interface Parts {
   readonly store: SqliteOutbox | PostgresOutbox;
   readonly relay: Relay;
   readonly codecs: Codecs;
-  readonly newId: () => string;
-  readonly use: ResourceContext["use"];
+  readonly listed: Disposable;
+  readonly context: ResourceContext;
 }
 
 /** Implements both kinds of outbox. */
@@ -165,6 +177,20 @@ class Events {
     })();
   }
 
+  cancelEvent(
+    transaction: SqliteDatabase & PostgresTransaction,
+    topic: Pick<Topic, "name">,
+    id: string,
+  ): boolean | Promise<boolean> {
+    const { store } = this;
+    checkTransaction(store, transaction);
+    checkTopicName(topic?.name);
+    checkEventId(id, "The id of an event");
+    return store instanceof SqliteOutbox
+      ? store.cancel(topic.name, id)
+      : store.cancel(transaction, topic.name, id);
+  }
+
   first(
     transaction: SqliteDatabase & PostgresTransaction,
     eventId: string | undefined,
@@ -181,6 +207,7 @@ class Events {
   }
 
   async close(): Promise<void> {
+    this.#parts.listed[Symbol.dispose]();
     await this.#parts.relay[Symbol.asyncDispose]();
     await this.store[Symbol.asyncDispose]();
   }

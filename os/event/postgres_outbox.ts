@@ -4,9 +4,22 @@
  * @module
  */
 
-import { plainBytes } from "../../runtime/util/bytes.ts";
+import { ANY_BROKER } from "../../runtime/model/event.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
-import type { OutboxStore, PublishAll } from "./relay.ts";
+import { BATCH, LEASE } from "./outbox_store.ts";
+import {
+  cancellation,
+  insertion,
+  IS_SCHEDULED,
+  LEASE_MARK,
+  MARK_HEADER,
+  markOf,
+  PAGE,
+  type Row,
+  SqlOutbox,
+  type Statement,
+} from "./sql_outbox.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 import { checkFormat, markerIn } from "../../runtime/model/stored_format.ts";
 
@@ -29,15 +42,18 @@ export interface PostgresTransaction extends Queries {
   savepoint: unknown;
 }
 
-/** Number of events that are read at a time. */
-const BATCH = 100;
+const MARK = 'refused COLLATE "C"';
 const CHANNEL = "muon_outbox";
 /** First keys of the advisory locks. Any numbers that nobody else uses. */
 const LOCKS = { tables: 1_836_412_001, relay: 1_836_412_002, key: 1_836_412_003 };
 
 const EXIST =
   `SELECT to_regclass('muon_outbox') IS NOT NULL AND to_regclass('muon_handled') IS NOT NULL AS exist,
-  obj_description(to_regclass('muon_outbox'), 'pg_class') AS comment`;
+  obj_description(to_regclass('muon_outbox'), 'pg_class') AS comment,
+  to_regclass('muon_outbox_marks') IS NOT NULL AS indexed`;
+const INDEXES = `
+  CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (${MARK}, position);
+  CREATE INDEX IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED};`;
 const TABLES = `
   SELECT pg_advisory_xact_lock(${LOCKS.tables}, hashtext(current_schema()));
   CREATE TABLE IF NOT EXISTS muon_outbox (
@@ -45,85 +61,110 @@ const TABLES = `
     id text NOT NULL, topic text NOT NULL, key text, header text NOT NULL, body bytea NOT NULL,
     time timestamptz NOT NULL DEFAULT now(), refused text);
   CREATE TABLE IF NOT EXISTS muon_handled (
-    event text, handler text, time timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (event, handler));`;
-const INSERT = `WITH event AS (
-    INSERT INTO muon_outbox (id, topic, key, header, body) VALUES ($1, $2, $3, $4, $5))
-  SELECT pg_notify('${CHANNEL}', '')`;
-const OLDEST = `SELECT position::text, id, topic, key, header, body FROM muon_outbox
-  WHERE refused IS NULL ORDER BY muon_outbox.position LIMIT ${BATCH}`;
+    event text, handler text, time timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (event, handler));
+  ${INDEXES}`;
+
+/**
+ * A lease is a row with a negative position, which expires by the server's clock. A lock would last as long as the
+ * connection of a process that is frozen or cut off. No statement of the relay needs a transaction or a session.
+ */
+const LEASE_POSITION = "-1 - abs(hashtext($1)::bigint)";
+const TAKE =
+  `INSERT INTO muon_outbox (position, id, topic, header, body, time, refused) OVERRIDING SYSTEM VALUE
+  VALUES (${LEASE_POSITION}, $2, $1, '{"${MARK_HEADER}":"${LEASE_MARK}"}', '', now() + interval '${LEASE} ms', '${LEASE_MARK}')
+  ON CONFLICT (position) DO UPDATE SET id = excluded.id, time = excluded.time
+  WHERE muon_outbox.id = excluded.id OR muon_outbox.time NOT BETWEEN now() AND now() + interval '${
+    2 * LEASE
+  } ms'
+  RETURNING position`;
+
+/** Earlier releases hold the lock while they publish. */
+const ADOPT =
+  `UPDATE muon_outbox SET refused = coalesce(substring(header FROM '"${MARK_HEADER}":"([^"]*)"'), $1)
+  WHERE position IN (SELECT position FROM muon_outbox WHERE refused IS NULL ORDER BY position LIMIT ${PAGE})
+    AND refused IS NULL AND (SELECT pg_try_advisory_xact_lock(${LOCKS.relay}, hashtext(current_schema())))`;
+
+/** A locked row is being canceled. */
+const ADMIT = `WITH due AS (DELETE FROM muon_outbox WHERE position IN (
+    SELECT position FROM muon_outbox WHERE ${MARK} > $1 AND ${MARK} <= $2
+    ORDER BY ${MARK}, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED) RETURNING *)
+  INSERT INTO muon_outbox (id, topic, key, header, body, refused)
+  SELECT id, topic, key, header, body, $3 FROM due ORDER BY ${MARK}, position`;
 
 /** Keeps the events of an outbox in PostgreSQL. */
-export class PostgresOutbox implements OutboxStore {
+export class PostgresOutbox extends SqlOutbox {
   readonly #pool: Promise<PostgresPool>;
   readonly #log: Logger;
+  readonly #owner: string;
   #prepared = false;
   #listening: Promise<{ unlisten(): Promise<void> } | undefined> | undefined;
 
-  constructor(pool: Promise<PostgresPool>, log: Logger) {
+  /** @param how `owner`: any text that no other process uses. */
+  constructor(
+    pool: Promise<PostgresPool>,
+    how: { readonly clock: Clock; readonly log: Logger; readonly owner: string },
+  ) {
+    super(how.clock, MARK);
     this.#pool = pool;
-    this.#log = log;
+    this.#log = how.log;
+    this.#owner = how.owner;
   }
 
   async prepare(): Promise<void> {
     if (this.#prepared) return;
     const pool = await this.#pool;
-    if (!await tablesExist(pool)) {
-      await inTransaction(pool, async (transaction) => void await transaction.unsafe(TABLES));
+    const { exist, indexed } = await tablesIn(pool);
+    if (!exist) await inTransaction(pool, TABLES);
+    else if (!indexed) {
+      // Only the table's owner may add them, and writers must not wait long for that.
+      await inTransaction(pool, `SET LOCAL lock_timeout = 500; ${INDEXES}`).catch((error) =>
+        this.#log.debug("the outbox has no indexes yet", { error })
+      );
     }
     this.#prepared = true;
   }
 
   /** Adds an event to a transaction. Events with the same key are published in the order of their commits. */
-  async add(transaction: PostgresTransaction, event: Omit<WaitingEvent, "position">): Promise<void> {
+  async add(transaction: PostgresTransaction, event: WaitingEvent): Promise<void> {
     await this.#prepareIn(transaction);
-    const { id, topic, key, header, body } = event;
-    const values = [id, topic, key ?? null, JSON.stringify(header), body];
-    // Both are sent at once, and run in this order.
-    await Promise.all([
-      ...(key === undefined
-        ? []
-        : [query(transaction, `SELECT pg_advisory_xact_lock(${LOCKS.key}, hashtext($1))`, [key])]),
-      query(transaction, INSERT, values),
-    ]);
+    const { id, topic, key, at } = event;
+    const [insert, ...values] = insertion(event);
+    const statements: Statement[] = [[
+      `WITH event AS (${insert}) SELECT pg_notify('${CHANNEL}', '')`,
+      ...values,
+    ]];
+    if (at !== undefined) statements.unshift(cancellation(topic, id));
+    if (key !== undefined) {
+      statements.unshift([`SELECT pg_advisory_xact_lock(${LOCKS.key}, hashtext($1))`, key]);
+    }
+    // All are sent at once, and run in this order.
+    await Promise.all(statements.map((statement) => query(transaction, statement)));
+  }
+
+  /** Deletes an event that is not due yet, in a transaction. Returns whether there was one. */
+  async cancel(transaction: PostgresTransaction, topic: string, id: string): Promise<boolean> {
+    await this.#prepareIn(transaction);
+    return (await query(transaction, cancellation(topic, id))).length > 0;
   }
 
   /** Notes that an event is handled. Returns `false` if that was noted before. */
   async first(transaction: PostgresTransaction, event: string, handler: string): Promise<boolean> {
     await this.#prepareIn(transaction);
-    const rows = await query(
-      transaction,
-      "INSERT INTO muon_handled (event, handler) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING event",
-      [event, handler],
-    );
-    return rows.length > 0;
+    const insert =
+      "INSERT INTO muon_handled (event, handler) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING event";
+    return (await query(transaction, [insert, event, handler])).length > 0;
   }
 
-  async relay(publish: PublishAll): Promise<number> {
-    const pool = await this.#pool;
-    // Most of the time there is nothing to do, which needs no transaction.
-    if ((await query(pool, "SELECT 1 FROM muon_outbox WHERE refused IS NULL LIMIT 1")).length === 0) return 0;
-    return await inTransaction(pool, async (transaction) => {
-      // The lock ends with the transaction, or with the connection of a process that dies.
-      const lock = `SELECT pg_try_advisory_xact_lock(${LOCKS.relay}, hashtext(current_schema())) AS free`;
-      const [relay] = await query(transaction, lock);
-      if (relay!.free !== true) return 0;
-      const events = (await query(transaction, OLDEST)).map(eventOf);
-      const { published, refused } = await publish(events);
-      await query(
-        transaction,
-        "DELETE FROM muon_outbox WHERE position = ANY(string_to_array($1, ',')::bigint[])",
-        [
-          published.join(","),
-        ],
-      );
-      for (const [position, reason] of refused) {
-        await query(transaction, "UPDATE muon_outbox SET refused = $1 WHERE position = $2::bigint", [
-          reason,
-          position,
-        ]);
-      }
-      return published.length + refused.size;
-    });
+  async lease(lane: string): Promise<boolean> {
+    return (await this.write([TAKE, lane, this.#owner])).length > 0;
+  }
+
+  async release(lane: string): Promise<void> {
+    await this.write([
+      `DELETE FROM muon_outbox WHERE position = ${LEASE_POSITION} AND id = $2`,
+      lane,
+      this.#owner,
+    ]);
   }
 
   watch(changed: () => void): void {
@@ -134,48 +175,57 @@ export class PostgresOutbox implements OutboxStore {
   }
 
   async forget(before: number): Promise<void> {
-    await query(await this.#pool, "DELETE FROM muon_handled WHERE time < to_timestamp($1::float8)", [
+    await this.write([
+      "DELETE FROM muon_handled WHERE time < to_timestamp($1::float8)",
       String(before / 1_000),
     ]);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  override async [Symbol.asyncDispose](): Promise<void> {
     await (await this.#listening)?.unlisten();
+    await super[Symbol.asyncDispose]();
+  }
+
+  protected async read(statement: Statement): Promise<readonly Row[]> {
+    return await query(await this.#pool, statement);
+  }
+
+  protected async write(...statements: readonly Statement[]): Promise<readonly Row[]> {
+    let rows: readonly Row[] = [];
+    for (const statement of statements) rows = await this.read(statement);
+    return rows;
+  }
+
+  /** Each statement waits for the server. */
+  protected pause(): void {}
+
+  protected adopt(): Promise<unknown> {
+    return this.write([ADOPT, markOf(ANY_BROKER)]);
+  }
+
+  protected admit(
+    { lane, after, due }: Readonly<Record<"lane" | "after" | "due", string>>,
+  ): Promise<unknown> {
+    return this.write([ADMIT, after, due, lane]);
   }
 
   /** The tables may be missing if the outbox was opened by this call. Then they belong to its transaction. */
   async #prepareIn(transaction: PostgresTransaction): Promise<void> {
-    if (!this.#prepared && !await tablesExist(transaction)) await transaction.unsafe(TABLES);
+    if (!this.#prepared && !(await tablesIn(transaction)).exist) await transaction.unsafe(TABLES);
   }
 }
 
-type Row = Readonly<Record<string, unknown>>;
-
-async function query(on: Queries, text: string, values: readonly unknown[] = []): Promise<readonly Row[]> {
+async function query(on: Queries, [text, ...values]: Statement): Promise<readonly Row[]> {
   return await on.unsafe(text, values as never[], { prepare: true }) as readonly Row[];
 }
 
-async function inTransaction<T>(
-  pool: PostgresPool,
-  work: (transaction: PostgresTransaction) => Promise<T>,
-): Promise<T> {
-  return await pool.begin(work as never) as T;
+async function inTransaction(pool: PostgresPool, statements: string): Promise<void> {
+  await pool.begin((async (transaction: Queries) => void await transaction.unsafe(statements)) as never);
 }
 
-async function tablesExist(on: Queries): Promise<boolean> {
-  const [row] = await query(on, EXIST);
+async function tablesIn(on: Queries): Promise<{ readonly exist: boolean; readonly indexed: boolean }> {
+  const [row] = await query(on, [EXIST]);
   // The marker is a comment, which every role may read.
   checkFormat("the table muon_outbox", markerIn(String(row!.comment)));
-  return row!.exist === true;
-}
-
-function eventOf({ position, id, topic, key, header, body }: Row): WaitingEvent {
-  return {
-    position: String(position),
-    id: String(id),
-    topic: String(topic),
-    key: key === null ? undefined : String(key),
-    header: JSON.parse(String(header)),
-    body: plainBytes(body as Uint8Array),
-  };
+  return { exist: row!.exist === true, indexed: row!.indexed === true };
 }

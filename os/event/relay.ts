@@ -4,46 +4,25 @@
  * @module
  */
 
+import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { PROTOBUF } from "../../runtime/codec/codec.ts";
-import type { Caller } from "../../runtime/model/context.ts";
-import { MuonError, type Status } from "../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import type { Logger } from "../../runtime/system/log.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
+import { MuonError, type Status } from "../../runtime/model/errors.ts";
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import { isNewerFormat } from "../../runtime/model/stored_format.ts";
 import { decodeEvent, metadataOf } from "../../runtime/service/event_codec.ts";
 import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../runtime/service/event_credentials.ts";
+import { sleep } from "../../runtime/system/clock.ts";
 import { redact } from "../../runtime/system/redact.ts";
+import { FailingTopics } from "./failing_topics.ts";
+import { Leases } from "./leases.ts";
+import { BATCH, type OutboxEntry, type OutboxStore, type Relayed } from "./outbox_store.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
-
-/** Events that were published, and those that no broker will ever accept. */
-export interface Relayed {
-  /** Positions of the published events. */
-  readonly published: readonly string[];
-  /** Positions of the refused events, with the reasons. */
-  readonly refused: ReadonlyMap<string, string>;
-}
-
-/** Publishes events in order. Stops at the first one that must wait. */
-export type PublishAll = (events: readonly WaitingEvent[]) => Promise<Relayed>;
-
-/** The part of an outbox that keeps the events. */
-export interface OutboxStore extends AsyncDisposable {
-  /** Creates the tables. Does nothing if they exist. */
-  prepare(): Promise<void>;
-  /**
-   * Passes the oldest events to `publish`, and removes the published ones. Only one process does this at a time.
-   *
-   * @returns Number of events that were passed; 0 if there are none, or if another process publishes them.
-   */
-  relay(publish: PublishAll): Promise<number>;
-  /** Calls back when an event may have been committed. */
-  watch(changed: () => void): void;
-  /** Deletes the ids of events that were handled before a time, in ms since the epoch. */
-  forget(before: number): Promise<void>;
-}
 
 /** How often the outbox is read without a notification, in ms. */
 const POLL = 1_000;
+/** Delay while events are due that another process publishes, in ms. It doubles up to {@link POLL}. */
+const BUSY = 20;
 /** Delay after a failure in ms. It doubles up to the longest. */
 const RETRY = { first: 100, longest: 5_000 };
 /** How long a broker may take for one event, in ms. */
@@ -54,6 +33,8 @@ const LAST_EVENTS = 2_000;
 const KEEP_HANDLED = 30 * 86_400_000;
 /** How often old ids are deleted, in ms. */
 const CLEAN_UP = 3_600_000;
+/** Most characters of the reason for a refusal. */
+const LONGEST_REASON = 500;
 
 /** Statuses of events that would be refused again. */
 const FINAL: ReadonlySet<Status> = new Set([
@@ -63,34 +44,43 @@ const FINAL: ReadonlySet<Status> = new Set([
   "data_loss",
 ]);
 
-/** Options of {@link Relay}. */
-export interface RelayOptions {
-  /** Has the events. */
-  readonly store: OutboxStore;
-  /** Publishes them. */
-  readonly caller: Pick<Caller, "publish">;
-  /** Decodes them. */
-  readonly codecs: Codecs;
-  /** Clock. */
-  readonly clock: Clock;
-  /** Log. */
-  readonly log: Logger;
-}
+/** What a relay uses of its process. */
+export type RelayContext = Pick<ResourceContext, "caller" | "brokerName" | "system" | "log">;
 
-/** Publishes committed events until it is disposed. */
+/** The result of reading the outbox once. */
+type Round =
+  | { readonly state: "more" }
+  /** `busy`: events wait that this process cannot publish now. `next`: when the next one is due. */
+  | { readonly state: "busy" | "idle"; readonly next: number }
+  | { readonly state: "failed"; readonly error: unknown };
+
+/** Publishes the committed events for the broker of this process until it is disposed. */
 export class Relay implements AsyncDisposable {
-  readonly #options: RelayOptions;
+  readonly #store: OutboxStore;
+  readonly #codecs: Codecs;
+  readonly #context: RelayContext;
+  readonly #leases: Leases;
+  readonly #failing: FailingTopics;
   readonly #ending = new AbortController();
   readonly #running: Promise<void>;
   #wake: (() => void) | undefined;
   #woken = false;
-  /** The last failure; `undefined`: the last event was published. */
-  #failure: unknown;
+  #cleaned: number;
+  /** The last failure of a topic. */
+  #failure: MuonError | undefined;
+  /** The skipped topics that were logged. */
+  readonly #told = new Set<string>();
 
-  constructor(options: RelayOptions) {
-    this.#options = options;
-    options.store.watch(() => this.wake());
-    this.#running = this.#run();
+  constructor(store: OutboxStore, { codecs, context }: { codecs: Codecs; context: RelayContext }) {
+    const { clock } = context.system;
+    this.#store = store;
+    this.#codecs = codecs;
+    this.#context = context;
+    this.#leases = new Leases(store, clock);
+    this.#failing = new FailingTopics(clock);
+    this.#cleaned = clock.now();
+    store.watch(() => this.wake());
+    this.#running = this.#run().finally(() => this.#leases.hold([])).then(() => {});
   }
 
   /** Reads the outbox now. */
@@ -107,40 +97,117 @@ export class Relay implements AsyncDisposable {
   }
 
   async #run(): Promise<void> {
-    const { store, clock, log } = this.#options;
+    const { system: { clock }, log } = this.#context;
     const { signal } = this.#ending;
-    let retry = RETRY.first;
-    let cleaned = clock.now();
-    let end = Infinity;
-    for (;;) {
-      if (signal.aborted) end = Math.min(end, clock.now() + LAST_EVENTS);
+    let [retry, busy, end] = [RETRY.first, BUSY, Infinity];
+    while (clock.now() <= end) {
+      const closing = signal.aborted;
+      if (closing) end = Math.min(end, clock.now() + LAST_EVENTS);
       this.#woken = false;
-      let passed = 0;
-      try {
-        this.#failure = undefined;
-        await store.prepare();
-        passed = await store.relay((events) => this.#publishAll(events));
-        if (clock.now() - cleaned > CLEAN_UP) {
-          cleaned = clock.now();
-          await store.forget(clock.wall() - KEEP_HANDLED);
-        }
-      } catch (error) {
-        this.#failure = error;
+      const round = await this.#round().catch((error): Round => ({ state: "failed", error }));
+      if (round.state !== "more") {
+        // Another process may reach the broker, or have written an event just now.
+        await this.#leases.hold([]);
+        if (closing) return;
       }
-      if (this.#failure !== undefined) {
+      if (round.state === "failed") {
         if (signal.aborted) return;
         if (retry === RETRY.first) {
-          log.warn("events wait in the outbox until they can be published", { error: this.#failure });
+          log.warn("events wait in the outbox until they can be published", { error: round.error });
         }
         await this.#pause(retry, { unlessWoken: false });
         retry = Math.min(2 * retry, RETRY.longest);
+        this.#failing.retry({ now: true });
         continue;
       }
-      if (retry > RETRY.first) log.info("the events of the outbox are published again");
-      retry = RETRY.first;
-      if (signal.aborted && (passed === 0 || clock.now() > end)) return;
-      if (passed === 0) await this.#pause(POLL, { unlessWoken: true });
+      if (retry > RETRY.first && !this.#failing.brokerIsAway) {
+        log.info("the events of the outbox are published again");
+        retry = RETRY.first;
+      }
+      if (round.state !== "more") {
+        const untilNext = Math.ceil(round.next - clock.wall());
+        const isBusy = round.state === "busy" || untilNext <= 0;
+        await this.#pause(Math.min(isBusy ? busy : POLL, untilNext > 0 ? untilNext : POLL), {
+          unlessWoken: true,
+        });
+        busy = isBusy ? Math.min(POLL, 2 * busy) : BUSY;
+      }
+      this.#failing.retry();
     }
+  }
+
+  async #round(): Promise<Round> {
+    const store = this.#store;
+    const { system: { clock, platform }, brokerName } = this.#context;
+    await store.prepare();
+    if (clock.now() - this.#cleaned > CLEAN_UP) {
+      this.#cleaned = clock.now();
+      await store.forget?.(clock.wall() - KEEP_HANDLED);
+    }
+    const { lanes, next } = await store.look(brokerName());
+    const held = await this.#leases.hold(lanes);
+    // Read after the leases were taken, so that nobody else publishes the same ones.
+    const found = await Promise.all(held.map((lane) => store.oldest(lane, this.#failing.skip)));
+    const entries = found.flat().sort((a, b) => a.order - b.order).slice(0, BATCH);
+    if (entries.length === 0) {
+      this.#failing.prune();
+      if (this.#failing.brokerIsAway) return { state: "failed", error: this.#failure };
+      return { state: lanes.length > 0 ? "busy" : "idle", next };
+    }
+    const relayed: Relayed = { published: [], refused: new Map(), postponed: [] };
+    let mustWait = false;
+    for (const entry of entries) {
+      mustWait = !await this.#relay(entry, relayed);
+      // After a freeze, another process has published the rest.
+      if (mustWait || !held.every((lane) => this.#leases.holds(lane))) break;
+    }
+    await store.settle(relayed);
+    if (mustWait) return { state: "failed", error: this.#failure };
+    // Store and broker may both work without I/O.
+    if (entries.length === BATCH) await new Promise<void>((resolve) => platform.endOfTurn(resolve));
+    return { state: "more" };
+  }
+
+  /** Adds an entry to `relayed`, unless its topic is skipped. Returns `false` if all events must wait. */
+  async #relay(entry: OutboxEntry, relayed: Relayed): Promise<boolean> {
+    const { log } = this.#context;
+    const { event, position } = entry;
+    if (event === undefined) {
+      relayed.refused.set(entry, "the entry is no event");
+      log.error("an entry of the outbox is no event; it stays there", { position });
+      return true;
+    }
+    const { id, topic } = event;
+    if (event.at !== undefined) relayed.postponed.push(entry);
+    if (event.at !== undefined || this.#failing.skip.has(topic)) return true;
+    try {
+      await this.#publish(event);
+      relayed.published.push(entry);
+      this.#failing.worked(topic);
+      if (this.#told.delete(topic)) log.info("the events of a topic leave the outbox again", { topic });
+    } catch (thrown) {
+      const error = MuonError.from(thrown);
+      if (!isFinal(thrown)) return this.#failed(topic, error);
+      relayed.refused.set(
+        entry,
+        redact(error.detail).slice(0, LONGEST_REASON).toWellFormed().replaceAll("\0", ""),
+      );
+      log.error("the broker refuses an event of the outbox; it stays there", { id, topic, error });
+    }
+    return true;
+  }
+
+  #failed(topic: string, error: MuonError): boolean {
+    this.#failure = error;
+    if (!this.#failing.failed(topic)) return false;
+    if (!this.#failing.brokerIsAway && !this.#told.has(topic)) {
+      this.#told.add(topic);
+      this.#context.log.warn("the events of a topic wait in the outbox, while others go on", {
+        topic,
+        error,
+      });
+    }
+    return true;
   }
 
   /** Waits, but not once the outbox closes. */
@@ -149,40 +216,23 @@ export class Relay implements AsyncDisposable {
     const { signal } = this.#ending;
     if (signal.aborted || (unlessWoken && this.#woken)) return;
     if (unlessWoken) this.#wake = () => over.abort();
-    await sleep(this.#options.clock, ms, {
+    await sleep(this.#context.system.clock, ms, {
       signal: AbortSignal.any([over.signal, signal]),
       background: true,
     }).catch(() => {});
     this.#wake = undefined;
   }
 
-  async #publishAll(events: readonly WaitingEvent[]): Promise<Relayed> {
-    const published: string[] = [];
-    const refused = new Map<string, string>();
-    for (const event of events) {
-      try {
-        await this.#publish(event);
-        published.push(event.position);
-      } catch (thrown) {
-        const error = MuonError.from(thrown);
-        const final = FINAL.has(error.status) || thrown instanceof TypeError || thrown instanceof RangeError;
-        if (!final) {
-          this.#failure = error;
-          break;
-        }
-        refused.set(event.position, redact(error.detail));
-        this.#options.log.error("the broker refuses an event of the outbox; it stays there", {
-          id: event.id,
-          topic: event.topic,
-          error,
-        });
-      }
-    }
-    return { published, refused };
-  }
-
   async #publish({ id, topic, key, header, body }: WaitingEvent): Promise<void> {
-    const { caller, codecs, clock } = this.#options;
+    const { caller, system: { clock } } = this.#context;
+    let event: unknown;
+    try {
+      event = decodeEvent({ id, header, body }, this.#codecs);
+    } catch (cause) {
+      // A newer process can publish it.
+      if (isNewerFormat(cause)) throw cause;
+      throw new MuonError("data_loss", `Cannot read the event: ${MuonError.from(cause).detail}`, { cause });
+    }
     const timeout = new AbortController();
     const timer = clock.after(
       PUBLISH_TIMEOUT,
@@ -194,7 +244,7 @@ export class Relay implements AsyncDisposable {
     const metadata = metadataOf(header);
     const vouched = { [VOUCHED]: { account: header[ACCOUNT_HEADER], keep: hasCredentials(metadata) } };
     try {
-      await caller.publish(topic, decodeEvent({ id, header, body }, codecs), {
+      await caller.publish(topic, event, {
         id,
         metadata,
         ...vouched,
@@ -207,4 +257,10 @@ export class Relay implements AsyncDisposable {
       timer.cancel();
     }
   }
+}
+
+/** Whether the event would be refused again. */
+function isFinal(thrown: unknown): boolean {
+  return thrown instanceof RefusedMessage || thrown instanceof TypeError || thrown instanceof RangeError ||
+    FINAL.has(MuonError.from(thrown).status);
 }

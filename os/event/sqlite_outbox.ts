@@ -4,10 +4,22 @@
  * @module
  */
 
+import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { sqlFailure } from "../../runtime/system/database.ts";
-import { plainBytes } from "../../runtime/util/bytes.ts";
-import type { OutboxStore, PublishAll } from "./relay.ts";
+import type { Platform } from "../../runtime/system/platform.ts";
+import { BATCH, LEASE, type OutboxEntry } from "./outbox_store.ts";
+import {
+  cancellation,
+  insertion,
+  IS_SCHEDULED,
+  MARK_HEADER,
+  markOf,
+  PAGE,
+  type Row,
+  SqlOutbox,
+  type Statement,
+} from "./sql_outbox.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 
@@ -24,10 +36,6 @@ export interface SqliteDatabase {
   readonly isTransaction: boolean;
 }
 
-/** Number of events that are read at a time. */
-const BATCH = 100;
-/** How long a process that died can keep others from publishing, in ms. */
-const LEASE = 2_000;
 /** How long to wait for another transaction, in ms, and how often. */
 const PAUSE = 10;
 const ATTEMPTS = 500;
@@ -39,40 +47,48 @@ const TABLES = `
   CREATE TABLE IF NOT EXISTS muon_handled (
     event TEXT, handler TEXT, time REAL NOT NULL, PRIMARY KEY (event, handler)) WITHOUT ROWID;
   CREATE TABLE IF NOT EXISTS muon_relay (
-    one INTEGER PRIMARY KEY CHECK (one = 1), owner TEXT NOT NULL, until REAL NOT NULL);`;
+    one INTEGER PRIMARY KEY CHECK (one = 1), owner TEXT NOT NULL, until REAL NOT NULL);
+  CREATE TABLE IF NOT EXISTS muon_lease (lane TEXT PRIMARY KEY, owner TEXT NOT NULL, until REAL NOT NULL) WITHOUT ROWID;
+  CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (refused);
+  CREATE INDEX IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED};`;
 
-/** Takes the lease if it is free or has expired. One that ends too far in the future is of a clock that was set back. */
-const TAKE = `INSERT INTO muon_relay VALUES (1, ?1, ?2) ON CONFLICT (one) DO UPDATE SET owner = ?1, until = ?2
-  WHERE owner = ?1 OR until < ?3 OR until > ?2 + ${LEASE}`;
+/** Takes a lease if it is free or has expired. One that ends too far in the future is of a clock that was set back. */
+const TAKE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
+  ON CONFLICT (lane) DO UPDATE SET owner = $2, until = $3 + ${LEASE}
+  WHERE owner = $2 OR until < $3 OR until > $3 + ${2 * LEASE} RETURNING lane`;
 
-const OLDEST = `SELECT * FROM muon_outbox WHERE refused IS NULL ORDER BY position LIMIT ${BATCH}`;
+/** `muon_relay` has the lease of earlier releases. */
+const ADOPT = `UPDATE muon_outbox
+  SET refused = coalesce(CASE WHEN json_valid(header) THEN json_extract(header, '$."${MARK_HEADER}"') END, $1)
+  WHERE position IN (SELECT position FROM muon_outbox WHERE refused IS NULL ORDER BY position LIMIT ${PAGE})
+    AND NOT EXISTS (SELECT 1 FROM muon_relay WHERE until BETWEEN $2 AND $2 + ${2 * LEASE})`;
 
-type Statement = ReturnType<SqliteDatabase["prepare"]>;
-type Row = Readonly<Record<string, unknown>>;
+const DUE = `FROM muon_outbox WHERE refused > $1 AND refused <= $2 ORDER BY refused, position LIMIT ${BATCH}`;
+
+type Prepared = ReturnType<SqliteDatabase["prepare"]>;
 
 /** Keeps the events of an outbox in SQLite. */
-export class SqliteOutbox implements OutboxStore {
+export class SqliteOutbox extends SqlOutbox {
   readonly #database: SqliteDatabase;
   readonly #clock: Clock;
   readonly #owner: string;
-  readonly #endOfTurn: (callback: () => void) => void;
-  readonly #statements = new Map<string, Statement>();
+  readonly #platform: Pick<Platform, "endOfTurn">;
+  readonly #statements = new Map<string, Prepared>();
+  /** For each lane: up to which position it has only events of which skipped topics. */
+  readonly #skipped = new Map<string, { readonly topics: string; position: number }>();
   #prepared = false;
   #changed: () => void = () => {};
 
-  /** @param how `owner`: any text that no other process uses. `endOfTurn`: calls back when the running code has ended. */
+  /** @param how `owner`: any text that no other process uses. */
   constructor(
     database: SqliteDatabase,
-    how: {
-      readonly clock: Clock;
-      readonly owner: string;
-      readonly endOfTurn: (callback: () => void) => void;
-    },
+    how: { readonly clock: Clock; readonly owner: string; readonly platform: Pick<Platform, "endOfTurn"> },
   ) {
+    super(how.clock, "refused");
     this.#database = database;
     this.#clock = how.clock;
     this.#owner = how.owner;
-    this.#endOfTurn = how.endOfTurn;
+    this.#platform = how.platform;
   }
 
   async prepare(): Promise<void> {
@@ -82,41 +98,51 @@ export class SqliteOutbox implements OutboxStore {
   }
 
   /** Adds an event to the open transaction. */
-  add({ id, topic, key, header, body }: Omit<WaitingEvent, "position">): void {
+  add(event: WaitingEvent): void {
     this.#prepareIn();
-    this.#run("INSERT INTO muon_outbox (id, topic, key, header, body) VALUES (?, ?, ?, ?, ?)", [
-      ...[id, topic, key ?? null, JSON.stringify(header), body],
-    ]);
+    if (event.at !== undefined) this.cancel(event.topic, event.id);
+    this.#run(insertion(event));
     // `node:sqlite` is synchronous, so the transaction is usually committed by then.
-    this.#endOfTurn(this.#changed);
+    this.#platform.endOfTurn(this.#changed);
+  }
+
+  /** Deletes an event that is not due yet, in the open transaction. Returns whether there was one. */
+  cancel(topic: string, id: string): boolean {
+    this.#prepareIn();
+    return this.#run(cancellation(topic, id)).length > 0;
   }
 
   /** Notes that an event is handled. Returns `false` if that was noted before. */
   first(event: string, handler: string): boolean {
     this.#prepareIn();
-    const now = this.#clock.wall();
-    return this.#run("INSERT OR IGNORE INTO muon_handled VALUES (?, ?, ?)", [event, handler, now]) > 0;
+    const insert = "INSERT OR IGNORE INTO muon_handled VALUES ($1, $2, $3) RETURNING event";
+    return this.#run([insert, event, handler, this.#clock.wall()]).length > 0;
   }
 
-  async relay(publish: PublishAll): Promise<number> {
-    await this.#outsideTransaction();
-    if (this.#waiting().length === 0 || !await this.#write(() => this.#lease())) return 0;
-    const stop = this.#renew();
-    try {
-      // Read again: another process may have published some of them before its lease ended.
-      const { published, refused } = await publish(this.#waiting());
-      await this.#write(() => {
-        for (const position of published) {
-          this.#run("DELETE FROM muon_outbox WHERE position = ?", [Number(position)]);
-        }
-        for (const [position, reason] of refused) {
-          this.#run("UPDATE muon_outbox SET refused = ? WHERE position = ?", [reason, Number(position)]);
-        }
-      });
-      return published.length + refused.size;
-    } finally {
-      stop();
+  async lease(lane: string): Promise<boolean> {
+    return (await this.#write(() => this.#run([TAKE, lane, this.#owner, this.#clock.wall()]))).length > 0;
+  }
+
+  async release(lane: string): Promise<void> {
+    await this.write(["DELETE FROM muon_lease WHERE lane = $1 AND owner = $2", lane, this.#owner]);
+  }
+
+  /** Passes the events of skipped topics only once, and a page at a time. */
+  override async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
+    const topics = [...skip].join(" ");
+    if (this.#skipped.get(lane)?.topics !== topics) this.#skipped.set(lane, { topics, position: 0 });
+    const skipped = this.#skipped.get(lane)!;
+    for (let passing = skip.size > 0; passing; await this.pause()) {
+      const rows = await this.read([
+        `SELECT position, topic FROM muon_outbox WHERE refused = $1 AND position > $2 ORDER BY position LIMIT ${PAGE}`,
+        ...[markOf(lane), skipped.position],
+      ]);
+      const wanted = rows.findIndex(({ topic }) => !skip.has(String(topic)));
+      skipped.position = Number(rows[(wanted < 0 ? rows.length : wanted) - 1]?.position ?? skipped.position);
+      passing = wanted < 0 && rows.length === PAGE;
     }
+    const entries = await super.oldest(lane, new Set(), skipped.position);
+    return entries.filter(({ event }) => event === undefined || !skip.has(event.topic));
   }
 
   watch(changed: () => void): void {
@@ -124,15 +150,53 @@ export class SqliteOutbox implements OutboxStore {
   }
 
   async forget(before: number): Promise<void> {
-    await this.#write(() => this.#run("DELETE FROM muon_handled WHERE time < ?", [before]));
+    for (let after: unknown = "";; await this.pause()) {
+      const [{ last } = {}] = await this.read([
+        `SELECT max(event) AS last FROM (SELECT event FROM muon_handled WHERE event > $1 ORDER BY event LIMIT ${PAGE})`,
+        after,
+      ]);
+      if (last === null) return;
+      await this.write([
+        "DELETE FROM muon_handled WHERE event > $1 AND event <= $2 AND time < $3",
+        after,
+        last,
+        before,
+      ]);
+      after = last;
+    }
   }
 
-  /** Ends the lease, so that other processes need not wait for it. */
-  async [Symbol.asyncDispose](): Promise<void> {
+  override async [Symbol.asyncDispose](): Promise<void> {
     this.#changed = () => {};
-    if (this.#prepared) {
-      await this.#write(() => this.#run("DELETE FROM muon_relay WHERE owner = ?", [this.#owner]));
-    }
+    await super[Symbol.asyncDispose]();
+  }
+
+  protected async read(statement: Statement): Promise<readonly Row[]> {
+    // The program and the outbox share a connection, and a program may wait within its transaction.
+    while (this.#database.isTransaction) await sleep(this.#clock, PAUSE);
+    return this.#run(statement);
+  }
+
+  protected write(...statements: readonly Statement[]): Promise<readonly Row[]> {
+    return this.#write(() => statements.map((statement) => this.#run(statement)).at(-1)!);
+  }
+
+  protected pause(): Promise<void> {
+    return new Promise((resolve) => this.#platform.endOfTurn(resolve));
+  }
+
+  protected adopt(): Promise<unknown> {
+    return this.write([ADOPT, markOf(ANY_BROKER), this.#clock.wall()]);
+  }
+
+  protected admit(
+    { lane, after, due }: Readonly<Record<"lane" | "after" | "due", string>>,
+  ): Promise<unknown> {
+    const columns = "id, topic, key, header, body";
+    return this.write(
+      [`INSERT INTO muon_outbox (${columns}, refused) SELECT ${columns}, $3 ${DUE}`, after, due, lane],
+      [`DELETE FROM muon_outbox WHERE position IN (SELECT position ${DUE})`, after, due],
+    );
   }
 
   /** The tables may be missing if the outbox was opened by this call. Then they belong to its transaction. */
@@ -142,49 +206,17 @@ export class SqliteOutbox implements OutboxStore {
 
   #createTables(): void {
     // Not `user_version`: the database is the program's.
-    if (this.#statement("SELECT 1 FROM sqlite_master WHERE name = 'muon_outbox_format'").all().length > 0) {
-      const rows = this.#statement("SELECT version FROM muon_outbox_format").all() as readonly Row[];
+    if (this.#run(["SELECT 1 FROM sqlite_master WHERE name = 'muon_outbox_format'"]).length > 0) {
+      const rows = this.#run(["SELECT version FROM muon_outbox_format"]);
       for (const { version } of rows) checkFormat("the table muon_outbox", String(version));
     }
     this.#database.exec(TABLES);
   }
 
-  #waiting(): readonly WaitingEvent[] {
-    const rows = this.#statement(OLDEST).all() as readonly Row[];
-    return rows.map(({ position, id, topic, key, header, body }) => ({
-      position: String(position),
-      id: String(id),
-      topic: String(topic),
-      key: key === null ? undefined : String(key),
-      header: JSON.parse(String(header)),
-      body: plainBytes(body as Uint8Array),
-    }));
-  }
-
-  #lease(): boolean {
-    const now = this.#clock.wall();
-    return this.#run(TAKE, [this.#owner, now + LEASE, now]) > 0;
-  }
-
-  /** Renews the lease until the returned function is called. */
-  #renew(): () => void {
-    const renew = () => {
-      timer = this.#clock.after(LEASE / 4, renew);
-      if (this.#database.isTransaction) return;
-      try {
-        this.#lease();
-      } catch {
-        // The database is locked. There is time for another try.
-      }
-    };
-    let timer = this.#clock.after(LEASE / 4, renew);
-    return () => timer.cancel();
-  }
-
   /** Runs a transaction of its own. Waits while the program's transaction is open, or another process writes. */
   async #write<T>(work: () => T): Promise<T> {
     for (let attempt = 1;; attempt++) {
-      await this.#outsideTransaction();
+      while (this.#database.isTransaction) await sleep(this.#clock, PAUSE);
       try {
         this.#database.exec("BEGIN IMMEDIATE");
       } catch (error) {
@@ -203,18 +235,11 @@ export class SqliteOutbox implements OutboxStore {
     }
   }
 
-  /** The program and the outbox share a connection, and a program may wait within its transaction. */
-  async #outsideTransaction(): Promise<void> {
-    while (this.#database.isTransaction) await sleep(this.#clock, PAUSE);
-  }
-
-  #run(sql: string, values: readonly unknown[]): number {
-    return Number(this.#statement(sql).run(...values as never[]).changes);
-  }
-
-  #statement(sql: string): Statement {
-    let statement = this.#statements.get(sql);
-    if (statement === undefined) this.#statements.set(sql, statement = this.#database.prepare(sql));
-    return statement;
+  #run([sql, ...values]: Statement): readonly Row[] {
+    let prepared = this.#statements.get(sql);
+    if (prepared === undefined) {
+      this.#statements.set(sql, prepared = this.#database.prepare(sql.replaceAll(/\$(?=\d)/g, "?")));
+    }
+    return prepared.all(...values as never[]) as readonly Row[];
   }
 }

@@ -6,7 +6,8 @@
 
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
-import type { Caller, Topic } from "../../runtime/model/context.ts";
+import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
+import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -17,11 +18,11 @@ import {
   hasCredentials,
   inheritedAccount,
 } from "../../runtime/service/event_credentials.ts";
+import { uuid } from "../../runtime/system/entropy.ts";
+import { isBytes } from "../../runtime/util/bytes.ts";
 
 /** An event that was committed and is not published yet. */
 export interface WaitingEvent {
-  /** Its place in the outbox. */
-  readonly position: string;
   /** Id under which it is published, also if that happens twice. */
   readonly id: string;
   /** Name of the topic. */
@@ -32,10 +33,16 @@ export interface WaitingEvent {
   readonly header: Readonly<Record<string, string>>;
   /** The encoded event. */
   readonly body: Uint8Array;
+  /** The broker that it is meant for. A store keeps this apart from the event. @default {any} */
+  readonly broker?: string | undefined;
+  /** From when on it waits to be published, in ms since the epoch. @default {it is unknown} */
+  readonly time?: number | undefined;
+  /** When it is due, in ms since the epoch. @default {now} */
+  readonly at?: number | undefined;
 }
 
 /** Options for an event in an outbox, as those of `publish`. */
-export type OutboxPublishOptions = Pick<PublishOptions, "id" | "key" | "metadata">;
+export type OutboxPublishOptions = Pick<PublishOptions, "id" | "key" | "metadata" | "delay" | "at">;
 
 /** An event to publish with a write. Created by {@link event}. */
 export interface EventToPublish {
@@ -67,26 +74,54 @@ export function event<S extends StandardSchemaV1>(
  * Encodes an event that fits its schema.
  *
  * @param how `parent`: the call whose handler writes it. Its trace and the metadata that it forwards belong to the event.
+ * @throws {TypeError | RangeError} If an option is invalid.
  */
 export function encodeWaiting(
   { topic, event, options }: EventToPublish,
-  how: Pick<Caller, "use"> & {
+  how: {
+    readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
     readonly codecs: Codecs;
-    readonly newId: () => string;
     readonly parent: Parent | undefined;
   },
-): Omit<WaitingEvent, "position"> {
+): WaitingEvent {
+  const { use, brokerName, system: { clock, entropy } } = how.context;
+  const now = Math.floor(clock.wall());
+  const at = dueTime(options, now);
+  const id = options.id ?? uuid(entropy);
+  checkEventId(id, 'Option "id" of an event');
   const own = Metadata.from(options.metadata);
   const given = how.parent === undefined ? own : how.parent.forwarded.without(FENCE).with(own);
   const { metadata, account } = hasCredentials(given)
-    ? how.use(eventCredentials).sealNow(given, how.parent?.invocation)
+    ? use(eventCredentials).sealNow(given, how.parent?.invocation)
     : { metadata: given, account: inheritedAccount(how.parent?.invocation) };
   const { header, body } = encodeEvent(event, how.codecs, topic);
   return {
-    id: options.id ?? how.newId(),
+    id,
     topic: topic.name,
     key: options.key,
     header: { ...metadata.toJSON(), ...header, ...account !== undefined && { [ACCOUNT_HEADER]: account } },
     body,
+    broker: brokerName(),
+    time: at ?? now,
+    at,
+  };
+}
+
+/** Checks what was read from an outbox. Returns `undefined` if it is no event. */
+export function eventFrom(fields: Readonly<Record<string, unknown>>): WaitingEvent | undefined {
+  const { id, topic, key, header, body, time, at } = fields;
+  const isText = (value: unknown) => typeof value === "string";
+  const timeOf = (value: unknown) =>
+    Number.isSafeInteger(value) && Number(value) > 0 ? Number(value) : undefined;
+  if (!isText(id) || !isText(topic) || !isBytes(body)) return undefined;
+  if (typeof header !== "object" || header === null || !Object.values(header).every(isText)) return undefined;
+  return {
+    id,
+    topic,
+    key: key === null || key === undefined ? undefined : String(key),
+    header: header as WaitingEvent["header"],
+    body,
+    time: timeOf(time),
+    at: timeOf(at),
   };
 }

@@ -5,6 +5,8 @@
  */
 
 import { checkTopicName } from "../../runtime/model/definition.ts";
+import type { Topic } from "../../runtime/model/context.ts";
+import { checkEventId } from "../../runtime/model/event.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
@@ -73,6 +75,11 @@ export interface Bucket<T> {
   ): Promise<T | undefined>;
   /** Deletes an entry. Does nothing if there is none. */
   delete(key: string, options?: Omit<WriteOptions, "ttl">): Promise<void>;
+  /**
+   * Deletes an event with `delay` or `at` that a write to this bucket's store has added. Returns `false` if it is published
+   * already, or unknown.
+   */
+  cancelEvent(topic: Pick<Topic, "name">, id: string): Promise<boolean>;
   /** Returns the entries in the order of their keys, after the key `after`. */
   list(options?: { readonly prefix?: string; readonly after?: string }): AsyncIterable<Entry<T>>;
   /**
@@ -230,6 +237,12 @@ export class BucketCore implements Bucket<unknown> {
       { key: this.#key(key), value: null, ...(revision === undefined ? {} : { revision }) },
       options,
     );
+  }
+
+  async cancelEvent(topic: Pick<Topic, "name">, id: string): Promise<boolean> {
+    checkTopicName(topic?.name);
+    checkEventId(id, "The id of an event");
+    return await this.#options.store.cancelEvent({ topic: topic.name, id }, this.#call);
   }
 
   async *list(

@@ -171,7 +171,9 @@ class FormatChecks implements Pick<Kv, "get" | "commit" | "list" | "watch" | "du
 
   #markersOf(key: string): readonly Marker[] {
     if (!key.startsWith("muon.")) return this.#layout;
-    return this.#parts.find(({ prefix }) => key.startsWith(prefix))?.markers ?? this.#layout;
+    // The outbox has several prefixes, and one marker.
+    const part = key.startsWith("muon.outbox.") ? "muon.outbox/" : key;
+    return this.#parts.find(({ prefix }) => part.startsWith(prefix))?.markers ?? this.#layout;
   }
 
   /** Returns no promise if the key is known to be usable. A marker itself always is: its reader may be newer. */

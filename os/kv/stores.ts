@@ -7,35 +7,21 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { captureContext } from "../../runtime/system/async_context.ts";
-import { sleep } from "../../runtime/system/clock.ts";
 import { redact } from "../../runtime/system/log.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
 import { TimerWheel, WheelTimer } from "../../runtime/util/timer_wheel.ts";
 import type { Context } from "../../runtime/model/context.ts";
-import { createCodecs } from "../../runtime/codec/default_codecs.ts";
-import type { Codecs } from "../../runtime/codec/codecs.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { uuid } from "../../runtime/system/entropy.ts";
-import { Relay } from "../event/relay.ts";
-import { encodeWaiting, type EventToPublish } from "../event/waiting_event.ts";
+import type { EventToPublish } from "../event/waiting_event.ts";
 import { withFormatChecks } from "./formats.ts";
-import { KvOutbox } from "./kv_outbox.ts";
 import { bucketOf, isUnavailable, type Kv, type KvEntry, type KvOptions, type KvStep } from "./kv.ts";
 import { KV, type StoreKind } from "./kinds.ts";
+import type { EventName } from "./outbox_entries.ts";
+import { StoreOutbox } from "./store_outbox.ts";
 import { parseUrls } from "./urls.ts";
 
-/** How often a process that does not publish looks for the events of one that died, in ms. */
-const ORPHANS = 2_000;
 /** How long an operation waits for the store if nobody sets a limit, in ms. */
 const PATIENCE = 5_000;
-
-/** What publishes the events of a store. */
-interface Publishing {
-  readonly events: KvOutbox;
-  readonly relay: Relay;
-  readonly codecs: Codecs;
-}
 
 /** The call whose handler uses a store. */
 export type StoreCall = Context & Partial<Parent>;
@@ -80,8 +66,7 @@ export class Store {
   readonly #run: RunInContext;
   #opening: Promise<Kv> | undefined;
   #kv: Kv | undefined;
-  #outbox: Publishing | undefined;
-  #leavesEvents = false;
+  readonly #outbox: StoreOutbox;
 
   constructor(context: ResourceContext, url: string, kind: StoreKind = KV) {
     this.#kind = kind;
@@ -90,6 +75,7 @@ export class Store {
     this.url = redact(url);
     this.#wheel = new TimerWheel(context.system.clock);
     this.#run = captureContext(context.system.platform);
+    this.#outbox = new StoreOutbox(context, this);
   }
 
   /** Returns the open store. */
@@ -105,21 +91,22 @@ export class Store {
    * broker than the services, and their events would be lost there.
    */
   leaveEvents(): void {
-    this.#leavesEvents = true;
+    this.#outbox.leavesEvents = true;
   }
 
   /** Returns the step that adds an event to a commit. Call {@link Store.committed} after it. */
   publication(event: EventToPublish, parent: Parent | undefined): KvStep {
-    const { use, system: { entropy } } = this.#context;
-    // In a store without transactions, services have no events, and do not look for any.
-    const leaves = this.#leavesEvents && this.#kv?.can.steps !== 1;
-    const codecs = leaves ? createCodecs([], LIMITS) : this.#publishing().codecs;
-    return KvOutbox.step(encodeWaiting(event, { codecs, newId: () => uuid(entropy), parent, use }));
+    return this.#outbox.step(event, parent);
   }
 
   /** Publishes committed events now. */
   committed(): void {
-    this.#outbox?.relay.wake();
+    this.#outbox.committed();
+  }
+
+  /** Deletes an event in the outbox that is not due yet. Returns whether there was one. */
+  cancelEvent(name: EventName, call: StoreCall | undefined): Promise<boolean> {
+    return this.use(() => this.#outbox.cancel(name), call);
   }
 
   async #open(): Promise<Kv> {
@@ -133,33 +120,8 @@ export class Store {
     const kv = opened.can.durable
       ? withFormatChecks(opened, { url: this.url, clock, closing: this.#closing.signal })
       : opened;
-    if (kv.can.durable && kv.can.steps > 1 && !this.#leavesEvents) void this.#adoptEvents(kv);
+    this.#outbox.opened(kv);
     return this.#kv = kv;
-  }
-
-  /** A process may die before it has published its events. */
-  async #adoptEvents(kv: Kv): Promise<void> {
-    const { log, system: { clock } } = this.#context;
-    const { signal } = this.#closing;
-    while (!signal.aborted && this.#outbox === undefined) {
-      try {
-        if (await KvOutbox.hasOrphans(kv, signal) && !signal.aborted) this.#publishing();
-      } catch (error) {
-        log.debug("the outbox cannot be read", { store: this.url, error });
-      }
-      // The process that serves the store keeps looking.
-      if (kv.name === "muon") return;
-      await sleep(clock, ORPHANS, { signal, background: true }).catch(() => {});
-    }
-  }
-
-  #publishing(): Publishing {
-    if (this.#outbox !== undefined) return this.#outbox;
-    const { caller, log, system: { clock } } = this.#context;
-    const codecs = createCodecs([], LIMITS);
-    const events = new KvOutbox(() => this.open(), { clock, log });
-    const relay = this.#run(() => new Relay({ store: events, caller, codecs, clock, log }));
-    return this.#outbox = { events, relay, codecs };
   }
 
   /**
@@ -231,8 +193,7 @@ export class Store {
   async close(): Promise<void> {
     this.#closing.abort();
     try {
-      await this.#outbox?.relay[Symbol.asyncDispose]();
-      await this.#outbox?.events[Symbol.asyncDispose]();
+      await this.#outbox[Symbol.asyncDispose]();
     } finally {
       const kv = await this.#opening?.catch((): undefined => undefined);
       await kv?.[Symbol.asyncDispose]();

@@ -13,7 +13,15 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
   jetstream: { durable: true, ack: true, replay: true, ordered: false, delay: true, wildcard: false },
   nats: { durable: false, ack: true, replay: false, ordered: false, delay: true, wildcard: true },
   redis: { durable: true, ack: true, replay: true, ordered: true, delay: true, wildcard: false },
-  memory: { durable: false, ack: true, replay: false, ordered: false, delay: true, wildcard: false },
+  memory: {
+    durable: false,
+    ack: true,
+    replay: false,
+    ordered: false,
+    delay: true,
+    wildcard: false,
+    schedule: true,
+  },
 };
 
 /**

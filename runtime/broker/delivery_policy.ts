@@ -80,7 +80,7 @@ export function deliveryPolicyOf(given: Partial<DeliveryPolicy> | null | undefin
 }
 
 /** What the in-memory brokers support: queueing, retries, and passing messages to other members. */
-export const INBOX_ABILITIES: BrokerAbilities = BROKER_ABILITIES.memory!;
+export const INBOX_ABILITIES: BrokerAbilities = BROKER_ABILITIES.http!;
 
 /**
  * Checks that a broker supports what a subscriber asks for.

@@ -14,26 +14,20 @@ import {
   type Delivery,
   type DeliveryResult,
   type Message,
+  type QueueState,
   type SubscribeOptions,
   verdictOf,
 } from "./broker.ts";
+import { CrowdedRetries, isFullInbox } from "./inbox_retries.ts";
 import type { MemoryDeadLetters } from "./dead_letters.ts";
 import { type DeliveryPolicy, retryDelay } from "./delivery_policy.ts";
+import { InboxWarnings } from "./inbox_warnings.ts";
 
 /** Default number of deliveries at the same time. */
 export const CONCURRENCY = 64;
 
 /** Maximum delay of a timer, in ms. */
 const MAX_DELAY = 2 ** 31 - 1;
-
-/** How often to check for events that wait for a busy handler, in ms. */
-const CHECK = 5_000;
-
-/** Time between two warnings about lost events, in ms. */
-const WARNINGS = 10_000;
-
-/** How long events wait for a busy handler before that is logged, and before it is logged again, in ms. */
-const BUSY = 60_000;
 
 /** The delivery history of a message in its queue. */
 export interface History {
@@ -95,6 +89,10 @@ export interface Passing {
 interface Entry {
   readonly message: Message;
   readonly tried: readonly string[];
+  /** When it arrived, in ms since the epoch. */
+  readonly time: number;
+  /** Its last delivery failed for lack of room, while this inbox had a backlog. */
+  crowded: boolean;
   /** Number of the next delivery, here or at another member. */
   attempt: number;
   /** Failed deliveries at this subscription. */
@@ -138,14 +136,20 @@ export class Inbox {
   #left = 0;
   /** Number of finished deliveries. */
   #ended = 0;
-  #check: Timer | undefined;
-  /** Events that were published while there was no room, and how many of them are not logged yet. */
-  #missed = { total: 0, since: 0, nextWarning: -Infinity };
+  readonly #warnings: InboxWarnings;
+  readonly #crowded: CrowdedRetries<Entry>;
   #changed: (() => void)[] = [];
 
   constructor({ policy, ...options }: InboxOptions) {
     this.#options = { ...options, policy: { ...policy, ...retryPolicyOf(options.subscribe.retry, policy) } };
     this.#concurrency = options.subscribe.concurrency ?? CONCURRENCY;
+    const { topic, subscribe: { queue }, log, system: { clock } } = options;
+    const counts = () => ({ waiting: this.#waiting.length, running: this.#running.size, ended: this.#ended });
+    this.#warnings = new InboxWarnings({ topic, queue, log, clock, counts });
+    this.#crowded = new CrowdedRetries(clock, (entry) => {
+      this.#waiting.push(entry);
+      this.#pump();
+    });
   }
 
   /** Whether it accepts messages. `false` once it drains or is closed. */
@@ -167,7 +171,26 @@ export class Inbox {
 
   /** Number of waiting messages. */
   get #count(): number {
-    return this.#waiting.length + this.#retries.size + this.#leaving.length + this.#passing.size;
+    return this.#waiting.length + this.#retries.size + this.#crowded.entries.length + this.#leaving.length +
+      this.#passing.size;
+  }
+
+  /** The waiting messages. */
+  get #entries(): readonly Entry[] {
+    return [
+      ...this.#waiting,
+      ...this.#retries.keys(),
+      ...this.#crowded.entries,
+      ...this.#leaving,
+      ...this.#passing,
+    ];
+  }
+
+  /** The messages that are not handled yet. */
+  get backlog(): Pick<QueueState, "waiting" | "oldest"> {
+    const all = [...this.#entries, ...this.#running];
+    const oldest = all.reduce((first, { time }) => Math.min(first, time), Infinity);
+    return { waiting: all.length, oldest: all.length === 0 ? undefined : oldest };
   }
 
   /**
@@ -175,11 +198,7 @@ export class Inbox {
    * ways.
    */
   get #bytes(): number {
-    let bytes = 0;
-    for (const entries of [this.#waiting, this.#retries.keys(), this.#leaving, this.#passing]) {
-      for (const { message } of entries) bytes += message.body.length;
-    }
-    return bytes;
+    return this.#entries.reduce((bytes, { message }) => bytes + message.body.length, 0);
   }
 
   /** Resolves when the inbox is closed. */
@@ -194,6 +213,8 @@ export class Inbox {
     this.#waiting.push({
       message,
       tried,
+      time: this.#options.system.clock.wall(),
+      crowded: false,
       attempt,
       failed: 0,
       due: 0,
@@ -208,17 +229,7 @@ export class Inbox {
 
   /** Counts and logs a message that the subscription lost because no member had room. Others have received it. */
   missed(): void {
-    this.#missed.total++;
-    this.#missed.since++;
-    if (this.#options.system.clock.now() >= this.#missed.nextWarning) this.#logMissed();
-  }
-
-  #logMissed(): void {
-    const { topic, subscribe: { queue }, log, system: { clock } } = this.#options;
-    const { since: events, total } = this.#missed;
-    if (events === 0) return;
-    this.#missed = { total, since: 0, nextWarning: clock.now() + WARNINGS };
-    log.warn("events lost: their subscriber is too slow and has no room", { topic, queue, events, total });
+    this.#warnings.missed();
   }
 
   /** Creates the error for publishers when the inbox is full. */
@@ -277,8 +288,7 @@ export class Inbox {
   async #close(): Promise<void> {
     const { topic, policy, system } = this.#options;
     this.#open = false;
-    this.#check?.cancel();
-    this.#logMissed();
+    this.#warnings.close();
     this.#abort.abort(new MuonError("canceled", `the subscription to "${topic}" was closed`));
     const left = this.#takeWaiting();
     // These handlers may never finish. If one still does, the event is delivered twice, which is better than not at
@@ -296,7 +306,7 @@ export class Inbox {
 
   #takeWaiting(): Entry[] {
     for (const timer of this.#retries.values()) timer.cancel();
-    const waiting = [...this.#waiting.splice(0), ...this.#retries.keys()];
+    const waiting = [...this.#waiting.splice(0), ...this.#retries.keys(), ...this.#crowded.take()];
     this.#retries.clear();
     return waiting;
   }
@@ -320,7 +330,8 @@ export class Inbox {
       this.#running.add(entry);
       void this.#deliver(entry);
     }
-    if (this.#waiting.length > 0) this.#check ??= this.#watch();
+    if (this.#waiting.length > 0) this.#warnings.waiting();
+    if (this.#crowded.entries.length > 0) this.#crowded.next({ hasBacklog: this.#waiting.length > 0 });
     while (this.#passing.size < this.#concurrency) {
       const entry = this.#leaving.shift();
       if (entry === undefined) break;
@@ -330,34 +341,12 @@ export class Inbox {
     if (this.#changed.length > 0) this.#wake();
   }
 
-  /** Logs a warning if events wait and no handler finishes, or if events have waited for long. */
-  #watch(since = this.#options.system.clock.now(), logged = -Infinity): Timer {
-    const { topic, subscribe, log, system: { clock } } = this.#options;
-    const ended = this.#ended;
-    return clock.after(CHECK, () => {
-      this.#check = undefined;
-      if (this.#waiting.length === 0) return;
-      const now = clock.now();
-      const due = this.#ended === ended || now - since >= BUSY;
-      if (due && now - logged >= BUSY) {
-        logged = now;
-        log.warn("events wait, since all handlers of their subscription are busy", {
-          topic,
-          queue: subscribe.queue,
-          waiting: this.#waiting.length,
-          running: this.#running.size,
-          ms: Math.round(now - since),
-        });
-      }
-      this.#check = this.#watch(since, logged);
-    });
-  }
-
   async #deliver(entry: Entry): Promise<void> {
     const { handle, topic } = this.#options;
     const { message, attempt } = entry;
     const { signal } = this.#abort;
     let failure: Failure | undefined;
+    entry.crowded = false;
     try {
       await undefined;
       // A handler in plain JavaScript may return anything.
@@ -372,7 +361,9 @@ export class Inbox {
       }
     } catch (error) {
       failure = { reason: isError(error) ? messageOf(error) : MuonError.from(error).detail };
+      entry.crowded = this.#waiting.length > 0 && isFullInbox(error);
     }
+    this.#crowded.ended(entry);
     this.#running.delete(entry);
     this.#ended++;
     if (failure !== undefined && !entry.over) this.#failed(entry, failure);
@@ -404,7 +395,7 @@ export class Inbox {
     const next = () => {
       this.#retries.delete(entry);
       if (entry.failed >= policy.attempts) this.#leave(entry);
-      else this.#waiting.push(entry);
+      else (entry.crowded ? this.#crowded.entries : this.#waiting).push(entry);
       this.#pump();
     };
     const wait = entry.due - system.clock.now();

@@ -8,24 +8,30 @@ import { checkTopicName } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
+import { BROKER_ABILITIES } from "./abilities.ts";
 import type {
   Broker,
   Delivery,
   DeliveryResult,
   Message,
+  PublishMessageOptions,
+  QueueState,
   Receipt,
+  ScheduledState,
   SubscribeOptions,
   Subscription,
 } from "./broker.ts";
 import { MemoryDeadLetters } from "./dead_letters.ts";
-import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, INBOX_ABILITIES } from "./delivery_policy.ts";
+import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf } from "./delivery_policy.ts";
 import { FairLoop } from "./fair_loop.ts";
 import { type Handed, type History, Inbox } from "./inbox.ts";
+import { MemorySchedule } from "./memory_schedule.ts";
 import { definePlugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
 
 /** The members of a queue, or one subscription without a queue. One of them receives each message. */
 interface Group {
+  readonly queue: string | undefined;
   readonly members: Member[];
   next: number;
 }
@@ -50,6 +56,21 @@ export class MemoryBus {
   readonly #topics = new Map<string, Map<string, Group>>();
   #subscriptions = 0;
 
+  /** The queues of all topics. One exists while it has members. */
+  get queues(): readonly QueueState[] {
+    return [...this.#topics].flatMap(([topic, groups]) =>
+      [...groups.values()].flatMap(({ queue, members }) => {
+        if (queue === undefined) return [];
+        const backlogs = members.map(({ inbox }) => inbox.backlog);
+        const waiting = backlogs.reduce((sum, { waiting }) => sum + waiting, 0);
+        const oldest = waiting === 0
+          ? undefined
+          : Math.min(...backlogs.map(({ oldest }) => oldest ?? Infinity));
+        return { topic, queue, members: members.length, waiting, oldest };
+      })
+    );
+  }
+
   /** Returns a new id for a subscription, unique on this bus. */
   nextId(): string {
     return `${++this.#subscriptions}`;
@@ -60,8 +81,9 @@ export class MemoryBus {
     let groups = this.#topics.get(at.topic);
     if (groups === undefined) this.#topics.set(at.topic, groups = new Map());
     const group = groups.get(keyOf(at));
-    if (group === undefined) groups.set(keyOf(at), { members: [{ id: at.id, inbox }], next: 0 });
-    else group.members.push({ id: at.id, inbox });
+    if (group === undefined) {
+      groups.set(keyOf(at), { queue: at.queue, members: [{ id: at.id, inbox }], next: 0 });
+    } else group.members.push({ id: at.id, inbox });
   }
 
   /** Removes an inbox. */
@@ -103,6 +125,11 @@ export class MemoryBus {
     if (group === undefined || others.length === 0) return "none";
     return choose(group, { from: others, message })?.offer(message, history) ? "taken" : "busy";
   }
+}
+
+/** Returns the messages for later on a bus. They outlast the broker that published them. */
+function scheduleOf(bus: MemoryBus): MemorySchedule {
+  return sharedBy(bus, "schedule", () => new MemorySchedule((topic, message) => bus.publish(topic, message)));
 }
 
 /** A subscription's place on a {@link MemoryBus}. */
@@ -172,7 +199,7 @@ export function createMemoryBroker(options: MemoryBrokerOptions): MemoryBroker {
 
 class Memory implements MemoryBroker {
   readonly name = "memory";
-  readonly can = INBOX_ABILITIES;
+  readonly can = BROKER_ABILITIES.memory!;
   readonly deadLetters: MemoryDeadLetters;
   readonly #options: MemoryBrokerOptions;
   readonly #policy: DeliveryPolicy;
@@ -192,13 +219,42 @@ class Memory implements MemoryBroker {
   async publish(
     topic: string,
     message: Message,
-    options: { readonly signal?: AbortSignal | undefined } = {},
+    options: PublishMessageOptions = {},
   ): Promise<Receipt> {
     checkTopicName(topic);
     options.signal?.throwIfAborted();
     this.#mustBeOpen("publish");
     await this.#loop.next();
-    return { id: message.id, accepted: this.#bus.publish(topic, message) };
+    const { at } = options;
+    const { clock } = this.#options.system;
+    if (at === undefined || at <= clock.wall()) {
+      return { id: message.id, accepted: this.#bus.publish(topic, message) };
+    }
+    scheduleOf(this.#bus).add(topic, message, { at, clock });
+    return { id: message.id, accepted: 1 };
+  }
+
+  async cancel(topic: string, id: string): Promise<boolean> {
+    checkTopicName(topic);
+    this.#mustBeOpen("cancel");
+    return await Promise.resolve(scheduleOf(this.#bus).cancel(topic, id));
+  }
+
+  scheduled(): Promise<readonly ScheduledState[]> {
+    return Promise.resolve(scheduleOf(this.#bus).states);
+  }
+
+  queues(): Promise<readonly QueueState[]> {
+    return Promise.resolve(this.#bus.queues);
+  }
+
+  /** A queue ends with its last member. */
+  deleteQueue(topic: string, queue: string): Promise<boolean> {
+    if (!this.#bus.queues.some((one) => one.topic === topic && one.queue === queue)) {
+      return Promise.resolve(false);
+    }
+    const detail = `The queue "${queue}" of "${topic}" has members: stop them first`;
+    return Promise.reject(new MuonError("failed_precondition", detail, { id: "muon.broker" }));
   }
 
   async subscribe(
@@ -226,8 +282,11 @@ class Memory implements MemoryBroker {
       this.#bus.remove(at);
       this.#subscriptions.delete(subscription);
     };
-    const subscription: Subscription = {
+    const subscription: Subscription & Pick<Inbox, "backlog"> = {
       closed: inbox.closed,
+      get backlog() {
+        return inbox.backlog;
+      },
       drain: (signal) => {
         this.#bus.remove(at);
         return inbox.drain(signal).finally(leave);

@@ -365,3 +365,24 @@ describe("memory broker", () => {
     assert.deepEqual(got, [2]);
   });
 });
+
+test("handlers that fill their own inbox lose no event, even if their retries are due at once", async () => {
+  const clock = new VirtualClock();
+  // On a busy machine, timers fire in each pause of the publishers.
+  const platform = {
+    endOfTurn: (resume: () => void) =>
+      endOfTurn(() => {
+        while (clock.step(clock.now() + 200));
+        resume();
+      }),
+  };
+  await using broker = createMemoryBroker({ system: { clock, random: seeded(1), platform } });
+  const seen = new Set<string>();
+  await broker.subscribe("t", async ({ message: { id } }) => {
+    seen.add(id);
+    for (let n = 0; id.length < 4 && n < 20; n++) await broker.publish("t", messageOf(id + n.toString(20)));
+  }, { queue: "q" });
+  await broker.publish("t", messageOf("r"));
+  while ((await broker.queues!())[0]!.waiting > 0) await new Promise<void>(platform.endOfTurn);
+  assert.deepEqual([seen.size, broker.deadLetters.total], [8_421, 0]);
+});

@@ -194,6 +194,15 @@ export interface PublishOptions {
    * @default {false}
    */
   readonly required?: boolean;
+  /**
+   * Publishes the event after this time, in ms. Until then, `cancelEvent` deletes it, and another event for later with the
+   * same `id` replaces it. The broker must support it.
+   *
+   * @default {0}
+   */
+  readonly delay?: number;
+  /** Publishes the event at this time, instead of after a `delay`. A time in the past means now. @default {now} */
+  readonly at?: Date;
 }
 
 /** Confirmation that a broker accepted an event. */

@@ -86,6 +86,13 @@ export interface Caller {
   /** Publishes an event to a topic by name. */
   publish(topic: string, event: unknown, options?: PublishOptions): Promise<Receipt>;
   /**
+   * Deletes an event that was published with `delay` or `at`. Returns `false` if it is published already, or unknown.
+   *
+   * @param id The `id` of its receipt.
+   * @throws {MuonError} `unimplemented` if the broker keeps no events for later.
+   */
+  cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean>;
+  /**
    * Reads the stored events of a topic, oldest first. With `follow`, it then waits for new events.
    *
    * @throws {MuonError} `unimplemented` if the broker does not store events; `out_of_range` if events that `from` asks
@@ -206,6 +213,8 @@ export interface ResourceContext {
    * for itself.
    */
   readonly caller: Caller;
+  /** Returns the name and address of the broker that `caller` publishes to, without credentials. */
+  brokerName(): string;
   /** Finds the nodes of services. */
   readonly registry: RecordReader;
   /** Logger of the mesh or service. */

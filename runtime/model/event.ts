@@ -1,10 +1,10 @@
 /**
- * Stored events, as `ctx.read` returns them.
+ * Events that are kept: stored ones, dead letters, and those for later or in an outbox.
  *
  * @module
  */
 
-import { textOf } from "./errors.ts";
+import { textOf, valueText } from "./errors.ts";
 import type { Metadata } from "./metadata.ts";
 
 /**
@@ -80,4 +80,75 @@ export interface LetterList {
   readonly latest: readonly ListedLetter[];
   /** The number of all dead letters, by topic. */
   readonly topics: readonly { readonly topic: string; readonly count: number }[];
+}
+
+/** The most that an event may be ahead, in ms: 100 years. */
+const FURTHEST = 3_155_760_000_000;
+
+/**
+ * Returns when an event is due, in ms since the epoch; `undefined` if it has no time, or that time has come.
+ *
+ * @throws {TypeError | RangeError} If `delay` or `at` is invalid, or both are set.
+ */
+export function dueTime(
+  { delay, at }: { readonly delay?: unknown; readonly at?: unknown },
+  now: number,
+): number | undefined {
+  if (delay == null && at == null) return undefined;
+  if (delay != null && at != null) throw new TypeError('An event has "delay" or "at", not both');
+  const ahead = at == null ? delay : at instanceof Date ? at.getTime() - now : NaN;
+  if (typeof ahead === "number" && ahead <= FURTHEST && (at != null || ahead >= 0)) {
+    return ahead > 0 ? Math.ceil(now + ahead) : undefined;
+  }
+  throw new RangeError(
+    `Option ${
+      at == null ? '"delay" must be ms from 0' : '"at" must be a Date'
+    }, at most 100 years ahead: current value is ${valueText(at ?? delay)}`,
+  );
+}
+
+/** @throws {TypeError} If the id of an event cannot be sent in a header. */
+export function checkEventId(id: unknown, what: string): void {
+  if (typeof id === "string" && /^[\x21-\x7e]{1,255}$/.test(id)) return;
+  throw new TypeError(`${what} must be 1 to 255 printable characters: current value is ${valueText(id)}`);
+}
+
+/** Stands for the broker of events in an outbox that name none. Every process publishes them. */
+export const ANY_BROKER = "any";
+
+/** The events in an outbox that are meant for one broker. */
+export interface LaneState {
+  /** Name and address of the broker, or {@link ANY_BROKER}. */
+  readonly broker: string;
+  /** Number of events that should be published now. */
+  readonly waiting: number;
+  /** Since when the oldest of them waits, in ms since the epoch. @default {none waits, or it is unknown} */
+  readonly oldest?: number;
+  /** Number of events for later. */
+  readonly scheduled: number;
+  /** When the first of them is due, in ms since the epoch. @default {there is none} */
+  readonly next?: number;
+}
+
+/** The backlog of an outbox. */
+export interface OutboxState {
+  /** Name of its database's resource, or `kv`. */
+  readonly name: string;
+  /** URL of its key-value store, without the password. @default {it is in a database} */
+  readonly store?: string;
+  /** Its events, by broker. */
+  readonly lanes: readonly LaneState[];
+  /** Number of events that cannot be published. */
+  readonly refused: number;
+  /** Why it cannot be read. @default {it can} */
+  readonly problem?: string;
+}
+
+/** Returns since when events of a lane are due, if that is more than a minute ago: then nobody publishes them. */
+export function stuckSince(
+  { oldest = Infinity, next = Infinity }: LaneState,
+  now: number,
+): number | undefined {
+  const since = Math.min(oldest, next);
+  return now - since > 60_000 ? since : undefined;
 }

@@ -68,6 +68,8 @@ export interface Outgoing {
     event: unknown,
     options: PublishOptions & { parent: Parent },
   ): Promise<Receipt>;
+  /** Deletes an event that is not due yet. */
+  cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean>;
   /** Reads events that the broker keeps. */
   read(topic: string | Topic, options: ReadOptions): AsyncIterable<StoredEvent<never>>;
   /** Returns a resource, as the handler with this context gets it. */
@@ -328,6 +330,10 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     options: PublishOptions = {},
   ): Promise<Receipt> {
     return this.#host.outgoing.publish(topic as string | Topic, event, { ...options, parent: this });
+  }
+
+  cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
+    return this.#host.outgoing.cancelEvent(topic, id);
   }
 
   use<T>(resource: Resource<T>): T {

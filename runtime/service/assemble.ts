@@ -14,6 +14,7 @@ import { createSelector } from "../selector/registry_selector.ts";
 import { createStrategy } from "../selector/strategies.ts";
 import type { Transport } from "../transport/transport.ts";
 import { sharedBy } from "../util/shared.ts";
+import { placeName } from "./broker_name.ts";
 import type { Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
 import { PartFactory, type PartOptions } from "./part_factory.ts";
@@ -65,6 +66,8 @@ export async function assemble(
       settings: { address: options.transportAddress },
     };
     const transports = await createTransports(transport, { parts, builtIn });
+    const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
+    let brokerName: string | undefined;
     return {
       system,
       log,
@@ -72,7 +75,14 @@ export async function assemble(
       registry,
       selector,
       transports,
-      broker: await parts.create("broker", broker, { chosen: options.broker !== undefined }),
+      broker: made,
+      brokerName: () =>
+        brokerName ??= made.name === "http"
+          // Its subscribers are those in the registry. Each node of a gossip names other peers.
+          ? `http+${
+            placeName(registry.name, registry.name === "gossip" ? undefined : addressOf(options.registry))
+          }`
+          : placeName(made.name, (made as { address?: string }).address ?? addressOf(broker)),
       codecs: createCodecs(codecs, limits),
       within: {
         neighbours: sharedBy(system.clock, "neighbours", () => new Neighbours()),
@@ -88,6 +98,10 @@ export async function assemble(
     }
     throw error;
   }
+}
+
+function addressOf(choice: unknown): string | undefined {
+  return isConfigured(choice) ? choice.settings.address as string | undefined : undefined;
 }
 
 /** Creates the chosen transport. If it can share the service's port, the others that can are created as well. */

@@ -36,6 +36,8 @@ export interface Components {
   readonly transports: readonly Transport[];
   /** Carries events. */
   readonly broker: Broker;
+  /** Returns the name and address of the broker, without credentials. @default {its name} */
+  readonly brokerName?: () => string;
   /** Encode and decode values. */
   readonly codecs: Codecs;
   /** The services of this process that are stopping, and the transport for calls between them. @default {none} */

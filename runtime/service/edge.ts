@@ -349,6 +349,10 @@ class MeshOfEachCall implements Outgoing {
     return this.#mesh(options.parent).publish(topic, event, options);
   }
 
+  cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
+    return this.#make().cancelEvent(topic, id);
+  }
+
   read(topic: string | Topic, options: ReadOptions): AsyncIterable<StoredEvent<never>> {
     return this.#make().read(topic, options);
   }

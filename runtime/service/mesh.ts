@@ -103,12 +103,14 @@ export class MeshCore implements Mesh, Outgoing {
       codecs,
       system,
       recorder,
+      log,
       interceptors: options.callInterceptors ?? [],
       use,
     });
     this.resources = new Resources({
       settings: components.resources ?? settingsOfCode(options),
       caller: this.#plainCaller(),
+      brokerName: components.brokerName ?? (() => broker.name),
       address,
       plugins: {
         system,
@@ -202,6 +204,10 @@ export class MeshCore implements Mesh, Outgoing {
     return this.#publisher.publish(topic as string | Topic, event, options);
   }
 
+  cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
+    return this.#publisher.cancel(topic, id);
+  }
+
   read(topic: string | Topic, options?: ReadOptions): AsyncIterable<StoredEvent<never>> {
     return this.#publisher.read(topic, options);
   }
@@ -276,6 +282,7 @@ export class MeshCore implements Mesh, Outgoing {
         this.callFrom(undefined, { service, endpoint, input, options, plain: true }),
       publish: (topic: string | Topic, event: unknown, options?: PublishOptions) =>
         this.publish(topic, event, options),
+      cancelEvent: (topic, id) => this.cancelEvent(topic, id),
       read: (topic: string | Topic, options?: ReadOptions) => this.read(topic, options),
       use: (resource) => this.use(resource),
     };

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Broker, Message, StoredMessage } from "../broker/broker.ts";
+import { type Broker, type Message, RefusedMessage, type StoredMessage } from "../broker/broker.ts";
 import type { PublishOptions, Receipt } from "../model/call.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { canceled } from "../client/pending_call.ts";
@@ -12,7 +12,7 @@ import type { Codecs } from "../codec/codecs.ts";
 import { type Topic, Values } from "../model/context.ts";
 import { checkTopicName, isPattern } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
-import { fromProblem, type ReadOptions, type StoredEvent } from "../model/event.ts";
+import { checkEventId, dueTime, fromProblem, type ReadOptions, type StoredEvent } from "../model/event.ts";
 import { brokersThat } from "../broker/abilities.ts";
 import { uuid } from "../system/entropy.ts";
 import { MuonError, ofCall, valueText } from "../model/errors.ts";
@@ -20,6 +20,7 @@ import { untilAborted } from "../util/async.ts";
 import { intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
 import { isJsonValue } from "../util/json.ts";
 import { FENCE, Metadata } from "../model/metadata.ts";
+import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames, LIMITS } from "../model/policy.ts";
 import { type AnySchema, schemaProblem, validate } from "../model/schema.ts";
@@ -48,6 +49,8 @@ export interface PublisherOptions {
   readonly system: System;
   /** Records the events of sampled traces, and those that fail. @default {nothing is recorded} */
   readonly recorder?: SpanRecorder | undefined;
+  /** Log. */
+  readonly log: Logger;
   /** Run around each publication, outermost first. */
   readonly interceptors: readonly Interceptor[];
   /** Returns a resource, for interceptors. */
@@ -61,6 +64,8 @@ const PUBLISH_OPTIONS: Readonly<Record<keyof PublishOptions, true>> = {
   signal: true,
   key: true,
   required: true,
+  delay: true,
+  at: true,
 };
 
 /** @throws {TypeError} If an option is unknown, or `signal` is no AbortSignal. */
@@ -70,20 +75,11 @@ function checkPublishOptions(given: (PublishOptions & { readonly parent?: Parent
   const { parent: _, durable: _durable, ...options } = given as typeof given & { readonly durable?: unknown };
   checkNames(options, PUBLISHING);
   const { id, signal } = options;
-  if (id !== undefined && id !== null && !isEventId(id)) {
-    throw new TypeError(
-      `Option "id" of publish must be 1 to 255 printable characters: current value is ${valueText(id)}`,
-    );
-  }
+  if (id !== undefined && id !== null) checkEventId(id, 'Option "id" of publish');
   if (signal === undefined || signal === null || typeof signal.addEventListener === "function") return;
   throw new TypeError(
     `Option "signal" of publish must be an AbortSignal: current value is ${valueText(signal)}`,
   );
-}
-
-/** Whether an id can be sent in a header. */
-function isEventId(id: unknown): id is string {
-  return typeof id === "string" && /^[\x21-\x7e]{1,255}$/.test(id);
 }
 
 const PUBLISHING = { names: Object.keys(PUBLISH_OPTIONS), of: "publish" } as const;
@@ -92,6 +88,7 @@ const PUBLISHING = { names: Object.keys(PUBLISH_OPTIONS), of: "publish" } as con
 export class Publisher {
   readonly #options: PublisherOptions;
   readonly #stats = new StatsTable((topic) => ({ topic, stats: new CallStats() }));
+  #warnedOfKey = false;
 
   constructor(options: PublisherOptions) {
     this.#options = options;
@@ -133,6 +130,10 @@ export class Publisher {
       );
     }
     checkPublishOptions(given);
+    const at = options.delay === undefined && options.at === undefined
+      ? undefined
+      : this.#dueTime(name, options);
+    if (options.key !== undefined && !this.#warnedOfKey) this.#checkOrder(name);
     const own = Metadata.from(options.metadata);
     const signals = [options.signal, options.parent?.signal].filter((signal) => signal !== undefined);
     const signal = signals.length > 1 ? AbortSignal.any(signals) : signals[0];
@@ -166,7 +167,7 @@ export class Publisher {
     const vouched = (given as { readonly [VOUCHED]?: Vouched } | undefined)?.[VOUCHED];
     const handle = intercept(
       interceptors,
-      (final) => this.#send(final, { id, topic, options, signal, vouched }),
+      (final) => this.#send(final, { id, topic, options, signal, vouched, at }),
     );
     // Schemas, interceptors and brokers may ignore the signal, so `untilAborted` ends the wait for them.
     try {
@@ -185,8 +186,54 @@ export class Publisher {
         const ms = system.clock.now() - started;
         recorder?.keep({ kind: "producer", service, endpoint: name, status, detail, ms }, caller);
       }
-      throw error instanceof MuonError ? ofCall(error.at({})) : error;
+      throw error instanceof MuonError
+        ? ofCall(error instanceof RefusedMessage ? error : error.at({}))
+        : error;
     }
+  }
+
+  /**
+   * Deletes an event that is not due yet, and returns whether there was one.
+   *
+   * @throws {TypeError} If the topic or the id is invalid.
+   * @throws {MuonError} `unimplemented`, if the broker keeps no events for later.
+   */
+  async cancel(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
+    const name = typeof topic === "string" ? topic : topic?.name;
+    checkTopicName(name);
+    checkEventId(id, "The id of an event");
+    const { broker } = this.#options;
+    if (broker.cancel === undefined) throw this.#noSchedule(name);
+    return await broker.cancel(name, id);
+  }
+
+  /** A broker that cannot wait refuses every time, also one that has come: otherwise it would fail only now and then. */
+  #dueTime(topic: string, options: PublishOptions): number | undefined {
+    const { broker, system } = this.#options;
+    const at = dueTime(options, system.clock.wall());
+    if (broker.can?.schedule !== true) throw this.#noSchedule(topic);
+    if (options.required) throw new TypeError("An event for later cannot be required");
+    return at;
+  }
+
+  #noSchedule(topic: string): MuonError {
+    return new MuonError(
+      "unimplemented",
+      `The ${this.#options.broker.name} broker keeps no events for later on "${topic}". Use an outbox${
+        brokersThat("schedule")
+      }`,
+      { id: "muon.client", notProcessed: true },
+    );
+  }
+
+  #checkOrder(topic: string): void {
+    const { broker, log } = this.#options;
+    // muon's own events have keys, which the program did not ask for.
+    if (broker.can?.ordered || topic.startsWith("muon.")) return;
+    this.#warnedOfKey = true;
+    log.warn(`an event has a key, but the ${broker.name} broker keeps no order${brokersThat("ordered")}`, {
+      topic,
+    });
   }
 
   /**
@@ -243,12 +290,13 @@ export class Publisher {
 
   async #send(
     invocation: Invocation,
-    { id, topic, options, signal, vouched }: {
+    { id, topic, options, signal, vouched, at }: {
       readonly id: string;
       readonly topic: string | Topic;
       readonly options: PublishOptions;
       readonly signal: AbortSignal | undefined;
       readonly vouched: Vouched | undefined;
+      readonly at: number | undefined;
     },
   ): Promise<Receipt> {
     const { broker, codecs, system } = this.#options;
@@ -287,7 +335,7 @@ export class Publisher {
         `event for ${name}, as its subscribers would read it,`,
       );
     }
-    const receipt = await broker.publish(name, message, { signal });
+    const receipt = await broker.publish(name, message, at === undefined ? { signal } : { signal, at });
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",

@@ -35,6 +35,8 @@ export interface ResourcesOptions {
   readonly settings: ResourceSettings;
   /** Makes the calls of resources. */
   readonly caller: Caller;
+  /** Names the broker. */
+  readonly brokerName: ResourceContext["brokerName"];
   /** Returns the address of this node in the registry. @default {it has none} */
   readonly address?: ResourceContext["address"] | undefined;
   /** What the plugins of resources are created with. */
@@ -69,6 +71,7 @@ export class Resources implements AsyncDisposable {
       variables: (prefix) => settings.variables?.(prefix) ?? {},
       use: (resource) => this.use(resource),
       caller,
+      brokerName: options.brokerName,
       registry: options.plugins.registry!,
       log,
       system,

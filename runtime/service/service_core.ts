@@ -172,6 +172,10 @@ export class ServiceCore implements Service {
     return await this.#parts().mesh.publish(topic, event, options);
   }
 
+  async cancelEvent(topic: string | Pick<Topic, "name">, id: string): Promise<boolean> {
+    return await this.#parts().mesh.cancelEvent(topic, id);
+  }
+
   read<S extends StandardSchemaV1>(
     topic: Topic<S> | string,
     options?: ReadOptions,

@@ -26,7 +26,8 @@ import {
 } from "../versioned.ts";
 
 const BUCKET = "muon";
-const OUTBOX = `${escapeKey("muon.outbox")}.`;
+/** The keys of an outbox that are used once. */
+const OUTBOX = ["", ".for", ".later", ".due"].map((part) => `${escapeKey(`muon.outbox${part}`)}.`);
 /** How long the delete marker of an event stays, in ms. */
 const MARKER = 5_000;
 /** JetStream's codes for "wrong last sequence". */
@@ -133,9 +134,8 @@ class NatsBackend implements Backend {
    * a frozen writer from creating the key again. For an event, that only means one more delivery.
    */
   #dropOldMarker({ key, operation, created, revision }: NatsEntry): void {
-    if (operation === "PUT" || !key.startsWith(OUTBOX) || this.#clock.wall() - created.getTime() < MARKER) {
-      return;
-    }
+    if (operation === "PUT" || this.#clock.wall() - created.getTime() < MARKER) return;
+    if (!OUTBOX.some((prefix) => key.startsWith(prefix))) return;
     // After a failure, the next list tries again.
     this.#request("PURGE", { filter: `$KV.${BUCKET}.${key}`, seq: revision + 1 }).catch(() => {});
   }

@@ -7,7 +7,7 @@
 
 import { below, type Random } from "../../system/random.ts";
 import { MuonError } from "../../model/errors.ts";
-import type { Message } from "../broker.ts";
+import { type Message, RefusedMessage } from "../broker.ts";
 import type { History, Inbox } from "../inbox.ts";
 import type { Outcome, Posted, PostWindow, Sender } from "./sender.ts";
 import type { Subscriber } from "./wire.ts";
@@ -157,11 +157,14 @@ export function sumUp(
   if (refused.length === 0) return { accepted, refusal: undefined };
   const full = refused.every(({ type }) => type === "full");
   const reasons = new Set(refused.map(({ reason }) => reason));
-  const refusal = new MuonError(
-    full ? "resource_exhausted" : "unavailable",
+  const detail =
     `${refused.length} of ${outcomes.length} subscribers (each queue counts as one) to "${topic}" did not take the ` +
-      `message, ${accepted} have it: ${[...reasons].slice(0, 3).join("; ")}`,
-    { id: "muon.broker", notProcessed: accepted === 0 && full },
-  );
+    `message, ${accepted} have it: ${[...reasons].slice(0, 3).join("; ")}`;
+  const refusal = refused.every((outcome) => outcome.type === "failed" && outcome.tooLarge)
+    ? new RefusedMessage(detail)
+    : new MuonError(full ? "resource_exhausted" : "unavailable", detail, {
+      id: "muon.broker",
+      notProcessed: accepted === 0 && full,
+    });
   return { accepted, refusal };
 }

@@ -191,8 +191,11 @@ class Http implements HttpBroker {
       this.#publisher.inboxes.delete(subscriber.id);
       this.#subscriptions.delete(subscription);
     };
-    const subscription: Subscription = {
+    const subscription: Subscription & Pick<Inbox, "backlog"> = {
       closed: inbox.closed,
+      get backlog() {
+        return inbox.backlog;
+      },
       drain: async (signal) => {
         this.#publisher.subscribers.delete(subscriber.id);
         // Publishers send messages until they learn that the subscription is deregistered.

@@ -11,7 +11,7 @@ import { type Logger, SILENT } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import type { Registry } from "../../registry/registry.ts";
 import { brokersThat } from "../abilities.ts";
-import type { Broker, Message, Receipt } from "../broker.ts";
+import { type Broker, type Message, type Receipt, RefusedMessage } from "../broker.ts";
 import { INBOX_ABILITIES } from "../delivery_policy.ts";
 import { encodeMessage } from "../envelope.ts";
 import { FairLoop } from "../fair_loop.ts";
@@ -106,10 +106,8 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     signal?.throwIfAborted();
     this.mustBeOpen("publish");
     if (message.body.length > this.#maxMessage) {
-      throw new MuonError(
-        "resource_exhausted",
+      throw new RefusedMessage(
         `the message for "${topic}" has ${message.body.length} bytes: at most ${this.#maxMessage} are sent`,
-        { id: "muon.broker", notProcessed: true },
       );
     }
     const pause = this.#loop.next();
@@ -212,10 +210,8 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     const encoded = encodeMessage(topic, message, history);
     const limit = deliveryLimit(this.#maxMessage);
     if (encoded.length <= limit) return encoded;
-    throw new MuonError(
-      "resource_exhausted",
+    throw new RefusedMessage(
       `the message for "${topic}" has ${encoded.length} bytes with its headers: at most ${limit} are sent`,
-      { id: "muon.broker", notProcessed: true },
     );
   }
 }

@@ -33,7 +33,7 @@ export type Outcome =
   /** The subscription has no room. */
   | { readonly type: "full"; readonly reason: string }
   /** The subscription refused it. */
-  | { readonly type: "failed"; readonly reason: string };
+  | { readonly type: "failed"; readonly reason: string; readonly tooLarge?: boolean };
 
 /** A message for one or more subscriptions. */
 export interface Posted {
@@ -240,7 +240,7 @@ function outcomeOf(status: number, text: string): Outcome {
   const reason = `HTTP ${status}: ${detailOf(text)}`;
   if (status === 404) return { type: "gone", reason };
   if (status === 429) return { type: "full", reason };
-  return { type: "failed", reason };
+  return { type: "failed", reason, tooLarge: status === 413 };
 }
 
 /** Returns the detail of an error in Go Micro's format, or the start of the text. */

@@ -1,0 +1,61 @@
+/**
+ * The messages that the `memory` broker keeps for later.
+ *
+ * @module
+ */
+
+import type { Clock, Timer } from "../system/clock.ts";
+import type { Message, ScheduledState } from "./broker.ts";
+
+/** Longest delay of a timer, in ms. */
+const MAX_DELAY = 2 ** 31 - 1;
+/** Pause while no subscriber has room for a message that is due, in ms. */
+const FULL = 100;
+
+/** Publishes messages at their times. Its timers do not keep the process alive. */
+export class MemorySchedule {
+  readonly #publish: (topic: string, message: Message) => void;
+  /** By topic and id. */
+  readonly #topics = new Map<string, Map<string, { readonly at: number; timer?: Timer }>>();
+
+  /** @param publish Throws if no subscriber has room. */
+  constructor(publish: (topic: string, message: Message) => void) {
+    this.#publish = publish;
+  }
+
+  /** Keeps a message until `at`, instead of one with the same id. */
+  add(topic: string, message: Message, { at, clock }: { readonly at: number; readonly clock: Clock }): void {
+    this.cancel(topic, message.id);
+    const kept: { readonly at: number; timer?: Timer } = { at };
+    this.#topics.set(topic, (this.#topics.get(topic) ?? new Map()).set(message.id, kept));
+    const wait = (ms: number): void => void (kept.timer = clock.after(Math.min(MAX_DELAY, ms), due));
+    const due = (): void => {
+      if (clock.wall() < at) return wait(Math.ceil(at - clock.wall()));
+      try {
+        this.#publish(topic, message);
+        this.cancel(topic, message.id);
+      } catch {
+        wait(FULL);
+      }
+    };
+    due();
+  }
+
+  /** Deletes a message. Returns whether there was one. */
+  cancel(topic: string, id: string): boolean {
+    const messages = this.#topics.get(topic);
+    messages?.get(id)?.timer?.cancel();
+    const existed = messages?.delete(id) ?? false;
+    if (messages?.size === 0) this.#topics.delete(topic);
+    return existed;
+  }
+
+  /** The topics that have messages. */
+  get states(): readonly ScheduledState[] {
+    return Array.from(this.#topics, ([topic, messages]) => ({
+      topic,
+      count: messages.size,
+      next: [...messages.values()].reduce((first, { at }) => Math.min(first, at), Infinity),
+    }));
+  }
+}

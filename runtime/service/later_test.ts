@@ -1,0 +1,112 @@
+/** Events for later, and other things that `publish` needs of its broker. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect, createService, jsonLogger, SILENT } from "../../mod.ts";
+import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
+import { RefusedMessage } from "../broker/broker.ts";
+import { createMemoryBroker } from "../broker/memory.ts";
+import { placeName } from "./broker_name.ts";
+
+const DAY = 86_400_000;
+
+test("an event comes after its delay or at its time, unless it is canceled or replaced", async () => {
+  const clock = new VirtualClock();
+  const system = createVirtualSystem({ clock });
+  const broker = createMemoryBroker({ system });
+  const start = clock.wall();
+  const heard = [];
+  await using service = createService({ ...inMemory(), name: "shop", system, broker, log: SILENT })
+    .subscribe("due", (word) => void heard.push([word, clock.wall() - start]))
+    .subscribe("paid", async (id, ctx) => void heard.push(await ctx.cancelEvent("due", id)));
+  await service.start();
+  await service.publish("due", "at", { at: new Date(start + 2_000) });
+  await service.publish("due", "replaced", { delay: 500, id: "1" });
+  await service.publish("due", "delay", { delay: 1_000, id: "1" });
+  await service.publish("due", "past", { at: new Date(0) });
+  const { id } = await service.publish("due", "canceled", { delay: 1 });
+  assert.deepEqual(await broker.scheduled(), [{ topic: "due", count: 3, next: start + 1 }]);
+  await service.publish("paid", id);
+  await clock.advance(5_000);
+  assert.deepEqual(heard, [["past", 0], true, ["delay", 1_000], ["at", 2_000]]);
+  assert.equal(await service.cancelEvent("due", "1"), false);
+});
+
+test("the memory broker waits longer than a timer can, and for room", async () => {
+  const clock = new VirtualClock();
+  await using broker = createMemoryBroker({
+    system: createVirtualSystem({ clock }),
+    policy: { capacity: 1 },
+  });
+  const heard = [];
+  const slow = ({ message }) =>
+    new Promise((done) => clock.after(50, () => done(void heard.push(message.id))));
+  await broker.subscribe("t", slow, { concurrency: 1 });
+  const at = clock.wall() + 90 * DAY;
+  for (const id of "abcd") await broker.publish("t", { id, header: {}, body: new Uint8Array() }, { at });
+  await clock.advance(90 * DAY - 1);
+  assert.deepEqual(heard, []);
+  await clock.advance(1_000);
+  assert.deepEqual(heard, [..."abcd"]);
+});
+
+test("wrong times are refused", async () => {
+  await using mesh = await connect({ ...inMemory(), log: SILENT });
+  for (const delay of [-1, NaN, Infinity, "5s", 4e12]) {
+    await assert.rejects(mesh.publish("t", 1, { delay }), /"delay" must be ms from 0/);
+  }
+  for (const at of [Date.now(), "2030-01-01", new Date(NaN), new Date(8e15)]) {
+    await assert.rejects(mesh.publish("t", 1, { at }), /"at" must be a Date/);
+  }
+  await assert.rejects(mesh.publish("t", 1, { at: new Date(), delay: 1 }), /not both/);
+  await assert.rejects(mesh.publish("t", 1, { delay: 1, required: true }), /cannot be required/);
+  await assert.rejects(mesh.cancelEvent("t", undefined), /id of an event must be/);
+});
+
+test("a broker that cannot wait refuses events for later, and one without order is warned of once", async () => {
+  const [sent, lines] = [[], []];
+  const broker = {
+    name: "own",
+    can: {},
+    publish: (_, { id }) => Promise.resolve({ id, accepted: sent.push(id) }),
+    subscribe() {},
+    async [Symbol.asyncDispose]() {},
+  };
+  await using mesh = await connect({ ...inMemory(), broker, log: jsonLogger((line) => lines.push(line)) });
+  const refusal = {
+    status: "unimplemented",
+    message: /own broker keeps no events for later.*--broker memory/,
+  };
+  for (const delay of [0, 1]) await assert.rejects(mesh.publish("t", 1, { delay }), refusal);
+  await assert.rejects(mesh.cancelEvent("t", "1"), refusal);
+  assert.deepEqual(sent, []);
+  for (const key of "ab") await mesh.publish("t", 1, { key });
+  assert.equal(lines.filter((line) => /has a key.*keeps no order.*--broker sqlite/.test(line)).length, 1);
+});
+
+test("the http broker refuses an event that is too large for good", async () => {
+  await using mesh = await connect({
+    ...inMemory(),
+    broker: "http",
+    limits: { maxMessage: 2_000 },
+    log: SILENT,
+  });
+  await assert.rejects(mesh.publish("t", "x".repeat(3_000)), RefusedMessage);
+});
+
+test("a broker's name has no credentials, and is the same for the same servers", () => {
+  for (
+    const [address, expected] of [
+      [undefined, "127.0.0.1:6379"],
+      ["redis://LOCALHOST/0", "127.0.0.1:6379"],
+      ["rediss://ada:se,c/r@e?t@db:7000/2?tls=1", "db:7000/2"],
+      ["redis://db?password=se@cret", "db:6379"],
+      ["redis://secret@b:1,redis://ada:secret@a:1", "a:1,b:1"],
+      ["ada:secret@b:1,a:1", "a:1,b:1"],
+      ["ada:secret@b:1,ada:secret@a:1", "a:1,b:1"],
+      ["ada:se?cr=et@db", "db:6379"],
+    ]
+  ) assert.equal(placeName("redis", address), `redis://${expected}`);
+  assert.equal(placeName("sqlite", '/my "ü"/e.db'), "sqlite:/my%20%22%C3%BC%22/e.db");
+  const [a, b] = ["a", "b"].map((end) => placeName("sqlite", "x".repeat(500) + end));
+  assert.ok(a !== b && a.length <= 160);
+});

@@ -1,0 +1,90 @@
+/**
+ * The outboxes that a process has open, for its metrics, its log and tools.
+ *
+ * @module
+ */
+
+import { MuonError } from "../model/errors.ts";
+import { ANY_BROKER, type OutboxState, stuckSince } from "../model/event.ts";
+import type { Resource, ResourceContext } from "../model/resource.ts";
+import type { Timer } from "../system/clock.ts";
+
+/** When to look for events that no process publishes, in ms: after the first outbox was opened, and from then on. */
+const ORPHANS = { first: 10_000, every: 300_000 };
+
+/** An open outbox. */
+export interface OpenOutbox extends Pick<OutboxState, "name" | "store"> {
+  /** Counts its events. */
+  backlog(): Promise<Pick<OutboxState, "lanes" | "refused">>;
+  /** Moves the events of one broker to another, and returns their number. */
+  reassign(from: string, to: string): Promise<number>;
+}
+
+/** The open outboxes. */
+export class Outboxes implements Disposable {
+  readonly #context: ResourceContext;
+  readonly #open = new Set<OpenOutbox>();
+  #timer: Timer | undefined;
+
+  constructor(context: ResourceContext) {
+    this.#context = context;
+  }
+
+  /** Adds an outbox until the result is disposed. */
+  add(outbox: OpenOutbox): Disposable {
+    this.#open.add(outbox);
+    this.#timer ??= this.#lookIn(ORPHANS.first);
+    return { [Symbol.dispose]: () => void this.#open.delete(outbox) };
+  }
+
+  /** Counts the events of each. One that cannot be read has a `problem`. */
+  states(): Promise<readonly OutboxState[]> {
+    return Promise.all(Array.from(this.#open, async ({ name, store, backlog }) => ({
+      name,
+      ...store === undefined ? {} : { store },
+      ...await backlog().catch((error) => ({ lanes: [], refused: 0, problem: MuonError.from(error).detail })),
+    })));
+  }
+
+  /** Moves the events of one broker to another in all outboxes, and returns their number. */
+  async reassign(from: string, to: string): Promise<number> {
+    if (![from, to].every((name) => /^[!#-[\]-~]{1,160}$/.test(name)) || from === to) {
+      throw new MuonError("invalid_argument", "Name two different brokers, as muon events lists them");
+    }
+    let moved = 0;
+    for (const outbox of this.#open) moved += await outbox.reassign(from, to);
+    return moved;
+  }
+
+  [Symbol.dispose](): void {
+    this.#timer?.cancel();
+  }
+
+  #lookIn(ms: number): Timer {
+    return this.#context.system.clock.after(ms, () => {
+      this.#timer = this.#lookIn(ORPHANS.every);
+      this.#warnOfOrphans().catch((error) =>
+        this.#context.log.debug("the outboxes cannot be read", { error })
+      );
+    });
+  }
+
+  async #warnOfOrphans(): Promise<void> {
+    const { log, brokerName, system: { clock } } = this.#context;
+    for (const { name, store = name, lanes } of await this.states()) {
+      for (const lane of lanes) {
+        const { broker, waiting, scheduled } = lane;
+        if (
+          broker === ANY_BROKER || broker === brokerName() || stuckSince(lane, clock.wall()) === undefined
+        ) continue;
+        log.warn(
+          "events in the outbox wait for another broker; start a process that uses it, or run muon events --reassign BROKER",
+          { outbox: store, broker, events: waiting + scheduled },
+        );
+      }
+    }
+  }
+}
+
+/** The outboxes of a mesh or a service. */
+export const outboxes: Resource<Outboxes> = { name: "outboxes", open: (context) => new Outboxes(context) };
