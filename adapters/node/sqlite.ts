@@ -6,6 +6,7 @@
 
 import { dirname } from "node:path";
 import process from "node:process";
+import type { DatabaseSync } from "node:sqlite";
 import type { SqlDatabase } from "../../runtime/system/database.ts";
 import { watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
@@ -15,6 +16,9 @@ const { constants, closeSync, fdatasync, openSync, statSync, writeSync } = proce
 );
 
 const BYTE = new Uint8Array(1);
+
+/** The open connections of this process. */
+const OPEN = new Set<{ readonly inode: number | undefined; hasLostLog(): boolean; close(): void }>();
 
 /** Loads the module without the ExperimentalWarning that Node 22 and 24 print. */
 function loadSqlite(): typeof import("node:sqlite") {
@@ -52,19 +56,51 @@ async function flushDirectory(path: string): Promise<void> {
  */
 export function openSqlite(path: string): SqlDatabase {
   const { DatabaseSync } = loadSqlite();
+  // The connections of a process to one file share the index of its log, so a new one would inherit a stale index.
+  for (const other of OPEN) if (other.inode === inodeOf(path) && other.hasLostLog()) other.close();
   const database = new DatabaseSync(path);
-  const inode = () => statSync(path, { throwIfNoEntry: false })?.ino;
-  const own = inode();
-  const checkpoints = new Checkpoints(path, own);
+  const own = inodeOf(path);
+  /** The inodes of SQLite's log and its index, once they exist. */
+  let logs: readonly (number | undefined)[] | undefined;
+  const logsNow = () => [inodeOf(`${path}-wal`), inodeOf(`${path}-shm`)];
+  const noteLogs = () => {
+    const found = logs ?? logsNow();
+    if (!found.includes(undefined)) logs = found;
+  };
+  const hasLostLog = () => logs !== undefined && logsNow().join() !== logs.join();
+  const checkpoints = new Checkpoints(path, () => [own, ...logs ?? []]);
   // Written after a commit, to notify watchers. SQLite's own files change before the commit can be read.
   const bell = `${path}-wake`;
   let ringer: number | undefined;
   let log: number | undefined;
   const open = (file: string) => openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
+  const connection = { inode: own, hasLostLog, close };
+  OPEN.add(connection);
+
+  function close(): void {
+    if (!OPEN.delete(connection)) return;
+    checkpoints.close();
+    // The last connection copies its log into the file when it closes. After a restore, that would damage the backup.
+    // A connection that only reads does not, so one of those is made the last.
+    const guard = inodeOf(path) === own && hasLostLog() ? openToRead(path) : undefined;
+    database.close();
+    guard?.close();
+    for (const file of [ringer, log]) if (file !== undefined) closeSync(file);
+    ringer = log = undefined;
+  }
+
   return {
-    exec: (sql) => database.exec(sql),
-    prepare: (sql) => database.prepare(sql) as unknown as ReturnType<SqlDatabase["prepare"]>,
+    exec(sql) {
+      database.exec(sql);
+      noteLogs();
+    },
+    prepare(sql) {
+      const statement = database.prepare(sql);
+      noteLogs();
+      return statement as unknown as ReturnType<SqlDatabase["prepare"]>;
+    },
     async sync() {
+      checkpoints.whenQuiet();
       if (log === undefined) {
         // SQLite locks no range of this file, so it is safe to open it here, too.
         log = openSync(`${path}-wal`, constants.O_RDWR);
@@ -73,7 +109,10 @@ export function openSqlite(path: string): SqlDatabase {
       await flush(log);
     },
     checkpoint: () => checkpoints.run(),
-    notify: () => void writeSync(ringer ??= open(bell), BYTE, 0, 1, 0),
+    notify() {
+      checkpoints.whenQuiet();
+      writeSync(ringer ??= open(bell), BYTE, 0, 1, 0);
+    },
     watch(changed) {
       ringer ??= open(bell);
       // Bun drops a notification that follows another one within about a millisecond, so each is repeated.
@@ -90,12 +129,24 @@ export function openSqlite(path: string): SqlDatabase {
         },
       };
     },
-    replaced: () => inode() !== own,
-    close() {
-      checkpoints.close();
-      database.close();
-      for (const file of [ringer, log]) if (file !== undefined) closeSync(file);
-      ringer = log = undefined;
-    },
+    // Once it is closed, new files can get its inodes.
+    replaced: () => !OPEN.has(connection) || inodeOf(path) !== own || hasLostLog(),
+    close,
   };
+}
+
+function inodeOf(path: string): number | undefined {
+  return statSync(path, { throwIfNoEntry: false })?.ino;
+}
+
+/** Opens a connection that holds a shared lock on a file. */
+function openToRead(path: string): Pick<SqlDatabase, "close"> | undefined {
+  let database: DatabaseSync | undefined;
+  try {
+    database = new (loadSqlite().DatabaseSync)(path, { readOnly: true });
+    database.exec("BEGIN; PRAGMA user_version");
+  } catch {
+    // It reads by the stale index of the log, but has the lock by then.
+  }
+  return database;
 }

@@ -9,19 +9,22 @@ import type { Worker } from "node:worker_threads";
 
 /** Time without a checkpoint after which the thread ends, in ms. */
 const IDLE = 10_000;
+/** Time without a write after which a checkpoint runs, and the shortest time between two such, in ms. */
+const QUIET = { after: 5_000, every: 60_000 } as const;
 
 /**
  * As text, so that it is part of a bundle. PASSIVE copies most of the log while writers go on. FULL copies the rest,
  * and lets no writer add to it: only then SQLite starts the log again.
  */
 const SOURCE = `
-const { parentPort, workerData: { path, inode } } = process.getBuiltinModule("node:worker_threads");
+const { parentPort, workerData: path } = process.getBuiltinModule("node:worker_threads");
 process.emitWarning = () => {};
 const { DatabaseSync } = process.getBuiltinModule("node:sqlite");
-parentPort.on("message", () => {
+parentPort.on("message", (inodes) => {
   let database;
   try {
-    if (process.getBuiltinModule("node:fs").statSync(path).ino !== inode) return;
+    const { statSync } = process.getBuiltinModule("node:fs");
+    if (inodes.some((inode, at) => statSync(path + ["", "-wal", "-shm"][at]).ino !== inode)) return;
     database = new DatabaseSync(path);
     database.exec("PRAGMA busy_timeout=100; PRAGMA wal_checkpoint(PASSIVE); PRAGMA wal_checkpoint(FULL)");
   } catch {
@@ -33,14 +36,34 @@ parentPort.on("message", () => {
 
 /** The checkpoints of one file. The thread starts with the first one. */
 export class Checkpoints {
-  readonly #file: { readonly path: string; readonly inode: number | undefined };
+  readonly #path: string;
+  readonly #inodes: () => readonly (number | undefined)[];
   #worker: Worker | undefined;
   #running: PromiseWithResolvers<void> | undefined;
   #idle: NodeJS.Timeout | undefined;
   #failed = false;
+  #quiet: NodeJS.Timeout | undefined;
+  #written = 0;
+  #lastQuiet = -Infinity;
 
-  constructor(path: string, inode: number | undefined) {
-    this.#file = { path, inode };
+  /** @param inodes Returns those of the file, its log and the log's index. If they differ at the path, nothing is copied. */
+  constructor(path: string, inodes: () => readonly (number | undefined)[]) {
+    this.#path = path;
+    this.#inodes = inodes;
+  }
+
+  /** Notes a write. After the last of a series, a checkpoint runs, so that a copy of an idle file has all data. */
+  whenQuiet(): void {
+    this.#written = performance.now();
+    this.#quiet ??= setTimeout(() => this.#ifQuiet(), QUIET.after).unref();
+  }
+
+  #ifQuiet(): void {
+    const left = Math.max(this.#written + QUIET.after, this.#lastQuiet + QUIET.every) - performance.now();
+    this.#quiet = left > 0 ? setTimeout(() => this.#ifQuiet(), left).unref() : undefined;
+    if (left > 0) return;
+    this.#lastQuiet = performance.now();
+    void this.run().then(() => this.#endThread());
   }
 
   /** Runs a checkpoint, unless one is running. Never rejects: SQLite's automatic checkpoint is the fallback. */
@@ -51,10 +74,10 @@ export class Checkpoints {
     try {
       const worker = this.#worker ??= this.#start();
       worker.ref();
-      worker.postMessage(0);
+      worker.postMessage(this.#inodes());
       await this.#running.promise;
       worker.unref();
-      this.#idle = setTimeout(() => this.close(), IDLE).unref();
+      this.#idle = setTimeout(() => this.#endThread(), IDLE).unref();
     } catch {
       this.#failed = true;
     } finally {
@@ -62,8 +85,13 @@ export class Checkpoints {
     }
   }
 
-  /** Ends the thread. */
+  /** Ends the thread, and the wait for a quiet time. */
   close(): void {
+    clearTimeout(this.#quiet);
+    this.#endThread();
+  }
+
+  #endThread(): void {
     clearTimeout(this.#idle);
     void this.#worker?.terminate();
     this.#worker = undefined;
@@ -72,7 +100,7 @@ export class Checkpoints {
 
   #start(): Worker {
     const threads = process.getBuiltinModule("node:worker_threads");
-    return new threads.Worker(SOURCE, { eval: true, execArgv: [], workerData: this.#file })
+    return new threads.Worker(SOURCE, { eval: true, execArgv: [], workerData: this.#path })
       .on("message", () => this.#running?.resolve())
       .on("error", () => {
         this.#failed = true;

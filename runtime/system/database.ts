@@ -37,8 +37,8 @@ export interface SqlDatabase {
   /** Calls back after {@link SqlDatabase.notify}. Some file systems report no changes: poll as well. */
   watch(changed: () => void): Disposable;
   /**
-   * Whether the file was deleted, or another file is at its path now. Changes to this database are then lost for
-   * everybody else.
+   * Whether the file or its write-ahead log was deleted, or another file is at its path now. Changes to this database are
+   * then lost for everybody else.
    */
   replaced(): boolean;
   /** Closes the database. */
