@@ -6,11 +6,12 @@
 
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
-import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { conditionOf, type Fence, LOCKS } from "../kv/fence.ts";
-import { isUnavailable, type KvEntry } from "../kv/kv.ts";
+import { isUnavailable, type KvEntry, type KvStep } from "../kv/kv.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
+import { QUEUE, Waiter } from "./lock_queue.ts";
 import type { LockHolder } from "./sync.ts";
 
 /** The default, shortest and longest time to live of a lock, in ms. */
@@ -51,14 +52,23 @@ export class LockStore {
   readonly #context: ResourceContext;
   /** The last waiter for each lock. Only the first one in a process watches the store. */
   readonly #queues = new Map<string, Promise<unknown>>();
+  readonly #leaving = new Set<Promise<void>>();
 
   constructor(context: ResourceContext) {
     this.#context = context;
     this.store = context.use(stores).of(LOCKS);
   }
 
-  /** Acquires a lock if it is free. */
-  async take({ lock, node, ttl, call }: Claim, signal: AbortSignal): Promise<Grant | undefined> {
+  /**
+   * Acquires a lock if it is free.
+   *
+   * @param turn The step that checks and changes the queue. @default {the queue is ignored}
+   */
+  async take(
+    { lock, node, ttl, call }: Claim,
+    signal: AbortSignal,
+    turn?: KvStep,
+  ): Promise<Grant | undefined> {
     signal.throwIfAborted();
     const { clock } = this.#context.system;
     let taking: Promise<Grant | undefined> | undefined;
@@ -67,7 +77,8 @@ export class LockStore {
         signal.throwIfAborted();
         const asked = clock.now();
         const value = utf8(JSON.stringify({ node, since: Math.round(clock.wall()), ttl }));
-        return taking = kv.commit([{ key: `${LOCKS}/${lock}`, revision: 0, ttl, value }], options)
+        const step = { key: `${LOCKS}/${lock}`, revision: 0, ttl, value };
+        return taking = kv.commit(turn === undefined || kv.can.steps === 1 ? [step] : [step, turn], options)
           .then((token) => token === undefined ? undefined : { lock, token, ttl, asked });
       },
       call,
@@ -121,46 +132,50 @@ export class LockStore {
   async *held(name: string): AsyncGenerator<StoredLock, void> {
     const whole = await this.read(name);
     if (whole !== undefined) yield whole;
-    for await (const entry of this.store.list(`${LOCKS}/${name}/`)) yield lockOf(entry);
-  }
-
-  async #retry(claim: Claim, signal: AbortSignal): Promise<Grant> {
-    const { log, system: { clock } } = this.#context;
-    for (let warned = false;; await sleep(clock, RETRY, { signal })) {
-      try {
-        do {
-          const grant = await this.take(claim, signal);
-          if (grant !== undefined) return grant;
-        } while (await this.#free(claim, signal));
-      } catch (error) {
-        signal.throwIfAborted();
-        if (!isUnavailable(error)) throw error;
-        if (!warned) {
-          log.warn("the store cannot be reached; still waiting for the lock", { lock: claim.lock, error });
-        }
-        warned = true;
-      }
+    for await (const entry of this.store.list(`${LOCKS}/${name}/`)) {
+      if (!entry.key.endsWith(QUEUE)) yield lockOf(entry);
     }
   }
 
-  /**
-   * Waits until the lock is free. Returns `false` if the watch ends first. Each wait needs a new watch: one that has
-   * reported a free lock may report nothing if the lock is quickly acquired and released again.
-   */
-  async #free(claim: Claim, signal: AbortSignal): Promise<boolean> {
-    const key = `${LOCKS}/${claim.lock}`;
-    const kv = await this.store.open();
-    const done = new AbortController();
+  /** Resolves when the waits that were aborted have left their queues. */
+  async close(): Promise<void> {
+    await Promise.all(this.#leaving);
+  }
+
+  async #retry(claim: Claim, signal: AbortSignal): Promise<Grant> {
+    const { log, system } = this.#context;
+    const waiter = new Waiter(this.store, claim.lock, system);
+    const leave = () => {
+      const leaving = waiter.leave().then(() => void this.#leaving.delete(leaving));
+      this.#leaving.add(leaving);
+    };
+    // At once: a mesh that closes waits only for those that have begun to leave.
+    signal.addEventListener("abort", leave);
     try {
-      for await (const change of iterateUntil(kv.watch(key, { signal: done.signal }), signal)) {
-        const free = change.type === "sync"
-          ? change.entries.every((entry) => entry.key !== key)
-          : change.type === "delete" && change.key === key;
-        if (free) return true;
+      for (let warned = false;; await sleep(system.clock, RETRY, { signal })) {
+        try {
+          do {
+            const turn = waiter.step();
+            const grant = turn && await this.take(claim, signal, turn);
+            if (grant !== undefined) return grant;
+            const { can } = await this.store.open();
+            signal.throwIfAborted();
+            if (can.steps > 1) await untilAborted(waiter.enter(), signal);
+          } while (await waiter.turn(signal));
+        } catch (error) {
+          signal.throwIfAborted();
+          if (!isUnavailable(error)) throw error;
+          if (!warned) {
+            log.warn("the store cannot be reached; still waiting for the lock", { lock: claim.lock, error });
+          }
+          warned = true;
+        }
       }
-      return false;
+    } catch (error) {
+      if (!signal.aborted) leave();
+      throw error;
     } finally {
-      done.abort();
+      signal.removeEventListener("abort", leave);
     }
   }
 }
@@ -175,4 +190,5 @@ export const lockStore: Resource<LockStore> = {
   name: "locks",
   open: (context) => new LockStore(context),
   ready: ({ store }) => store.ready(),
+  close: (locks) => locks.close(),
 };

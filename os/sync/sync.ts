@@ -40,7 +40,7 @@ export interface WaitOptions {
 /** A lock with at most one holder among all processes that share a store. It is not reentrant. */
 export interface Lock {
   /**
-   * Waits until the lock is free, and acquires it. Keeps waiting while the store cannot be reached.
+   * Waits for the lock, after those who asked earlier, and acquires it. Keeps waiting while the store cannot be reached.
    *
    * @throws The signal's reason, if it is aborted; `canceled`, if the mesh or service is closed.
    */

@@ -6,8 +6,11 @@
 
 import assert from "node:assert/strict";
 import { describe } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { kv } from "../../os/kv/bucket.ts";
 import { lock } from "../../os/sync/lock.ts";
+import { QUEUE } from "../../os/sync/lock_queue.ts";
+import { text } from "../../runtime/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";
 import { anything, runner, StoreUser } from "./store_user.ts";
 
@@ -32,6 +35,13 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
       can: harness.here.can,
       unit: Math.max(100, shortest, harness.here.can.minTtl),
       advance: (ms: number) => harness.advance(ms),
+      /** Waits until this many processes are in the queue of `report`. */
+      async queued(count: number) {
+        for (;; await sleep(2)) {
+          const entry = await harness.here.get(`muon.locks/report${QUEUE}`);
+          if ((entry === undefined ? 0 : JSON.parse(text(entry.value)).waiters.length) === count) return;
+        }
+      },
       async [Symbol.asyncDispose]() {
         for (const part of [a.mesh, b.mesh, harness]) await part[Symbol.asyncDispose]();
       },
@@ -105,6 +115,48 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
       assert.equal(await b.mesh.use(report).try(), undefined);
       await assert.rejects(a.mesh.use(report).try(), { status: "unavailable" });
     });
+
+    run(
+      "a process that asks again and again lets a waiter of another process go first",
+      async ({ a, b, can, queued }) => {
+        if (can.steps === 1) return;
+        const order: string[] = [];
+        const first = await a.mesh.use(report).acquire();
+        const use = async (name: string, { mesh }: StoreUser) => {
+          await using _lease = await mesh.use(report).acquire();
+          order.push(name);
+        };
+        const waiting = use("b", b);
+        await queued(1);
+        const again = [use("a", a), use("a", a)];
+        await first.release();
+        await Promise.all([waiting, ...again]);
+        assert.deepEqual(order, ["b", "a", "a"]);
+        await queued(0);
+      },
+    );
+
+    run(
+      "a waiter that gives up leaves the queue, and a dead one is skipped",
+      async ({ a, b, can, queued }) => {
+        if (can.steps === 1) return;
+        const first = await a.mesh.use(report).acquire();
+        const patience = new AbortController();
+        const impatient = assert.rejects(b.mesh.use(report).acquire({ signal: patience.signal }));
+        await queued(1);
+        patience.abort();
+        await Promise.all([impatient, queued(0)]);
+        b.mesh.use(report).acquire().catch(() => {});
+        await queued(1);
+        b.disconnect();
+        await first.release();
+        let granted = false;
+        const next = a.mesh.use(report).acquire().then(() => granted = true);
+        await queued(2);
+        while (!granted) await Promise.all([a.advance(100), sleep(2)]);
+        await Promise.all([next, queued(0)]);
+      },
+    );
 
     run("closing a mesh releases its locks, and ends its waits", async ({ a, b }) => {
       await a.mesh.use(report).acquire();

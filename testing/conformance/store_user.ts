@@ -36,6 +36,9 @@ export function anything<T>(): StandardSchemaV1<T> {
   return { "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value: value as T }) } };
 }
 
+/** Gives each user other random ids, as processes have. */
+let users = 0;
+
 /** Plays a process that uses a store. Its clock stands still until it is advanced, as if the process were frozen. */
 export class StoreUser {
   /** Its mesh. Closing it leaves the store open. */
@@ -66,7 +69,7 @@ export class StoreUser {
     user.mesh = await connect({
       ...inMemory(),
       log: SILENT,
-      system: createVirtualSystem({ clock: user.#clock }),
+      system: createVirtualSystem({ clock: user.#clock, seed: ++users }),
       plugins: [definePlugin({ kind: "kv", name: "tested", create })],
       settings: { kv: "tested:" },
     });
