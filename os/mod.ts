@@ -4,7 +4,15 @@
  * @module
  */
 
-export { type Bucket, type Change, type Entry, kv, type WriteOptions } from "./kv/bucket.ts";
+export {
+  type Bucket,
+  type Change,
+  type Entry,
+  type InvalidEntry,
+  kv,
+  type ScanOptions,
+  type WriteOptions,
+} from "./kv/bucket.ts";
 export type { Db, DbCondition, DbFilter, DbQuery, DbValue } from "./db/db.ts";
 export type { Condition, Field, Query } from "./db/query.ts";
 export { type Row, type Table, table, type TableOptions } from "./db/table.ts";

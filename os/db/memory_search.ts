@@ -45,7 +45,8 @@ function matches(value: DbValue, condition: DbCondition): boolean {
   return compare(from, value) <= 0 && compare(value, to) <= 0;
 }
 
-function compare(a: DbValue, b: DbValue): number {
+/** Compares two values as stores do. */
+export function compare(a: DbValue, b: DbValue): number {
   if (typeof a === "string" && typeof b === "string") return byUtf8(a, b);
   return a === b ? 0 : rankOf(a) - rankOf(b);
 }

@@ -26,6 +26,7 @@ import {
   writeOptionsOf,
 } from "../kv/service_methods.ts";
 import { stores } from "../kv/stores.ts";
+import { CONFLICT } from "../kv/turns.ts";
 import { databases, searchable } from "./databases.ts";
 import type { Db, DbFilter, DbQuery } from "./db.ts";
 import { type AnyQuery, checkedField, compile, decompile } from "./query.ts";
@@ -126,17 +127,17 @@ export const dbService: DbMethods = {
       });
   },
   async update(input, ctx) {
-    for (;;) {
+    const name = nameOf(input);
+    return await ctx.use(databases).of(name).turns.run(`${name}/${keyOf(input)}`, async () => {
       const { key, revision } = await dbService.read(input, ctx);
-      try {
-        return await tableOf(input, ctx).set(key, input.value ?? null, {
-          revision,
-          ...writeOptionsOf(input),
-        });
-      } catch (error) {
-        if (input.revision !== undefined || !TableCore.isConflict(error)) throw error;
-      }
-    }
+      const options = { revision, ...writeOptionsOf(input) };
+      return await tableOf(input, ctx).set(key, input.value ?? null, options).catch(
+        (error): typeof CONFLICT => {
+          if (input.revision === undefined && TableCore.isConflict(error)) return CONFLICT;
+          throw error;
+        },
+      );
+    }, ctx.signal);
   },
   delete: (input, ctx) => tableOf(input, ctx).delete(keyOf(input), writeOptionsOf(input)),
   async search(input, ctx) {

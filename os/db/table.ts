@@ -5,7 +5,7 @@
  */
 
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
+import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import {
@@ -14,7 +14,7 @@ import {
   type BucketOptions,
   checkSchema,
   type Entry,
-  type WriteOptions,
+  type ScanOptions,
 } from "../kv/bucket.ts";
 import { LOCKS } from "../kv/fence.ts";
 import type { KvOptions } from "../kv/kv.ts";
@@ -34,6 +34,8 @@ import {
 
 /** Number of rows that are read at a time. */
 export const PAGE = 256;
+/** How long the first query waits for the indexes, in ms. */
+const INDEXING = 2_000;
 /** Maximum size of a text in an index, in bytes. With the key, it must fit into a third of a PostgreSQL page. */
 const MAX_INDEXED = 1_024;
 
@@ -46,7 +48,7 @@ export interface Row<T> extends Entry<T> {
 /** A bucket that can be searched. An invalid query fails with `invalid_argument`. */
 export interface Table<T> extends Bucket<T> {
   /** Returns the rows that match. It reads 256 at a time, so it may see writes that happen meanwhile. */
-  find(query?: Query<T>): AsyncIterable<Row<T>>;
+  find(query?: Query<T>, options?: ScanOptions): AsyncIterable<Row<T>>;
   /** Returns the number of rows that match `where`. */
   count(query?: Pick<Query<T>, "where">): Promise<number>;
 }
@@ -86,8 +88,10 @@ export function table<T extends object>(
   }
   const resource: Resource<TableCore> = {
     name: `table ${name}`,
-    open: ({ use }) =>
-      new TableCore({ name, schema, index, store: use(databases).of(name), locks: use(stores).of(LOCKS) }),
+    open: (context) => {
+      const [store, locks] = [context.use(databases).of(name), context.use(stores).of(LOCKS)];
+      return new TableCore({ name, schema, index, context, store, locks });
+    },
     ready: (table) => table.ready(),
     bind: (table, call) => table.within(call),
     report: (table) => table.report(),
@@ -99,8 +103,12 @@ export function table<T extends object>(
 export interface SharedTable extends BucketOptions {
   /** The fields with an index. */
   readonly index: readonly string[];
-  /** Whether the indexes were created. */
+  /** Log and clock. @default {queries do not create the indexes} */
+  readonly context?: Pick<ResourceContext, "log" | "system">;
+  /** Whether queries no longer wait for the indexes. */
   indexed?: boolean;
+  /** The reasons for missing indexes that were logged. */
+  warned?: Set<string>;
 }
 
 /** Implements {@link Table}. */
@@ -123,9 +131,21 @@ export class TableCore extends BucketCore {
     const { name, index } = this.#shared;
     await this.#use("index", async (db, options) => {
       await db.find({ table: name, where: [], limit: 1 }, options);
-      for (const field of index) await db.index(name, field);
+      for (const field of index) await db.index(name, field).catch((error) => this.#refused(error));
     });
     this.#shared.indexed = true;
+  }
+
+  /** An account that may not create an index can still use the table. The error says what its owner must do. */
+  #refused(error: unknown): void {
+    if (!(error instanceof MuonError && error.status === "failed_precondition")) throw error;
+    const { name, context } = this.#shared;
+    if ((this.#shared.warned ??= new Set()).has(error.detail)) return;
+    this.#shared.warned.add(error.detail);
+    context?.log.warn("an index is missing, so queries read more rows", {
+      table: name,
+      reason: error.detail,
+    });
   }
 
   override report(): ResourceFact[] {
@@ -133,7 +153,7 @@ export class TableCore extends BucketCore {
   }
 
   /** Applies the limits of PostgreSQL in all stores, so that a program does not fail after it has moved there. */
-  override async set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
+  override checkValue(key: string, value: unknown): void {
     const { name, index } = this.#shared;
     const refuse = (field: string, problem: string) =>
       new MuonError("invalid_argument", `The field ${field} of ${name}/${key} ${problem}`, { id: "muon.db" });
@@ -147,28 +167,48 @@ export class TableCore extends BucketCore {
         throw refuse(field, `has an index, so it may have at most ${MAX_INDEXED} bytes`);
       }
     }
-    return await super.set(key, value, options);
   }
 
-  async *find(query: AnyQuery = {}): AsyncGenerator<Row<unknown>, void> {
+  async *find(query: AnyQuery = {}, { onInvalid }: ScanOptions = {}): AsyncGenerator<Row<unknown>, void> {
     const compiled = compile(this.#shared.name, query);
-    if (!this.#shared.indexed) await this.ready();
-    for (let { after, limit } = compiled; limit > 0; limit -= PAGE) {
+    if (!this.#shared.indexed) await this.#indexSoon();
+    for (let { after, limit } = compiled; limit > 0;) {
       const page = { ...compiled, after, limit: Math.min(limit, PAGE) };
       const entries = await this.#use("find", (db, options) => db.find(page, options));
       for (const entry of entries) {
         after = positionOf(entry, compiled);
-        yield { ...await this.decode(entry), cursor: cursorOf(after, compiled) };
+        const row = await this.decodeOrSkip(entry, onInvalid);
+        if (row === undefined) continue;
+        limit--;
+        yield { ...row, cursor: cursorOf(after, compiled) };
+        await this.#shared.store.loop.next();
       }
-      if (entries.length < PAGE) return;
+      if (entries.length < page.limit) return;
       this.#call?.signal.throwIfAborted();
     }
   }
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
     const { table, where } = compile(this.#shared.name, query);
-    if (!this.#shared.indexed) await this.ready();
+    if (!this.#shared.indexed) await this.#indexSoon();
     return await this.#use("count", (db, options) => db.count({ table, where }, options));
+  }
+
+  /** Creates the indexes for the first query. It needs none, so it waits only for those that are built quickly. */
+  async #indexSoon(): Promise<void> {
+    const shared = this.#shared;
+    if (shared.context === undefined) return;
+    const { log, system: { clock } } = shared.context;
+    const waited = Promise.withResolvers<void>();
+    const timer = clock.after(INDEXING, () => {
+      shared.indexed = true;
+      waited.resolve();
+    });
+    void this.ready().catch((error) => {
+      log.debug("the indexes of a table are not ready", { table: shared.name, error });
+    }).finally(waited.resolve);
+    await waited.promise;
+    timer.cancel();
   }
 
   #use<T>(operation: string, work: (db: Db, options: KvOptions) => Promise<T>): Promise<T> {

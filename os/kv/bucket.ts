@@ -13,84 +13,15 @@ import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/s
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import type { EventToPublish } from "../event/waiting_event.ts";
+import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 import { conditionOf, type Fence, fencesOf, LOCKS } from "./fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "./kv.ts";
 import { checkName, keyIn } from "./names.ts";
+import { checkReadsBack, storedValue } from "./stored_value.ts";
 import { type Store, type StoreCall, stores } from "./stores.ts";
+import { CONFLICT } from "./turns.ts";
 
-/** An entry of a bucket. */
-export interface Entry<T> {
-  /** Its key. */
-  readonly key: string;
-  /** Its value. */
-  readonly value: T;
-  /** Changes with each write. Pass it to `set` to write only if nobody else did meanwhile. */
-  readonly revision: number;
-}
-
-/** What a watch reports: all entries at first and after an interruption, and then each change. */
-export type Change<T> =
-  | { readonly type: "sync"; readonly entries: readonly Entry<T>[] }
-  | { readonly type: "set"; readonly entry: Entry<T> }
-  | { readonly type: "delete"; readonly key: string };
-
-/** Options of a write. */
-export interface WriteOptions {
-  /** Time after which the entry expires, in ms. @default {never} */
-  readonly ttl?: number;
-  /** Writes only if the entry has this revision; 0: only if there is none. @default {any} */
-  readonly revision?: number;
-  /** Writes only while this lock is held. The store checks it, so that a late write cannot slip through. */
-  readonly lease?: Fence;
-  /**
-   * An event that is published if this write succeeds, and only then, even if this process dies right after it. Create it
-   * with `event(topic, event)`.
-   */
-  readonly publish?: EventToPublish;
-}
-
-/** Typed values under keys. Operations reject with `unavailable` if the store cannot be reached. */
-export interface Bucket<T> {
-  /** Returns a value, or `undefined` if there is none. */
-  get(key: string): Promise<T | undefined>;
-  /** Returns a value with its revision, or `undefined` if there is none. */
-  entry(key: string): Promise<Entry<T> | undefined>;
-  /**
-   * Writes a value.
-   *
-   * @throws {MuonError} `aborted`, if `revision` or `lease` does not allow it; `invalid_argument`, if the value does not
-   * fit the schema, or JSON would change it so that it no longer fits.
-   */
-  set(key: string, value: T, options?: WriteOptions): Promise<Entry<T>>;
-  /**
-   * Changes a value depending on the present one, and does so again if somebody else was faster.
-   *
-   * @param change Returns the new value; `undefined` deletes the entry. May be called several times.
-   */
-  update(
-    key: string,
-    change: (value: T | undefined) => T | undefined | Promise<T | undefined>,
-    options?: Omit<WriteOptions, "revision">,
-  ): Promise<T | undefined>;
-  /** Deletes an entry. Does nothing if there is none. */
-  delete(key: string, options?: Omit<WriteOptions, "ttl">): Promise<void>;
-  /**
-   * Deletes an event with `delay` or `at` that a write to this bucket's store has added. Returns `false` if it is published
-   * already, or unknown.
-   */
-  cancelEvent(topic: Pick<Topic, "name">, id: string): Promise<boolean>;
-  /** Returns the entries in the order of their keys, after the key `after`. */
-  list(options?: { readonly prefix?: string; readonly after?: string }): AsyncIterable<Entry<T>>;
-  /**
-   * Reports an entry, or the entries with a prefix, and then each change, until the signal is aborted. Of several quick
-   * changes of a key, it may report only the last.
-   */
-  watch(
-    which: string | { readonly prefix: string },
-    options?: { readonly signal?: AbortSignal },
-  ): AsyncIterable<Change<T>>;
-}
+export type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 
 /**
  * Declares a bucket. All processes that use the same store share its entries.
@@ -189,27 +120,8 @@ export class BucketCore implements Bucket<unknown> {
     return found === undefined ? undefined : await this.decode(found);
   }
 
-  async set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {
-    const full = this.#key(key);
-    const json = JSON.stringify(value);
-    if (json === undefined) {
-      throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
-    }
-    // The value is read back as JSON: a `Date`, for example, would no longer fit.
-    await validate(this.#options.schema, JSON.parse(json), `value of ${full}, as it is stored,`);
-    const { ttl, revision } = options;
-    if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {
-      throw new RangeError(
-        `ttl must be above 0 ms and at most 100 years: current value is ${ttl}; leave it out for none`,
-      );
-    }
-    const step = {
-      key: full,
-      value: utf8(json),
-      ...(ttl === undefined ? {} : { ttl }),
-      ...(revision === undefined ? {} : { revision }),
-    };
-    return { key, value, revision: await this.#commit(step, options) };
+  set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {
+    return this.#set({ key, value, isUpdate: false }, options);
   }
 
   async update(
@@ -217,18 +129,58 @@ export class BucketCore implements Bucket<unknown> {
     change: (value: never) => unknown,
     options: Omit<WriteOptions, "revision"> = {},
   ): Promise<unknown> {
-    for (;;) {
+    return await this.#options.store.turns.run(this.#key(key), async (waiting) => {
       const old = await this.entry(key);
-      const value = await change(old?.value as never);
+      const changing = change(old?.value as never);
+      if (isPromise(changing)) waiting();
+      const value = await changing;
       const revision = old?.revision ?? 0;
       try {
-        if (value !== undefined) await this.set(key, value, { ...options, revision });
-        else if (old !== undefined) await this.delete(key, { ...options, revision });
-        return value;
+        if (value !== undefined) {
+          return (await this.#set({ key, value, isUpdate: true }, { ...options, revision })).value;
+        }
+        if (old !== undefined) await this.delete(key, { ...options, revision });
+        return undefined;
       } catch (error) {
-        if (!BucketCore.isConflict(error)) throw error;
+        if (BucketCore.isConflict(error)) return CONFLICT;
+        throw error;
       }
+    }, this.#call?.signal);
+  }
+
+  /** Throws if a value may not be stored, although it fits the schema. */
+  checkValue(_key: string, _stored: unknown): void {}
+
+  async #set(
+    { key, value, isUpdate }: { readonly key: string; readonly value: unknown; readonly isUpdate: boolean },
+    options: WriteOptions,
+  ): Promise<Entry<unknown>> {
+    const full = this.#key(key);
+    const json = JSON.stringify(value);
+    if (json === undefined) {
+      throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
     }
+    const checked = await storedValue(this.#options.schema, json, full);
+    if (isUpdate) checkReadsBack(json, checked, full);
+    this.checkValue(key, checked.stored);
+    const { ttl, revision, keepTtl = false } = options;
+    if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {
+      throw new RangeError(
+        `ttl must be above 0 ms and at most 100 years: current value is ${ttl}; leave it out for none`,
+      );
+    }
+    if (typeof keepTtl !== "boolean") {
+      throw new TypeError(`keepTtl must be true or false: current value is ${textOf(keepTtl)}`);
+    }
+    const step = {
+      key: full,
+      value: utf8(checked.json),
+      ...(ttl === undefined ? {} : { ttl }),
+      ...(keepTtl ? { keepTtl } : {}),
+      ...(revision === undefined ? {} : { revision }),
+    };
+    const written = checked.json === json ? value : checked.read;
+    return { key, value: written, revision: await this.#commit(step, options) };
   }
 
   async delete(key: string, options: Omit<WriteOptions, "ttl"> = {}): Promise<void> {
@@ -246,16 +198,20 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async *list(
-    { prefix = "", after }: { readonly prefix?: string; readonly after?: string } = {},
+    { prefix = "", after, onInvalid }: ScanOptions & { readonly prefix?: string; readonly after?: string } =
+      {},
   ): AsyncGenerator<Entry<unknown>, void> {
     const { name, store } = this.#options;
     const options = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
-    for await (const entry of store.list(this.#prefix(prefix), options)) yield await this.decode(entry);
+    for await (const entry of store.list(this.#prefix(prefix), options)) {
+      const read = await this.decodeOrSkip(entry, onInvalid);
+      if (read !== undefined) yield read;
+    }
   }
 
   async *watch(
     which: string | { readonly prefix: string },
-    { signal: own }: { readonly signal?: AbortSignal } = {},
+    { signal: own, onInvalid }: ScanOptions & { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Change<unknown>, void> {
     const { store } = this.#options;
     const only = typeof which === "string" ? this.#key(which) : undefined;
@@ -267,20 +223,51 @@ export class BucketCore implements Bucket<unknown> {
     for await (
       const change of kv.watch(prefix, signals.length === 0 ? {} : { signal: AbortSignal.any(signals) })
     ) {
-      const read = await this.#change(change, fits);
+      const read = await this.#change(change, fits, onInvalid);
       if (read !== undefined) yield read;
     }
   }
 
-  async #change(change: KvChange, fits: (key: string) => boolean): Promise<Change<unknown> | undefined> {
+  async #change(
+    change: KvChange,
+    fits: (key: string) => boolean,
+    onInvalid: ScanOptions["onInvalid"],
+  ): Promise<Change<unknown> | undefined> {
+    const { name, store } = this.#options;
     if (change.type === "sync") {
-      const entries = change.entries.filter(({ key }) => fits(key));
-      return { type: "sync", entries: await Promise.all(entries.map((entry) => this.decode(entry))) };
+      const entries: Entry<unknown>[] = [];
+      for (const stored of change.entries.filter(({ key }) => fits(key))) {
+        const entry = await this.decodeOrSkip(stored, onInvalid);
+        if (entry !== undefined) entries.push(entry);
+        await store.loop.next();
+      }
+      return { type: "sync", entries };
     }
     if (!fits(change.type === "set" ? change.entry.key : change.key)) return undefined;
-    return change.type === "set"
-      ? { type: "set", entry: await this.decode(change.entry) }
-      : { type: "delete", key: change.key.slice(this.#options.name.length + 1) };
+    if (change.type === "delete") return { type: "delete", key: change.key.slice(name.length + 1) };
+    const entry = await this.decodeOrSkip(change.entry, onInvalid);
+    return entry && { type: "set", entry };
+  }
+
+  /** As {@link BucketCore.decode}, but passes an entry that does not fit to `onInvalid`, if there is one. */
+  async decodeOrSkip(
+    entry: KvEntry,
+    onInvalid: ScanOptions["onInvalid"],
+  ): Promise<Entry<unknown> | undefined> {
+    try {
+      return await this.decode(entry);
+    } catch (cause) {
+      if (onInvalid === undefined) throw cause;
+      let value: unknown;
+      try {
+        value = JSON.parse(text(entry.value));
+      } catch {
+        // The error says so.
+      }
+      const key = entry.key.slice(this.#options.name.length + 1);
+      await onInvalid({ key, value, revision: entry.revision, error: MuonError.from(cause) });
+      return undefined;
+    }
   }
 
   /** Parses and checks an entry of the store. */
@@ -319,6 +306,13 @@ export class BucketCore implements Bucket<unknown> {
             "unimplemented",
             `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
               "Choose sqlite, redis, postgres or etcd with --kv",
+            { id: "muon.kv" },
+          );
+        }
+        if (step.keepTtl && !kv.can.keepTtl) {
+          throw new MuonError(
+            "unimplemented",
+            `The store ${store.url} cannot keep the ttl of ${step.key}. Choose sqlite or postgres with --kv`,
             { id: "muon.kv" },
           );
         }

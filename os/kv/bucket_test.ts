@@ -21,7 +21,8 @@ import { currentRuntime, RUNTIMES } from "../../tools/runtimes.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { orderPlaced } from "../../tests/fixtures/orders.ts";
 import { event } from "../event/waiting_event.ts";
-import { kv } from "./bucket.ts";
+import { table } from "../db/table.ts";
+import { type InvalidEntry, kv } from "./bucket.ts";
 import { stores } from "./stores.ts";
 
 const Order = z.object({ cents: z.number(), note: z.string().default("") });
@@ -83,6 +84,99 @@ describe("a bucket", () => {
     assert.equal((await bucket.get("1"))?.cents, 20);
     assert.equal(await bucket.update("1", () => undefined), undefined);
     assert.equal(await bucket.get("1"), undefined);
+  });
+
+  test("updates of one key take turns, also if their changes wait or update that key", async () => {
+    await using mesh = await open();
+    const stock = mesh.use(kv("stock", z.number()));
+    let tries = 0;
+    const add = (old = 0) => (tries++, old + 1);
+    await Promise.all(Array.from({ length: 100 }, () => stock.update("tea", add)));
+    assert.deepEqual([tries, await stock.get("tea")], [100, 100]);
+    await Promise.all(
+      Array.from({ length: 100 }, () => stock.update("tea", (old) => Promise.resolve(add(old)))),
+    );
+    assert.ok(tries <= 320 && await stock.get("tea") === 200, `${tries} tries`);
+    const nested = async (old = 0) => old > 200 ? old : await stock.update("tea", add);
+    assert.equal(await stock.update("tea", nested), 201);
+    const failing = stock.update("tea", () => assert.fail("refused"));
+    assert.equal((await Promise.all([assert.rejects(failing, /refused/), stock.update("tea", add)]))[1], 202);
+  });
+
+  test("refuses an update that the schema would transform again", async () => {
+    await using mesh = await open();
+    const items = mesh.use(
+      kv("items", z.object({ price: z.number().transform((euros) => euros * 100), sold: z.number() })),
+    );
+    await items.set("tea", { price: 2, sold: 0 });
+    await assert.rejects(items.update("tea", (old) => ({ ...old!, sold: 1 })), {
+      status: "invalid_argument",
+      message: /items\/tea was not updated: the schema would change price again/,
+    });
+    assert.deepEqual(await items.get("tea"), { price: 200, sold: 0 });
+    const capped = mesh.use(kv("capped", z.number().transform((n) => Math.min(10 * n, 100))));
+    await capped.set("1", 2);
+    await assert.rejects(capped.update("1", (old) => old), /would change the value again/);
+  });
+
+  test("stores what a read returns, if the schema leaves that as it is", async () => {
+    await using mesh = await open();
+    let ids = 0;
+    const users = mesh.use(
+      kv(
+        "users",
+        z.object({
+          mail: z.string().trim().toLowerCase(),
+          id: z.number().default(() => ++ids),
+          at: z.coerce.date(),
+        }),
+      ),
+    );
+    await users.set("1", { mail: "Ann@Example.com", at: 0, password: "secret" } as never);
+    const at = new Date(0);
+    assert.deepEqual(await mesh.use(kv("users", z.unknown())).get("1"), {
+      mail: "ann@example.com",
+      id: 1,
+      at: at.toJSON(),
+    });
+    const updated = await users.update("1", (old) => ({ ...old!, mail: " Bob@Example.com" }));
+    assert.deepEqual([updated, await users.get("1")], Array(2).fill({ mail: "bob@example.com", id: 1, at }));
+  });
+
+  test("keeps the ttl of an entry if it is asked to", async () => {
+    const time = clock();
+    await using mesh = await open({ system: createVirtualSystem({ clock: time }) });
+    const hits = mesh.use(kv("hits", z.number()));
+    const counts = [];
+    for (let n = 0; n < 4; n++, await time.advance(400)) {
+      counts.push(await hits.update("ann", (old = 0) => old + 1, { ttl: 1_000, keepTtl: true }));
+    }
+    assert.deepEqual(counts, [1, 2, 3, 1]);
+  });
+
+  test("skips values that no longer fit, and lets the caller repair them", async () => {
+    await using mesh = await open();
+    const sales = mesh.use(table("orders", Order));
+    for (const [key, cents] of Object.entries({ a: "1", b: 2, c: 3 })) {
+      await mesh.use(kv("orders", z.unknown())).set(key, { cents });
+    }
+    await assert.rejects(Array.fromAsync(sales.list()), { status: "internal" });
+    const skipped: string[] = [];
+    const onInvalid = ({ key, error }: InvalidEntry) => skipped.push(`${key} ${error.status}`);
+    assert.deepEqual(await Array.fromAsync(sales.find({ limit: 2 }, { onInvalid }), ({ key }) => key), [
+      "b",
+      "c",
+    ]);
+    for await (const change of sales.watch({ prefix: "" }, { onInvalid })) {
+      assert.equal(change.type === "sync" && change.entries.length, 2);
+      break;
+    }
+    assert.deepEqual(skipped, ["a internal", "a internal"]);
+    await Array.fromAsync(sales.list({
+      onInvalid: ({ key, value, revision }) =>
+        sales.set(key, { cents: Number(Object(value).cents), note: "" }, { revision }),
+    }));
+    assert.equal((await sales.get("a"))?.cents, 1);
   });
 
   test("publishes an event with a write that succeeds, and not with one that fails", async () => {

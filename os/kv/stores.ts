@@ -4,6 +4,7 @@
  * @module
  */
 
+import { FairLoop } from "../../runtime/broker/fair_loop.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { captureContext } from "../../runtime/system/async_context.ts";
@@ -18,6 +19,7 @@ import { bucketOf, isUnavailable, type Kv, type KvEntry, type KvOptions, type Kv
 import { KV, type StoreKind } from "./kinds.ts";
 import type { EventName } from "./outbox_entries.ts";
 import { StoreOutbox } from "./store_outbox.ts";
+import { Turns } from "./turns.ts";
 import { parseUrls } from "./urls.ts";
 
 /** How long an operation waits for the store if nobody sets a limit, in ms. */
@@ -57,6 +59,10 @@ class Operation extends WheelTimer implements KvOptions {
 export class Store {
   /** Its URL without the password. */
   readonly url: string;
+  /** Orders this process's loops that read, compare and write. */
+  readonly turns: Turns;
+  /** Call `next` for each entry of a long loop, so that timers and other calls run meanwhile. */
+  readonly loop: FairLoop;
   readonly #context: ResourceContext;
   readonly #given: string;
   readonly #kind: StoreKind;
@@ -73,6 +79,8 @@ export class Store {
     this.#context = context;
     this.#given = url;
     this.url = redact(url);
+    this.turns = new Turns(context.system, () => this.#kv?.can.durable === true);
+    this.loop = new FairLoop(context.system.platform);
     this.#wheel = new TimerWheel(context.system.clock);
     this.#run = captureContext(context.system.platform);
     this.#outbox = new StoreOutbox(context, this);
@@ -179,7 +187,10 @@ export class Store {
       (entries ??= kv.list(prefix, { after, signal: call?.signal })[Symbol.asyncIterator]()).next();
     try {
       let result = await this.use(next, call, `list ${bucketOf(prefix)}`);
-      for (; !result.done; result = await this.use(next, call)) yield result.value;
+      for (; !result.done; result = await this.use(next, call)) {
+        yield result.value;
+        await this.loop.next();
+      }
     } finally {
       entries?.return?.().catch(() => {});
     }

@@ -12,9 +12,10 @@ import { sleep } from "../../../runtime/system/clock.ts";
 import { type SqlDatabase, sqlFailure } from "../../../runtime/system/database.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import type { Db, DbFilter, DbQuery } from "../../db/db.ts";
+import { buildIndex, findIndex } from "../../db/sqlite_index.ts";
 import { SqliteSearch } from "../../db/sqlite_search.ts";
-import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../kv.ts";
-import { KvTable } from "./sqlite_table.ts";
+import type { KvChange, KvDumped, KvEntry, KvListOptions, KvOptions, KvStep } from "../kv.ts";
+import { ALIVE, KvTable, PAGE } from "./sqlite_table.ts";
 import { Watches, type WatchSession } from "../watches.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
@@ -27,9 +28,11 @@ const NOTIFY = 2;
 const CHECK = 100;
 /**
  * Sizes of the write-ahead log, in pages of 4 KiB: at which a checkpoint begins in the background, at which SQLite runs
- * one on this thread, and what a transaction adds besides its values.
+ * one on this thread, what a transaction adds besides its values, and what one adds that builds an index.
  */
-const LOG = { background: 2_000, blocking: 32_000, transaction: 3 } as const;
+const LOG = { background: 2_000, blocking: 32_000, transaction: 3, indexing: 500 } as const;
+/** Shortest pause between two transactions that build an index, in ms. */
+const GAP = 5;
 const FILE: FileKind = { name: "store", flag: "--kv sqlite:PATH", id: "muon.kv" };
 
 interface OpenFile {
@@ -42,12 +45,13 @@ interface OpenFile {
 /** A store in an SQLite file. */
 export class SqliteKv implements Db {
   readonly name = "sqlite";
-  readonly can = { steps: 10_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20 };
+  readonly can = { steps: 10_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
   readonly #watches: Watches;
   readonly #waiting = new Set<() => void>();
+  readonly #indexing = new Map<string, Promise<void>>();
   #opening: Promise<OpenFile> | undefined;
   #opened: OpenFile | undefined;
   /** Listens for changes by other processes, once there is a watch. */
@@ -90,27 +94,88 @@ export class SqliteKv implements Db {
       signal?.throwIfAborted();
       if (page.length === 0) return;
       from = page.at(-1)!.key;
-      await this.#loop.next();
+      await (page.length < PAGE ? this.#loop.next() : this.#pause());
     }
   }
 
-  async find(query: DbQuery): Promise<readonly KvEntry[]> {
-    await this.#loop.next();
-    const { search } = this.#current() ?? await this.#open();
-    return this.#read(() => search.find(query, this.#system.clock.wall()));
-  }
-
-  async count(filter: DbFilter): Promise<number> {
-    await this.#loop.next();
-    const { search } = this.#current() ?? await this.#open();
-    return this.#read(() => search.count(filter, this.#system.clock.wall()));
-  }
-
-  async index(table: string, field: string): Promise<void> {
-    const { search, writer } = this.#current() ?? await this.#open();
-    if (!this.#read(() => search.hasIndex(table, field))) {
-      await writer.write(() => search.createIndex(table, field));
+  async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+    using snapshot = await this.#snapshot();
+    const now = this.#system.clock.wall();
+    const select = snapshot.database.prepare(
+      `SELECT key, value, revision, expires FROM kv WHERE key>? AND ${ALIVE} ORDER BY key LIMIT ${PAGE}`,
+    );
+    for (let after = "";; await this.#pause()) {
+      signal?.throwIfAborted();
+      const page = this.#read(() =>
+        select.all(after, now)
+      ) as unknown as (KvEntry & { expires: number | null })[];
+      for (const { expires, ...entry } of page) {
+        const ttl = expires === null ? undefined : expires - this.#system.clock.wall();
+        if (ttl === undefined || ttl > 0) yield { ...entry, ttl };
+      }
+      if (page.length < PAGE) return;
+      after = page.at(-1)!.key;
     }
+  }
+
+  async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
+    await this.#loop.next();
+    const { search } = this.#current() ?? await this.#open();
+    return await this.#inSlices(search.find(query, this.#system.clock.wall()), options);
+  }
+
+  async count(filter: DbFilter, options?: KvOptions): Promise<number> {
+    await this.#loop.next();
+    const { search } = this.#current() ?? await this.#open();
+    const now = this.#system.clock.wall();
+    const first = this.#read(() => search.count(filter, now).next());
+    if (first.done) return first.value;
+    // Writes between two slices could move a row, so that it is counted twice or not at all.
+    using snapshot = await this.#snapshot();
+    return await this.#inSlices(new SqliteSearch(snapshot.database).count(filter, now), options);
+  }
+
+  index(table: string, field: string): Promise<void> {
+    const id = `${table}/${field}`;
+    const indexing = this.#indexing.get(id) ??
+      this.#index(table, field).finally(() => this.#indexing.delete(id));
+    this.#indexing.set(id, indexing);
+    return indexing;
+  }
+
+  async #index(table: string, field: string): Promise<void> {
+    for (;;) {
+      const { database, writer } = this.#current() ?? await this.#open();
+      if (this.#read(() => findIndex(database, table, field)) !== undefined) return;
+      const { clock } = this.#system;
+      const began = clock.now();
+      this.#logged += LOG.indexing;
+      if (await writer.write(() => buildIndex(database, table, field), { notify: true })) return;
+      // Other processes poll for the right to write, so they need a gap.
+      await sleep(clock, Math.max(GAP, (clock.now() - began) / 2), { background: false });
+    }
+  }
+
+  /** Runs a search, and lets timers and other calls run between its slices. */
+  async #inSlices<T>(search: Iterator<void, T>, options: KvOptions = {}): Promise<T> {
+    for (;;) {
+      const slice = this.#read(() => search.next());
+      if (slice.done) return slice.value;
+      await this.#pause();
+      options.signal?.throwIfAborted();
+    }
+  }
+
+  /** Opens a second connection, which sees the file as it is at its first read. */
+  async #snapshot(): Promise<Disposable & { readonly database: SqlDatabase }> {
+    if (this.#current() === undefined) await this.#open();
+    const database = await this.#system.platform.openDatabase!(this.#path);
+    database.exec("BEGIN");
+    return { database, [Symbol.dispose]: () => database.close() };
+  }
+
+  #pause(): Promise<void> {
+    return new Promise((resolve) => this.#system.platform.endOfTurn(resolve));
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
@@ -130,7 +195,8 @@ export class SqliteKv implements Db {
         const { changes, revision } = this.#read(() => table.changes(prefix, { since, now: clock.wall() }));
         const expiry = this.#read(() => table.nextExpiry());
         since = revision;
-        yield* changes;
+        // What changes during the list is reported afterwards.
+        yield* changes ?? [{ type: "sync", entries: await Array.fromAsync(this.list(prefix, session)) }];
         await session.wait(Math.min(LOOK, expiry - clock.wall()));
         if (expiry <= clock.wall() && this.#opened === file) {
           await writer.write(() => table.expire(clock.wall()), { notify: true });

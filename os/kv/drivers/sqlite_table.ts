@@ -5,12 +5,12 @@
  */
 
 import { createTables, type SqlDatabase, type SqlStatement } from "../../../runtime/system/database.ts";
-import { type KvChange, type KvEntry, type KvStep, LAST, nextRevision } from "../kv.ts";
+import { byUtf8, type KvChange, type KvEntry, type KvStep, LAST, nextRevision } from "../kv.ts";
 
 /** Version of the tables, stored in the file's `user_version`. */
 const VERSION = 1;
 /** Number of entries that are read at a time. */
-const PAGE = 256;
+export const PAGE = 256;
 /** Number of changes that are kept for watches that have not read them yet. */
 const REMEMBERED = 10_000;
 /** Number of commits between two removals of old changes. */
@@ -60,9 +60,9 @@ export class KvTable {
   constructor(database: SqlDatabase, path: string) {
     prepareTables(database, path);
     this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${ALIVE}`);
-    this.#revisionOf = database.prepare(`SELECT revision FROM kv WHERE key=? AND ${ALIVE}`);
+    this.#revisionOf = database.prepare(`SELECT revision, expires FROM kv WHERE key=? AND ${ALIVE}`);
     this.#list = database.prepare(
-      `SELECT key, value, revision FROM kv WHERE key>? AND key>=? AND key<? AND ${ALIVE} ORDER BY key LIMIT ${PAGE}`,
+      `SELECT key, value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ${PAGE}`,
     );
     this.#put = database.prepare(
       `INSERT INTO kv(key,revision,expires,value) VALUES(?,?,?,?)
@@ -96,7 +96,9 @@ export class KvTable {
     prefix: string,
     { after = "", now }: { readonly after?: string | undefined; readonly now: number },
   ): KvEntry[] {
-    return this.#list.all(after, prefix, prefix + LAST, now) as unknown as KvEntry[];
+    // SQLite seeks by only one of several lower bounds.
+    const from = byUtf8(after, prefix) > 0 ? after : prefix;
+    return this.#list.all(from, prefix + LAST, after, now) as unknown as KvEntry[];
   }
 
   /** Performs all steps or none. */
@@ -109,8 +111,9 @@ export class KvTable {
     // Without a watch, nothing else removes expired entries.
     if (this.#commits % SWEEP === 0) this.expire(now);
     const revision = this.#next(now);
-    for (const { key, value, ttl } of steps) {
-      const expires = ttl === undefined ? null : now + ttl;
+    for (const { key, value, ttl, keepTtl } of steps) {
+      const old = keepTtl && value ? this.#revisionOf.get(key, now) : undefined;
+      const expires = old !== undefined ? old.expires as number | null : ttl === undefined ? null : now + ttl;
       if (value === undefined) {
         if (ttl !== undefined) this.#extend.run(expires, key, now);
         continue;
@@ -127,20 +130,15 @@ export class KvTable {
     return Number(this.#last.get()?.revision ?? this.#forgotten.get()!.revision);
   }
 
-  /** Returns the changes after a revision, or all entries if some of the changes are forgotten. */
+  /** Returns the changes after a revision, or `undefined` in their place if some are forgotten. */
   changes(
     prefix: string,
     { since, now }: { readonly since: number; readonly now: number },
-  ): { readonly changes: readonly KvChange[]; readonly revision: number } {
+  ): { readonly changes: readonly KvChange[] | undefined; readonly revision: number } {
     const revision = this.revision();
     if (revision === since) return { changes: [], revision };
     if (since < Number(this.#forgotten.get()!.revision) || since < 0 || revision < since) {
-      const entries: KvEntry[] = [];
-      for (;;) {
-        const page = this.list(prefix, { after: entries.at(-1)?.key, now });
-        if (page.length === 0) return { changes: [{ type: "sync", entries }], revision };
-        entries.push(...page);
-      }
+      return { changes: undefined, revision };
     }
     const keys = this.#since.all(since).map(({ key }) => String(key)).filter((key) => key.startsWith(prefix));
     return {

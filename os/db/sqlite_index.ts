@@ -1,0 +1,110 @@
+/**
+ * The indexes of the store `sqlite`.
+ *
+ * `CREATE INDEX` reads the whole file, and no process can write meanwhile, not even to renew a lock. So in a large file,
+ * an index is a table of its own, which is filled in many short transactions. Triggers keep it up to date, whichever
+ * release of muon writes.
+ *
+ * @module
+ */
+
+import type { SqlDatabase } from "../../runtime/system/database.ts";
+import { columnsOf, type Dialect, inTable } from "./sql_search.ts";
+
+/** Number of entries in a file from which an index is a table. */
+const LARGE = 5_000;
+/** Number of rows that one transaction adds to such a table. */
+const SLICE = 1_000;
+
+const JSON_TEXT = "CAST(value AS TEXT)";
+
+/** SQLite sorts numbers before texts. `null` becomes minus infinity, and integers become doubles, as in JavaScript. */
+export const DIALECT: Dialect = {
+  field: (name) => [
+    `(CASE WHEN NOT json_valid(${JSON_TEXT}) THEN -9e999
+      WHEN json_type(${JSON_TEXT},'$.${name}') = 'text' THEN json_extract(${JSON_TEXT},'$.${name}')
+      WHEN json_type(${JSON_TEXT},'$.${name}') IN ('integer','real','true','false') THEN json_extract(${JSON_TEXT},'$.${name}') + 0.0
+      ELSE -9e999 END)`,
+  ],
+  value: (value) => [value ?? -Infinity],
+  placeholder: () => "?",
+};
+
+/** How to read an index. */
+export interface Index {
+  /** Its expression for the field. */
+  readonly field: string;
+  /** What follows `FROM` to read the field and `key`. */
+  readonly from: string;
+}
+
+/** Returns the index of a field, or `undefined` if it has none that is complete. */
+export function findIndex(database: SqlDatabase, table: string, field: string): Index | undefined {
+  const name = nameOf(table, field);
+  const found = database.prepare("SELECT name FROM sqlite_master WHERE name IN (?,?)").all(
+    name,
+    `${name}/rows`,
+  );
+  if (found.some((one) => one.name === name)) {
+    return { field: columnsOf(DIALECT, field)[0]!, from: `kv INDEXED BY "${name}"` };
+  }
+  if (found.length === 0 || progressOf(database, name) !== undefined) return undefined;
+  return { field: "field", from: `"${name}/rows"` };
+}
+
+/**
+ * Builds an index, or the next part of it. Must run in a transaction. Any process can continue what another has begun.
+ *
+ * @returns Whether the index is complete.
+ */
+export function buildIndex(database: SqlDatabase, table: string, field: string): boolean {
+  if (findIndex(database, table, field) !== undefined) return true;
+  const name = nameOf(table, field);
+  const expression = columnsOf(DIALECT, field)[0]!;
+  database.exec("CREATE TABLE IF NOT EXISTS indexing(name TEXT PRIMARY KEY, next TEXT NOT NULL)");
+  const from = progressOf(database, name);
+  if (from === undefined) {
+    const small = database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE}`).get() === undefined;
+    database.exec(
+      small
+        ? `CREATE INDEX "${name}" ON kv(${expression}, key) WHERE ${inTable(table)}`
+        : asTable(name, table, expression),
+    );
+    return small;
+  }
+  const end = `${table}0`;
+  const next = database.prepare(
+    `SELECT key FROM kv WHERE key>=? AND key<? ORDER BY key LIMIT 1 OFFSET ${SLICE}`,
+  )
+    .get(from, end)?.key;
+  database.prepare(
+    `INSERT OR IGNORE INTO "${name}/rows" SELECT ${expression}, key FROM kv WHERE key>=? AND key<?`,
+  )
+    .run(from, next ?? end);
+  if (next === undefined) database.prepare("DELETE FROM indexing WHERE name=?").run(name);
+  else database.prepare("UPDATE indexing SET next=? WHERE name=?").run(next, name);
+  return next === undefined;
+}
+
+/** Returns the statements that create an empty index as a table. */
+function asTable(name: string, table: string, expression: string): string {
+  const of = (row: "old" | "new") => expression.replaceAll(JSON_TEXT, `CAST(${row}.value AS TEXT)`);
+  const when = (row: "old" | "new") => `WHEN ${row}.key >= '${table}/' AND ${row}.key < '${table}0'`;
+  const add = `INSERT INTO "${name}/rows" VALUES(${of("new")}, new.key);`;
+  const remove = `DELETE FROM "${name}/rows" WHERE field = ${of("old")} AND key = old.key;`;
+  return `CREATE TABLE "${name}/rows"(field NOT NULL, key TEXT NOT NULL, PRIMARY KEY(field, key)) WITHOUT ROWID;
+    CREATE TRIGGER "${name}/insert" AFTER INSERT ON kv ${when("new")} BEGIN ${add} END;
+    CREATE TRIGGER "${name}/update" AFTER UPDATE OF value ON kv ${when("new")} BEGIN ${remove} ${add} END;
+    CREATE TRIGGER "${name}/delete" AFTER DELETE ON kv ${when("old")} BEGIN ${remove} END;
+    INSERT INTO indexing VALUES('${name}', '${table}/')`;
+}
+
+/** Returns the next key to add to an index that is being built. */
+function progressOf(database: SqlDatabase, name: string): string | undefined {
+  return database.prepare("SELECT next FROM indexing WHERE name=?").get(name)?.next as string | undefined;
+}
+
+/** SQLite ignores the case of names, and muon does not. */
+function nameOf(table: string, field: string): string {
+  return `kv/${table}/${field}`.replace(/[A-Z]/g, "^$&");
+}

@@ -1,0 +1,106 @@
+/**
+ * The interface of buckets.
+ *
+ * @module
+ */
+
+import type { Topic } from "../../runtime/model/context.ts";
+import type { MuonError } from "../../runtime/model/errors.ts";
+import type { EventToPublish } from "../event/waiting_event.ts";
+import type { Fence } from "./fence.ts";
+
+/** An entry of a bucket. */
+export interface Entry<T> {
+  /** Its key. */
+  readonly key: string;
+  /** Its value. */
+  readonly value: T;
+  /** Changes with each write. Pass it to `set` to write only if nobody else did meanwhile. */
+  readonly revision: number;
+}
+
+/** What a watch reports: all entries at first and after an interruption, and then each change. */
+export type Change<T> =
+  | { readonly type: "sync"; readonly entries: readonly Entry<T>[] }
+  | { readonly type: "set"; readonly entry: Entry<T> }
+  | { readonly type: "delete"; readonly key: string };
+
+/** Options of a write. */
+export interface WriteOptions {
+  /** Time after which the entry expires, in ms. @default {never} */
+  readonly ttl?: number;
+  /** An entry that exists expires when it would have; `ttl` then applies only to a new one. @default {false} */
+  readonly keepTtl?: boolean;
+  /** Writes only if the entry has this revision; 0: only if there is none. @default {any} */
+  readonly revision?: number;
+  /** Writes only while this lock is held. The store checks it, so that a late write cannot slip through. */
+  readonly lease?: Fence;
+  /**
+   * An event that is published if this write succeeds, and only then, even if this process dies right after it. Create it
+   * with `event(topic, event)`.
+   */
+  readonly publish?: EventToPublish;
+}
+
+/** An entry whose value does not fit the schema. Repair it with `set` or `delete`, and its `revision`. */
+export interface InvalidEntry extends Entry<unknown> {
+  /** Its value as it is stored; `undefined` if it is not JSON. */
+  readonly value: unknown;
+  /** Says what does not fit. */
+  readonly error: MuonError;
+}
+
+/** Options of the methods that read several entries. */
+export interface ScanOptions {
+  /**
+   * Called and awaited for each entry that does not fit the schema, which is then skipped.
+   *
+   * @default {such an entry ends the iteration with `internal`}
+   */
+  readonly onInvalid?: (entry: InvalidEntry) => unknown;
+}
+
+/** Typed values under keys. Operations reject with `unavailable` if the store cannot be reached. */
+export interface Bucket<T> {
+  /** Returns a value, or `undefined` if there is none. */
+  get(key: string): Promise<T | undefined>;
+  /** Returns a value with its revision, or `undefined` if there is none. */
+  entry(key: string): Promise<Entry<T> | undefined>;
+  /**
+   * Writes a value.
+   *
+   * @throws {MuonError} `aborted`, if `revision` or `lease` does not allow it; `invalid_argument`, if the value does not
+   * fit the schema, or JSON would change it so that it no longer fits.
+   */
+  set(key: string, value: T, options?: WriteOptions): Promise<Entry<T>>;
+  /**
+   * Changes a value depending on the present one, and does so again if somebody else was faster.
+   *
+   * @param change Returns the new value; `undefined` deletes the entry. May be called several times.
+   * @throws {MuonError} `invalid_argument`, if the schema would change the new value when it is read.
+   */
+  update(
+    key: string,
+    change: (value: T | undefined) => T | undefined | Promise<T | undefined>,
+    options?: Omit<WriteOptions, "revision">,
+  ): Promise<T | undefined>;
+  /** Deletes an entry. Does nothing if there is none. */
+  delete(key: string, options?: Omit<WriteOptions, "ttl" | "keepTtl">): Promise<void>;
+  /**
+   * Deletes an event with `delay` or `at` that a write to this bucket's store has added. Returns `false` if it is published
+   * already, or unknown.
+   */
+  cancelEvent(topic: Pick<Topic, "name">, id: string): Promise<boolean>;
+  /** Returns the entries in the order of their keys, after the key `after`. */
+  list(
+    options?: ScanOptions & { readonly prefix?: string; readonly after?: string },
+  ): AsyncIterable<Entry<T>>;
+  /**
+   * Reports an entry, or the entries with a prefix, and then each change, until the signal is aborted. Of several quick
+   * changes of a key, it may report only the last.
+   */
+  watch(
+    which: string | { readonly prefix: string },
+    options?: ScanOptions & { readonly signal?: AbortSignal },
+  ): AsyncIterable<Change<T>>;
+}

@@ -1,0 +1,100 @@
+/**
+ * What a bucket stores for a value. The schema is applied at each read, so what is stored is an input of the schema.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
+
+/** A value that is ready to be written. */
+export interface StoredValue {
+  /** What is written. */
+  readonly json: string;
+  /** The same, parsed. */
+  readonly stored: unknown;
+  /** What a read will return. */
+  readonly read: unknown;
+}
+
+/**
+ * Checks a value. If the schema changes it, and would leave the result as it is, the result is stored: queries then see
+ * what reads return, computed defaults stay fixed, and removed fields are gone.
+ *
+ * @param key For errors.
+ * @throws {MuonError} `invalid_argument`, if it does not fit as JSON. A `Date`, for example, would no longer be one.
+ */
+export async function storedValue(schema: StandardSchemaV1, json: string, key: string): Promise<StoredValue> {
+  const stored: unknown = JSON.parse(json);
+  const read = await validate(schema, stored, `value of ${key}, as it is stored,`);
+  if (!isSame(stored, read)) {
+    try {
+      const result = JSON.stringify(read);
+      const again = await validate(schema, JSON.parse(result), key);
+      if (isSame(read, again)) return { json: result, stored: JSON.parse(result), read };
+    } catch {
+      // The schema's result is not one of its inputs.
+    }
+  }
+  return { json, stored, read };
+}
+
+/**
+ * Refuses the result of an update if a read would return something else. A schema may add and remove fields, and change
+ * the case and the surrounding space of a text.
+ *
+ * @param json The result of the update.
+ * @throws {MuonError} `invalid_argument`.
+ */
+export function checkReadsBack(
+  json: string,
+  { stored, read, json: written }: StoredValue,
+  key: string,
+): void {
+  if (json === written && isSame(stored, read)) return;
+  const asJson = JSON.stringify(read, (_, part) => typeof part === "bigint" ? String(part) : part);
+  const path = changedPath(JSON.parse(json), JSON.parse(asJson ?? "null"));
+  if (path === undefined) return;
+  throw new MuonError(
+    "invalid_argument",
+    `${key} was not updated: the schema would change ${
+      path.join(".") || "the value"
+    } again when it is read. ` +
+      "Give the bucket a schema without that transform, or write the schema's input with set and a revision",
+    { id: "muon.kv" },
+  );
+}
+
+function changedPath(written: unknown, read: unknown): string[] | undefined {
+  if (typeof written === "string" && typeof read === "string") {
+    return written === read || fold(written) === fold(read) ? undefined : [];
+  }
+  if (!isContainer(written) || !isContainer(read)) return written === read ? undefined : [];
+  if (
+    Array.isArray(written) !== Array.isArray(read) || written.length !== read.length && Array.isArray(read)
+  ) return [];
+  for (const [name, part] of Object.entries(written)) {
+    const path = Object.hasOwn(read, name) ? changedPath(part, read[name]) : undefined;
+    if (path !== undefined) return [name, ...path];
+  }
+  return undefined;
+}
+
+function fold(text: string): string {
+  return text.normalize("NFKC").trim().toUpperCase();
+}
+
+/** Instances of classes other than `Date` count as different: their state may be hidden. */
+function isSame(a: unknown, b: unknown): boolean {
+  if (a === b) return true;
+  if (a instanceof Date && b instanceof Date) return a.getTime() === b.getTime();
+  if (!isContainer(a) || !isContainer(b) || Array.isArray(a) !== Array.isArray(b)) return false;
+  const names = Object.keys(a);
+  return names.length === Object.keys(b).length && names.every((name) => isSame(a[name], b[name]));
+}
+
+function isContainer(value: unknown): value is Readonly<Record<string, unknown>> {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === Array.prototype || prototype === null;
+}

@@ -1,0 +1,67 @@
+/**
+ * Loops that read, compare and write. Those of one process take turns, so that they do not make each other fail.
+ *
+ * @module
+ */
+
+import { sleep, type Timer } from "../../runtime/system/clock.ts";
+import type { System } from "../../runtime/system/platform.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+import { isUnavailable } from "./kv.ts";
+
+/** What an attempt returns if somebody else has written first. */
+export const CONFLICT: unique symbol = Symbol("conflict");
+
+/** How long an attempt that waits for the user's code may keep the others waiting, in ms. */
+const HOLD = 1_000;
+/** Number of conflicts before the first pause, and the longest pause in ms. */
+const BACKOFF = { after: 2, longest: 32 } as const;
+
+/**
+ * One read and write.
+ *
+ * @param waiting Call it before waiting for the user's code, which may be slow, or need a turn itself.
+ */
+export type Attempt<T> = (waiting: () => void) => Promise<T | typeof CONFLICT>;
+
+/** Orders the attempts to change a key. The store's conditions keep them correct; turns only save work. */
+export class Turns {
+  readonly #system: Pick<System, "clock" | "random">;
+  readonly #isShared: () => boolean;
+  /** The end of the last turn, by key. `true`: the store has failed, so nobody should wait for a turn to learn it. */
+  readonly #last = new Map<string, Promise<boolean>>();
+
+  /** @param isShared Whether other processes can write to the store. */
+  constructor(system: Pick<System, "clock" | "random">, isShared: () => boolean) {
+    this.#system = system;
+    this.#isShared = isShared;
+  }
+
+  /** Repeats an attempt until it has no conflict. Rejects with the signal's reason. */
+  async run<T>(key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+    const { clock, random } = this.#system;
+    for (let conflicts = 0;; conflicts++) {
+      const before = this.#last.get(key);
+      const turn = Promise.withResolvers<boolean>();
+      const last = (async () => await before === true || await turn.promise)();
+      this.#last.set(key, last);
+      void last.then(() => this.#last.get(key) === last && this.#last.delete(key));
+      const pass = () => turn.resolve(false);
+      let timer: Timer | undefined;
+      try {
+        if (before !== undefined) await untilAborted(before, signal);
+        if (conflicts >= BACKOFF.after && this.#isShared()) {
+          await sleep(clock, random.next() * Math.min(2 ** conflicts, BACKOFF.longest), { signal });
+        }
+        const result = await attempt(() => conflicts === 0 ? pass() : timer = clock.after(HOLD, pass));
+        if (result !== CONFLICT) return result;
+      } catch (error) {
+        turn.resolve(isUnavailable(error));
+        throw error;
+      } finally {
+        timer?.cancel();
+        pass();
+      }
+    }
+  }
+}
