@@ -230,8 +230,8 @@ export { type CachedRegistry, createCachedRegistry } from "../runtime/registry/c
 export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "../runtime/model/span.ts";
 export type { Description, Health, Stats } from "../runtime/server/debug.ts";
 export { formatDecision } from "../runtime/selector/decision.ts";
-export type { LetterList } from "../runtime/model/event.ts";
-export { listLetters, redriveLetters } from "../runtime/service/dead_letters.ts";
+export type { LetterList, Redriven } from "../runtime/model/event.ts";
+export { listLetters, redriveLetters, removeLetters } from "../runtime/service/dead_letters.ts";
 export {
   ACCOUNT_HEADER,
   CARRIED,

@@ -4,7 +4,15 @@
  * @module
  */
 
-import { type CommandLine, type LetterList, listLetters, MuonError, redriveLetters } from "./command_line.ts";
+import {
+  type CommandLine,
+  type LetterList,
+  listLetters,
+  MuonError,
+  redriveLetters,
+  type Redriven,
+  removeLetters,
+} from "./command_line.ts";
 import { callAsOwner } from "../os/nodes/owner_call.ts";
 import { askEach, processesOf } from "../os/nodes/places.ts";
 import type { Unread } from "../os/nodes/recordings.ts";
@@ -43,32 +51,58 @@ export async function readDeadLetters(
 }
 
 /**
- * Delivers dead letters again. Returns their number, and the nodes that could not be asked.
+ * Delivers dead letters again. `unread` has the nodes that could not be asked.
  *
  * @param how `id`: that of the event, or `all`.
  */
 export async function redriveDeadLetters(
   line: Line,
   { id, ...how }: Asking & { readonly id: string },
-): Promise<{ readonly again: number; readonly unread: readonly Unread[] }> {
+): Promise<Redriven & { readonly unread: readonly Unread[] }> {
   const { can, deadLetters } = await line.broker();
-  if (can.durable) return { again: await redriveLetters(deadLetters, id), unread: [] };
-  const read = ({ again }: { readonly again: number }) => Number(again) || 0;
+  if (can.durable) return { ...await redriveLetters(deadLetters, id), unread: [] };
   const { results, unread } = await askNodes(line, {
     ...how,
     endpoint: "Debug.Redrive",
     input: { id },
-    read,
+    read: asRedriven,
   });
-  return { again: sum(results), unread };
+  return {
+    again: sum(results.map(({ again }) => again)),
+    skipped: sum(results.map(({ skipped }) => skipped)),
+    letters: results.flatMap(({ letters }) => letters),
+    unread,
+  };
 }
 
-async function askNodes<R, T>(
+/**
+ * Deletes dead letters. Returns their number, and the nodes that could not be asked.
+ *
+ * @param how `id`: that of the event, or `all`.
+ */
+export async function discardDeadLetters(
+  line: Line,
+  { id, ...how }: Asking & { readonly id: string },
+): Promise<{ readonly removed: number; readonly unread: readonly Unread[] }> {
+  const { can, deadLetters } = await line.broker();
+  if (can.durable) return { removed: await removeLetters(deadLetters, id), unread: [] };
+  const read = ({ removed }: { readonly removed: number }) => Number(removed) || 0;
+  const { results, unread } = await askNodes(line, {
+    ...how,
+    endpoint: "Debug.Discard",
+    input: { id },
+    read,
+  });
+  return { removed: sum(results), unread };
+}
+
+/** Calls an endpoint for owners on each process. `read` checks a response. */
+export async function askNodes<R, T>(
   line: Line,
   { records, signal, timeout, endpoint, input, read }: Asking & {
     readonly endpoint: string;
     readonly input?: unknown;
-    readonly read: (response: R) => T;
+    readonly read: (response: R, service: string) => T;
   },
 ): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
   const access = { caller: await line.mesh(), system: line.system, timeout };
@@ -76,7 +110,7 @@ async function askNodes<R, T>(
   const places = processesOf(records).filter(({ node }) => node.metadata.server === "muon");
   const results = await askEach(places, async ({ record, node }) => {
     try {
-      return [read(await callAsOwner<R>(access, { record, node }, { endpoint, input, signal }))];
+      return [read(await callAsOwner<R>(access, { record, node }, { endpoint, input, signal }), record.name)];
     } catch (error) {
       signal.throwIfAborted();
       unread.push({ record, node, error: MuonError.from(error) });
@@ -93,6 +127,16 @@ function asList({ latest, topics }: LetterList): LetterList {
     latest: latest.filter(({ id, topic, queue, reason, event, time }) =>
       [id, topic, queue, reason, event].every((text) => typeof text === "string") &&
       new Date(time).getTime() >= 0
+    ),
+  };
+}
+
+function asRedriven({ again, skipped, letters = [] }: Redriven): Required<Redriven> {
+  return {
+    again: Number(again) || 0,
+    skipped: Number(skipped) || 0,
+    letters: letters.filter(({ id, topic, reason }) =>
+      [id, topic, reason].every((text) => typeof text === "string")
     ),
   };
 }

@@ -16,6 +16,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/service/outboxes.ts";
+import { FURTHER_METHODS } from "../../runtime/service/queue_handlers.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { PostgresOutbox, type PostgresPool, type PostgresTransaction } from "./postgres_outbox.ts";
@@ -213,13 +214,13 @@ class Events {
   }
 }
 
-/** Which handler an event is for: each queue handles it once, and so does each method without a queue. */
+/** Which handler an event is for: each method of a queue handles it once, and so does each method without a queue. */
 function handlerOf(call: ServerCall | undefined): string {
   if (call === undefined) return "";
   const { service, subscription } = call;
-  return subscription?.queue === undefined
-    ? `${service}.${subscription?.member ?? ""}`
-    : `queue ${subscription.queue}`;
+  if (subscription?.queue === undefined) return `${service}.${subscription?.member ?? ""}`;
+  // The first method keeps what it has handled when the queue gets a second.
+  return `queue ${subscription.queue}${FURTHER_METHODS.has(subscription) ? ` ${subscription.member}` : ""}`;
 }
 
 function checkTransaction(

@@ -7,6 +7,7 @@
 import { FairLoop } from "../../runtime/broker/fair_loop.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { localStore } from "../../runtime/service/one_host.ts";
 import { captureContext } from "../../runtime/system/async_context.ts";
 import { redact } from "../../runtime/system/log.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
@@ -119,6 +120,7 @@ export class Store {
 
   async #open(): Promise<Kv> {
     const { kind, ...choice } = this.#kind;
+    if (/^sqlite:?$/.test(this.#given)) this.#context.use(localStore);
     const opened = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#given }).catch((error) => {
       // A server that is down is no wrong setting, so it must not end the start.
       throw isUnavailable(error?.cause) ? error.cause : error;

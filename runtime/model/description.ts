@@ -79,7 +79,7 @@ function mayReturnNothing(schema: AnySchema | undefined, converted: Record<strin
  * Returns a hash of the input and output schemas, to detect that two versions of an endpoint differ. Algorithm: 64-bit
  * FNV-1a (Fowler, Noll and Vo) over the JSON Schemas. It is not suitable for security.
  */
-export function schemaHash({ input, output, inputOptional }: EndpointDescription): string {
+export function schemaHash({ input, output, inputOptional }: Partial<EndpointDescription>): string {
   const schemas = JSON.stringify([input ?? {}, output ?? {}, ...inputOptional === true ? ["optional"] : []]);
   let hash = 0xcbf29ce484222325n;
   for (const byte of utf8(schemas)) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);

@@ -123,11 +123,11 @@ export interface LaneState {
   /** Number of events that should be published now. */
   readonly waiting: number;
   /** Since when the oldest of them waits, in ms since the epoch. @default {none waits, or it is unknown} */
-  readonly oldest?: number;
+  readonly oldest?: number | undefined;
   /** Number of events for later. */
   readonly scheduled: number;
   /** When the first of them is due, in ms since the epoch. @default {there is none} */
-  readonly next?: number;
+  readonly next?: number | undefined;
 }
 
 /** The backlog of an outbox. */
@@ -151,4 +151,50 @@ export function stuckSince(
 ): number | undefined {
   const since = Math.min(oldest, next);
   return now - since > 60_000 ? since : undefined;
+}
+
+/** The backlog of a queue, as tools show it. */
+export interface ListedQueue {
+  /** Its topic. */
+  readonly topic: string;
+  /** Its name; empty for subscriptions without a queue. */
+  readonly queue: string;
+  /** Number of subscriptions that receive from it now. */
+  readonly members: number;
+  /** Number of events that are not handled yet. */
+  readonly waiting: number;
+  /** When the oldest of them was published, in ms since the epoch. @default {none waits} */
+  readonly oldest?: number | undefined;
+}
+
+/** Response of `Debug.Backlog`. */
+export interface NodeBacklog {
+  /** The events that wait in the memory of the process, if its broker stores none. */
+  readonly queues: readonly ListedQueue[];
+  /** The outboxes that it has open. */
+  readonly outboxes: readonly OutboxState[];
+}
+
+/** Adds up the backlogs of members that have the same topic and queue. */
+export function sumOfQueues(members: readonly ListedQueue[]): readonly ListedQueue[] {
+  return Array.from(
+    Map.groupBy(members, ({ topic, queue }) => `${topic} ${queue}`).values(),
+    (all) =>
+      all.reduce((sum, { members, waiting, oldest }) => ({
+        ...sum,
+        members: sum.members + members,
+        waiting: sum.waiting + waiting,
+        oldest: oldest === undefined ? sum.oldest : Math.min(oldest, sum.oldest ?? oldest),
+      })),
+  );
+}
+
+/** What became of the dead letters that were to be delivered again. */
+export interface Redriven {
+  /** Number of those that are delivered again. */
+  readonly again: number;
+  /** Number of those that stay. @default {0} */
+  readonly skipped?: number;
+  /** The first hundred of those, each with the reason why it stays. @default {none} */
+  readonly letters?: readonly Pick<ListedLetter, "id" | "topic" | "queue" | "reason">[];
 }

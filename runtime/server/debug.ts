@@ -1,6 +1,7 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
- * `Debug.Explain`, `Debug.Resources`, `Debug.Letters` and `Debug.Redrive`.
+ * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog` and
+ * `Debug.Reassign`.
  *
  * @module
  */
@@ -9,7 +10,7 @@ import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/defi
 import { describeEndpoint, type EndpointDescription } from "../model/description.ts";
 import type { Context } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
-import type { LetterList } from "../model/event.ts";
+import type { LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema.ts";
 import type { Decision } from "../model/selection.ts";
@@ -31,6 +32,8 @@ export interface DebugInfo {
   health(): string;
   /** Runs the readiness checks, and returns the reasons of those that fail. @default {there are none} */
   failing?(): Promise<Readonly<Record<string, string>>>;
+  /** Returns why subscriptions cannot receive events, by their names. @default {all can} */
+  deaf?(): Readonly<Record<string, string>>;
   /** Resident memory of the process, in bytes. @default {it is unknown} */
   memory?(): number | undefined;
   /** CPU time that the process has used, in ms. @default {it is unknown} */
@@ -58,8 +61,14 @@ export interface DebugRecords {
   explain(request: ExplainRequest): Promise<Decision>;
   /** Lists the dead letters that this process keeps. */
   letters(): Promise<LetterList>;
-  /** Delivers those of one event again, or `all`. Returns their number. */
-  redrive(id: string): Promise<number>;
+  /** Delivers those of one event again, or `all`. */
+  redrive(id: string): Promise<Redriven>;
+  /** Deletes those of one event, or `all`. Returns their number. */
+  discard(id: string): Promise<number>;
+  /** Counts the events that wait in this process, and in its outboxes. */
+  backlog(): Promise<NodeBacklog>;
+  /** Moves the events in its outboxes from one broker to another. Returns their number. */
+  reassign(from: string, to: string): Promise<number>;
   /** Returns the state of the resources that a service uses. */
   resources(service: ServiceDefinition): Promise<readonly ResourceReport[]>;
 }
@@ -94,6 +103,8 @@ export interface Traffic {
 export interface Health {
   /** `ok`, `starting` or `stopping`. */
   readonly status: string;
+  /** Why subscriptions cannot receive events, by their names. @default {all can} */
+  readonly deaf?: Readonly<Record<string, string>>;
 }
 
 /**
@@ -170,8 +181,11 @@ export interface Description {
  */
 export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<[string, TableEntry]> {
   const responses: Record<string, (input: unknown, context: Context) => unknown> = {
-    Health: (): Health => ({ status: info.health() }),
-    Ready: async () => ({ failing: await info.failing?.() ?? {} }),
+    Health: (): Health => {
+      const deaf = info.deaf?.() ?? {};
+      return { status: info.health(), ...Object.keys(deaf).length > 0 && { deaf } };
+    },
+    Ready: async () => ({ failing: { ...await info.failing?.(), ...info.deaf?.() } }),
     Stats: () => stats(service, info),
     Describe: () => ({ ...describeService(service.definition), node: nodeId(service, info) }),
     Recent: async (input, context) => {
@@ -183,11 +197,15 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       return await records.explain(explainRequest(input));
     },
     Letters: async (_, context) => await (await recordsFor(context, { service, info })).letters(),
-    Redrive: async (input, context) => {
-      const records = await recordsFor(context, { service, info });
-      const { id } = (input ?? {}) as { readonly id?: unknown };
-      if (typeof id === "string") return { again: await records.redrive(id) };
-      throw new MuonError("invalid_argument", 'Debug.Redrive takes { "id" }: the id of an event, or "all"');
+    Redrive: async (input, context) =>
+      await (await recordsFor(context, { service, info })).redrive(idIn(input, context)),
+    Discard: async (input, context) => ({
+      removed: await (await recordsFor(context, { service, info })).discard(idIn(input, context)),
+    }),
+    Backlog: async (_, context) => await (await recordsFor(context, { service, info })).backlog(),
+    Reassign: async (input, context) => {
+      const { from, to } = Object(input);
+      return { moved: await (await recordsFor(context, { service, info })).reassign(from, to) };
     },
     Resources: async (_, context) => {
       const records = await recordsFor(context, { service, info });
@@ -204,6 +222,12 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       internal: true,
     }];
   }
+}
+
+function idIn(input: unknown, { endpoint }: Context): string {
+  const { id } = Object(input);
+  if (typeof id === "string") return id;
+  throw new MuonError("invalid_argument", `${endpoint} takes { "id" }: the id of an event, or "all"`);
 }
 
 function nodeId({ definition }: ServiceEntry, { node }: DebugInfo): string {

@@ -1,16 +1,19 @@
 /**
- * Lists dead letters for people, and delivers them again: `Debug.Letters`, `Debug.Redrive`, `muon events`.
+ * Lists dead letters for people, delivers them again, and deletes them: `muon events`, and the endpoints that it calls.
  *
  * @module
  */
 
-import type { DeadLetters } from "../broker/broker.ts";
-import type { LetterList, ListedLetter } from "../model/event.ts";
+import type { DeadLetter, DeadLetters } from "../broker/broker.ts";
+import { MuonError } from "../model/errors.ts";
+import type { LetterList, ListedLetter, Redriven } from "../model/event.ts";
 import { redact } from "../system/redact.ts";
 import { text } from "../util/bytes.ts";
 
 /** Most characters of an event, and of a reason. */
 const LONGEST = 2_000;
+/** Most skipped letters that are named. */
+const NAMED = 100;
 
 /**
  * Counts all dead letters, and describes the latest. Secrets are redacted as in the log.
@@ -31,17 +34,46 @@ export async function listLetters(deadLetters: DeadLetters | undefined, most = 1
 }
 
 /**
- * Delivers dead letters again, and returns their number.
+ * Delivers dead letters again. One that cannot be delivered stays, and the others go on.
+ *
+ * @param id Id of the event, or `all`.
+ * @throws {MuonError} If the broker cannot be reached.
+ */
+export async function redriveLetters(deadLetters: DeadLetters | undefined, id: string): Promise<Redriven> {
+  let [again, skipped] = [0, 0];
+  const letters: NonNullable<Redriven["letters"]>[number][] = [];
+  for (const letter of await chosen(deadLetters, id)) {
+    try {
+      await deadLetters!.redrive(letter);
+      again++;
+    } catch (thrown) {
+      const { status, detail } = MuonError.from(thrown);
+      if (status === "unavailable" || status === "deadline_exceeded") throw thrown;
+      const { message, topic, queue = "" } = letter;
+      if (skipped++ < NAMED) letters.push({ id: message.id, topic, queue, reason: shortened(detail) });
+    }
+  }
+  return skipped === 0 ? { again } : { again, skipped, letters };
+}
+
+/**
+ * Deletes dead letters, and returns their number.
  *
  * @param id Id of the event, or `all`.
  */
-export async function redriveLetters(deadLetters: DeadLetters | undefined, id: string): Promise<number> {
-  // Choose first: an event that fails again becomes a new dead letter.
-  const chosen = (await Array.fromAsync(deadLetters ?? [])).filter(({ message }) =>
-    id === "all" || message.id === id
-  );
-  for (const letter of chosen) await deadLetters!.redrive(letter);
-  return chosen.length;
+export async function removeLetters(deadLetters: DeadLetters | undefined, id: string): Promise<number> {
+  let removed = 0;
+  for (const letter of await chosen(deadLetters, id)) if (await deadLetters!.remove(letter)) removed++;
+  return removed;
+}
+
+/** Chooses first: an event that fails again becomes a new dead letter. */
+async function chosen(deadLetters: DeadLetters | undefined, id: string): Promise<readonly DeadLetter[]> {
+  const letters: DeadLetter[] = [];
+  for await (const letter of deadLetters ?? []) {
+    if (id === "all" || letter.message.id === id) letters.push(letter);
+  }
+  return letters;
 }
 
 function textOf(body: Uint8Array): string {

@@ -1,5 +1,5 @@
 /**
- * The `Debug` endpoints that only some callers may use: `Recent`, `Explain`, `Resources`, `Letters` and `Redrive`.
+ * The `Debug` endpoints that only some callers may use: those that show or change records, resources and kept events.
  *
  * @module
  */
@@ -8,15 +8,16 @@ import type { DeadLetters } from "../broker/broker.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import type { LetterList } from "../model/event.ts";
+import type { LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { AnyResource, ResourceReport } from "../model/resource.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { DebugRecords } from "../server/debug.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
-import { listLetters, redriveLetters } from "./dead_letters.ts";
+import { listLetters, redriveLetters, removeLetters } from "./dead_letters.ts";
 import type { MeshCore } from "./mesh.ts";
+import { outboxes } from "./outboxes.ts";
 import type { Recorder } from "./recorder.ts";
 
 /** Options of {@link Records}. */
@@ -31,6 +32,8 @@ export interface RecordsOptions {
   readonly mesh: MeshCore;
   /** Returns the address in the node's record. */
   readonly address: () => string;
+  /** Responds to `Debug.Backlog`. */
+  readonly backlog: () => Promise<NodeBacklog>;
   /** Resources that the options of the process list, for all of its services. */
   readonly uses: readonly AnyResource[];
 }
@@ -81,8 +84,20 @@ export class Records implements DebugRecords {
     return listLetters(this.#ownLetters());
   }
 
-  redrive(id: string): Promise<number> {
+  redrive(id: string): Promise<Redriven> {
     return redriveLetters(this.#ownLetters(), id);
+  }
+
+  discard(id: string): Promise<number> {
+    return removeLetters(this.#ownLetters(), id);
+  }
+
+  backlog(): Promise<NodeBacklog> {
+    return this.#options.backlog();
+  }
+
+  reassign(from: string, to: string): Promise<number> {
+    return this.#options.mesh.use(outboxes).reassign(from, to);
   }
 
   /** With a durable broker, every node would report the same dead letters. */

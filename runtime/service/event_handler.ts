@@ -10,7 +10,7 @@ import { type ServiceDefinition, type SubscriptionDefinition, timeoutProblem } f
 import { MuonError } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
 import { type Handler, intercept, type Interceptor, interceptorsProblem } from "../model/interceptor.ts";
-import { type Logger, mayWrite, roundMs, writes } from "../system/log.ts";
+import { mayWrite, roundMs, writes } from "../system/log.ts";
 import { type AnySchema, validate } from "../model/schema.ts";
 import type { OpenSpan, SpanEnd, SpanRecorder } from "../model/span.ts";
 import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model/trace.ts";
@@ -36,6 +36,8 @@ export interface EventHandlerOptions {
   readonly host: ServerCallHost;
   /** Records the events of sampled traces, and those that fail. @default {nothing is recorded} */
   readonly recorder?: SpanRecorder | undefined;
+  /** Whether another node may read an event that this one cannot. @default {none can} */
+  readonly othersMayRead?: (() => Promise<boolean>) | undefined;
   /** Counts the results. */
   readonly stats: SubscriptionStats;
   /** Run around the handler, outermost first. The subscription's own interceptors run inside them. */
@@ -45,8 +47,8 @@ export interface EventHandlerOptions {
 /**
  * Creates the function that handles the deliveries of a subscription.
  *
- * An event that cannot be decoded or does not fit the schema becomes a dead letter at once, as a retry would not help.
- * If the handler throws or exceeds the subscription's timeout, the broker's retry rules apply.
+ * An event that cannot be decoded or does not fit the schema becomes a dead letter at once, unless another node may
+ * read it. Then, or if the handler throws or exceeds the subscription's timeout, the broker's retry rules apply.
  *
  * @throws {TypeError} If the member is missing, or the subscription's timeout or interceptors are invalid.
  */
@@ -110,6 +112,18 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       }
       return roundMs(ms);
     };
+    const refuse = async (error: unknown): Promise<DeliveryResult> => {
+      const end = failureOf(error);
+      const fields = { id, reason: end.detail, trace: traceOfEvent(delivery.message) };
+      if (await options.othersMayRead?.()) {
+        over("error", end);
+        log.warn("event left to another version of the service", { ...fields, attempt });
+        throw error;
+      }
+      over("dead_letter", end);
+      log.error("event refused", fields);
+      return { deadLetter: end.detail };
+    };
     let call: ServerCall;
     try {
       call = new ServerCall(host, {
@@ -122,8 +136,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
         carrier,
       });
     } catch (error) {
-      over("dead_letter", failureOf(error));
-      return refuse(log, delivery, error);
+      return await refuse(error);
     }
     const account = delivery.message.header[ACCOUNT_HEADER];
     if (account !== undefined) call.values.set(CARRIED, { account, forwards });
@@ -145,10 +158,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       }
       return verdict;
     } catch (error) {
-      if (typeof error === "object" && error !== null && unfit.has(error)) {
-        over("dead_letter", failureOf(error));
-        return refuse(log, delivery, error);
-      }
+      if (typeof error === "object" && error !== null && unfit.has(error)) return await refuse(error);
       const ms = over("error", failureOf(error));
       log.warn("event handler failed", { id, attempt, ms, trace: call.traceId, error });
       throw error;
@@ -158,13 +168,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
   };
 }
 
-function failureOf(error: unknown): SpanEnd {
+function failureOf(error: unknown): Pick<MuonError, "status" | "detail"> {
   const { status, detail } = MuonError.from(error);
   return { status, detail };
-}
-
-function refuse(log: Logger, { message }: Delivery, error: unknown): DeliveryResult {
-  const { detail } = MuonError.from(error);
-  log.error("event refused", { id: message.id, reason: detail, trace: traceOfEvent(message) });
-  return { deadLetter: detail };
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { CallStats } from "../model/call_stats.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Job } from "../model/job.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -11,6 +12,7 @@ import type { SpanEnd } from "../model/span.ts";
 import { ServerCall } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import { untilAborted } from "../util/async.ts";
+import { byStatus, counter } from "../util/metrics_text.ts";
 import type { MeshCore } from "./mesh.ts";
 import type { Handled } from "./served.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
@@ -21,6 +23,24 @@ export interface JobsOptions extends Pick<ServiceRuntimeOptions, "system" | "com
   readonly mesh: MeshCore;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
+  /** Gets the counts of each job. */
+  readonly stats: JobStats[];
+}
+
+/** Counts the runs of a job on this node. */
+export interface JobStats {
+  /** Its service and method. */
+  readonly labels: Readonly<Record<"service" | "method", string>>;
+  /** Its runs by status. */
+  readonly runs: CallStats;
+}
+
+/** Returns the metrics of jobs. */
+export function jobMetrics(jobs: readonly JobStats[]): string {
+  return counter(
+    { name: "muon_job_runs_total", help: "Runs of jobs on this node that are over, by status." },
+    jobs.flatMap(({ labels, runs }) => byStatus(labels, runs)),
+  );
 }
 
 /** Starts the schedulers. Resolves after the service has begun to stop and the last run has ended. */
@@ -43,6 +63,8 @@ export async function runJobs(options: JobsOptions): Promise<void> {
 function runner({ definition, implementation }: Handled, member: string, options: JobsOptions): Job["run"] {
   const { mesh, stopping, system: { clock, entropy }, components: { log, recorder } } = options;
   const method = memberOf(definition, implementation, member);
+  const runs = new CallStats();
+  options.stats.push({ labels: { service: definition.name, method: member }, runs });
   return async (input, { signal, deadline }) => {
     const call = new ServerCall({ clock, entropy, log, stopping, outgoing: mesh }, {
       service: definition,
@@ -59,9 +81,11 @@ function runner({ definition, implementation }: Handled, member: string, options
     let end: SpanEnd = {};
     try {
       await untilAborted(span?.within?.(work) ?? work(), signal);
+      runs.ok++;
       call.log.debug("job done");
     } catch (error) {
       const { status, detail } = MuonError.from(error);
+      runs.fail(status);
       end = { status, detail };
       call.log.error("job failed", { error });
       if (span === undefined) recorder?.keep({ ...what, ...end, ms: clock.now() - began }, call.traceparent);

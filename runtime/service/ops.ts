@@ -20,7 +20,7 @@ export interface OpsOptions {
   /** Clock. */
   readonly clock: Clock;
   /** Returns the metrics, in Prometheus' text format. */
-  readonly metrics: (ready: boolean) => string;
+  readonly metrics: (ready: boolean) => string | Promise<string>;
   /** State of the process. Its `health` returns `ok` while the service accepts calls. */
   readonly debug: DebugInfo;
   /** Readiness checks by name. */
@@ -69,9 +69,11 @@ async function answer(path: string, options: OpsOptions): Promise<Answer> {
   const failing = await unready(options);
   const ready = Object.keys(failing).length === 0;
   if (path === "/readyz") {
-    return ready ? json(200, { status: "ready" }) : json(503, { status: "not ready", failing });
+    if (!ready) return json(503, { status: "not ready", failing });
+    const deaf = debug.deaf?.() ?? {};
+    return json(200, { status: "ready", ...Object.keys(deaf).length > 0 && { deaf } });
   }
-  return { status: 200, type: METRICS_CONTENT_TYPE, body: options.metrics(ready) };
+  return { status: 200, type: METRICS_CONTENT_TYPE, body: await options.metrics(ready) };
 }
 
 /** Returns the body of `/metrics`. */

@@ -48,7 +48,9 @@ export class Outboxes implements Disposable {
 
   /** Moves the events of one broker to another in all outboxes, and returns their number. */
   async reassign(from: string, to: string): Promise<number> {
-    if (![from, to].every((name) => /^[!#-[\]-~]{1,160}$/.test(name)) || from === to) {
+    if (
+      ![from, to].every((name) => typeof name === "string" && /^[!#-[\]-~]{1,160}$/.test(name)) || from === to
+    ) {
       throw new MuonError("invalid_argument", "Name two different brokers, as muon events lists them");
     }
     let moved = 0;

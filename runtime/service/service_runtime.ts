@@ -10,11 +10,13 @@ import type { ServiceRecord } from "../model/record.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { serverMetrics } from "../server/metrics.ts";
 import { createServer, type Server } from "../server/server.ts";
+import { gauge } from "../util/metrics_text.ts";
 import { checkAbilities } from "./abilities.ts";
+import { Backlog } from "./backlog.ts";
 import type { Components } from "./components.ts";
 import { subscriptionMetrics } from "./event_stats.ts";
 import { checkGuards } from "./guards.ts";
-import { runJobs } from "./jobs.ts";
+import { jobMetrics, type JobStats, runJobs } from "./jobs.ts";
 import { MeshCore } from "./mesh.ts";
 import { type OpsOptions, scrape, unready } from "./ops.ts";
 import { Neighbour } from "./neighbours.ts";
@@ -22,7 +24,9 @@ import { SERVICE_DEFAULTS } from "../config/options.ts";
 import type { Setting } from "../config/setting_source.ts";
 import { renewTls } from "./tls_renewal.ts";
 import { closeAll, type Deadline, deadlineIn, Phases, until } from "./phases.ts";
-import { warnOfOtherBrokers } from "./other_brokers.ts";
+import { warnOfMesh } from "./mesh_warnings.ts";
+import { oneHostMetadata } from "./one_host.ts";
+import { queueSchemas } from "./other_versions.ts";
 import { Records } from "./debug_records.ts";
 import { recordOf } from "./records.ts";
 import { Registration } from "./registration.ts";
@@ -59,6 +63,8 @@ export class ServiceRuntime {
   readonly #closing: AsyncDisposable[] = [];
   readonly #ports: Ports;
   readonly #subscriptions: Subscriptions;
+  readonly #backlog: Backlog;
+  readonly #jobStats: JobStats[] = [];
   #records: readonly ServiceRecord[] = [];
   #neighbour: Neighbour | undefined;
   readonly #stopping = new AbortController();
@@ -111,6 +117,7 @@ export class ServiceRuntime {
         health: how.health,
         // Any caller may ask, so it shows no more than `/readyz`.
         failing: () => unready(options.ops === false ? { ...this.#ops, checks: {} } : this.#ops),
+        deaf: () => this.#subscriptions.deaf,
         memory: () => system.platform.memory?.(),
         cpuTime: () => system.platform.cpuTime?.(),
         registryAway: () => this.#registryAway(),
@@ -125,6 +132,7 @@ export class ServiceRuntime {
             recorder,
             mesh: this.mesh,
             address: () => this.#ports.recordAddress,
+            backlog: () => this.#backlog.own(),
             uses: options.uses ?? [],
           }),
         }),
@@ -145,6 +153,7 @@ export class ServiceRuntime {
         await late.drain(deadline.signal);
       },
     });
+    this.#backlog = new Backlog({ clock, mesh: this.mesh, subscriptions: this.#subscriptions });
   }
 
   /** Address that other processes call, `host:port`; `undefined` until the service listens. */
@@ -193,8 +202,14 @@ export class ServiceRuntime {
     const register = () => this.#register(signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
     this.#ports.started();
-    this.#jobs = runJobs({ ...this.#how, mesh: this.mesh, stopping: this.#stopping.signal });
-    void warnOfOtherBrokers(registry, {
+    this.#jobs = runJobs({
+      ...this.#how,
+      mesh: this.mesh,
+      stopping: this.#stopping.signal,
+      stats: this.#jobStats,
+    });
+    void warnOfMesh(registry, {
+      own: this.#records,
       broker: broker.name,
       log: this.components.log,
       signal: this.#stopping.signal,
@@ -313,14 +328,32 @@ export class ServiceRuntime {
 
   get #ops(): OpsOptions {
     const { server, mesh, components: { broker } } = this;
-    const { system: { clock }, options } = this.#how;
+    const { system: { clock }, options, handled, routes } = this.#how;
+    const subscriptions = this.#subscriptions;
+    // A broker that is away makes all nodes deaf at once. They must go on serving calls.
+    const onlySubscribes = routes.length === 0 &&
+      handled.every(({ definition }) => definition.endpoints.length === 0);
+    const deaf = Object.entries(onlySubscribes ? subscriptions.deaf : {});
     return {
       clock,
       debug: server.debug,
-      checks: { ...mesh.resources.checks(this.#uses), ...options.checks },
-      metrics: (ready) =>
+      checks: {
+        ...Object.fromEntries(
+          deaf.map(([name, problem]) => [name, () => Promise.reject(new Error(problem))]),
+        ),
+        ...mesh.resources.checks(this.#uses),
+        ...options.checks,
+      },
+      metrics: async (ready) =>
         serverMetrics({ services: server.services, unknown: server.unknown, debug: server.debug, ready }) +
-        subscriptionMetrics(this.#subscriptions.stats, broker.deadLetters) + mesh.counted,
+        subscriptionMetrics(subscriptions.stats, broker.deadLetters) +
+        gauge(
+          { name: "muon_subscription_up", help: "1 while a subscription can receive events." },
+          subscriptions.stats.map((stats) => ({
+            labels: stats.labels,
+            value: Number(subscriptions.receives(stats)),
+          })),
+        ) + jobMetrics(this.#jobStats) + mesh.counted + await this.#backlog.metrics(),
     };
   }
 
@@ -339,8 +372,17 @@ export class ServiceRuntime {
       secure: String(tls !== undefined),
       ...(publicUrl === undefined ? {} : { public: publicUrl }),
     };
+    const process = { how: this.#how, opened: this.mesh.resources.opened };
     this.#records = this.server.services.map(({ definition }) =>
-      recordOf(definition, { id: this.#id, address, metadata })
+      recordOf(definition, {
+        id: this.#id,
+        address,
+        metadata: {
+          ...queueSchemas(definition.name, this.#how.handled),
+          ...oneHostMetadata(definition, process),
+          ...metadata,
+        },
+      })
     );
     const registration = new Registration({
       registry,

@@ -5,15 +5,38 @@
  */
 
 import { captureContext } from "../system/async_context.ts";
-import type { DeliveryResult, SubscribeOptions, Subscription } from "../broker/broker.ts";
+import type { DeliveryResult, QueueState, SubscribeOptions, Subscription } from "../broker/broker.ts";
 import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
+import { MuonError } from "../model/errors.ts";
+import { type ListedQueue, sumOfQueues } from "../model/event.ts";
+import type { Timer } from "../system/clock.ts";
+import { redact } from "../system/redact.ts";
 import { SubscriptionStats } from "./event_stats.ts";
 import { eventHandler } from "./event_handler.ts";
 import { type ServiceOptions } from "../config/options.ts";
+import { otherVersionsOf } from "./other_versions.ts";
 import { drainAll, until } from "./phases.ts";
+import { allOf, FURTHER_METHODS, sharedOptions } from "./queue_handlers.ts";
+import type { Handled } from "./served.ts";
 
 import type { Outgoing } from "../server/server_call.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
+
+/** How often to look for subscriptions that cannot receive events, in ms. */
+const LOOK = 2_000;
+
+/** A method that handles events. */
+type Method = Handled & { readonly subscription: SubscriptionDefinition };
+
+/** A subscription at the broker. */
+interface Open {
+  readonly made: Subscription & { readonly backlog?: Pick<QueueState, "waiting" | "oldest"> };
+  readonly stats: SubscriptionStats;
+  /** Why it has ended by itself. */
+  ended?: Error | undefined;
+  /** Whether the log says that it cannot receive events. */
+  logged?: boolean;
+}
 
 /** Options of {@link Subscriptions}. */
 export interface SubscriptionsOptions {
@@ -32,9 +55,10 @@ export interface SubscriptionsOptions {
 /** Subscribes to topics, and passes their events to handlers. */
 export class Subscriptions {
   readonly #options: SubscriptionsOptions;
-  readonly #open: Subscription[] = [];
+  readonly #open: Open[] = [];
   readonly #stats: SubscriptionStats[] = [];
   readonly #handling = new Set<Promise<unknown>>();
+  #timer: Timer | undefined;
 
   constructor(options: SubscriptionsOptions) {
     this.#options = options;
@@ -50,11 +74,34 @@ export class Subscriptions {
     return this.#handling;
   }
 
+  /** Why subscriptions cannot receive events, by their names. Anyone may see it. */
+  get deaf(): Readonly<Record<string, string>> {
+    return Object.fromEntries(this.#open.flatMap((open) => {
+      const problem = problemOf(open);
+      return problem === undefined ? [] : [[`subscription to ${open.stats.labels.topic}`, problem]];
+    }));
+  }
+
+  /** Whether a subscription can receive events. */
+  receives(stats: SubscriptionStats): boolean {
+    const open = this.#open.filter((one) => one.stats === stats);
+    return open.length > 0 && open.every((one) => problemOf(one) === undefined);
+  }
+
+  /** The events that wait in the memory of this process. */
+  get backlogs(): readonly ListedQueue[] {
+    return sumOfQueues(
+      this.#open.flatMap(({ made: { backlog }, stats: { labels: { topic, queue } } }) =>
+        backlog === undefined ? [] : [{ topic, queue, members: 1, ...backlog }]
+      ),
+    );
+  }
+
   /** Subscribes to all topics. */
   async subscribe(signal: AbortSignal): Promise<void> {
     const { how: { system, components, options, handled }, outgoing, stopping, own, lateDrain } =
       this.#options;
-    const { broker, codecs, log, recorder } = components;
+    const { broker, codecs, log, recorder, registry } = components;
     const run = captureContext(system.platform);
     const host = {
       clock: system.clock,
@@ -63,38 +110,86 @@ export class Subscriptions {
       entropy: system.entropy,
       stopping,
     };
-    for (const { definition, implementation } of handled) {
-      for (const subscription of definition.subscriptions) {
-        const handle = eventHandler({
-          definition,
+    const queues = new Map<string, string>();
+    for (const methods of membersOf(handled)) {
+      const { definition } = methods[0]!;
+      const shared = sharedOptions(methods.map(({ subscription }) => subscription));
+      const { topic, queue } = shared;
+      const other = queues.get(`${topic} ${queue}`);
+      if (queue !== undefined && other !== undefined) {
+        log.warn("two services share a queue, so each gets only some of its events", {
+          topic,
+          queue,
+          services: `${other}, ${definition.name}`,
+        });
+      }
+      queues.set(`${topic} ${queue}`, definition.name);
+      const stats = this.#counting(definition, shared);
+      const othersMayRead = queue === undefined
+        ? undefined
+        : otherVersionsOf(definition, { registry, clock: system.clock, handled });
+      const handle = allOf(methods.map((method, at) => {
+        const subscription = { ...method.subscription };
+        if (at > 0) FURTHER_METHODS.add(subscription);
+        const interceptors = options.interceptors ?? [];
+        return eventHandler({
+          ...method,
           subscription,
-          implementation,
           codecs,
           host,
           recorder,
-          stats: this.#counting(definition, subscription),
-          interceptors: options.interceptors ?? [],
+          stats,
+          othersMayRead,
+          interceptors,
         });
-        const subscribing = broker.subscribe(
-          subscription.topic,
-          // The broker may deliver inside the async context of another event or of the publisher.
-          (delivery) => this.#handle(run(handle, delivery)),
-          deliveryOptionsOf(subscription, options.eventRetry),
-        );
-        const made = await until(signal, subscribing, lateDrain);
-        own(made);
-        this.#open.push(made);
-      }
+      }));
+      const subscribing = broker.subscribe(
+        topic,
+        // The broker may deliver inside the async context of another event or of the publisher.
+        (delivery) => this.#handle(run(handle, delivery)),
+        deliveryOptionsOf(shared, options.eventRetry),
+      );
+      const made = await until(signal, subscribing, lateDrain);
+      const open: Open = { made, stats };
+      own(made);
+      this.#open.push(open);
+      if ("problem" in made) this.#timer ??= this.#lookLater();
+      Promise.resolve(made.closed).catch((error: Error) => error).then((reason) => {
+        open.ended = reason;
+        this.#logProblems();
+      });
     }
   }
 
+  /** Subscriptions with the same labels count together. */
   #counting(
     { name: service }: ServiceDefinition,
-    { topic, queue }: SubscriptionDefinition,
+    { topic, queue = "" }: SubscriptionDefinition,
   ): SubscriptionStats {
-    const stats = new SubscriptionStats({ service, topic, queue });
-    this.#stats.push(stats);
-    return stats;
+    const same = this.#stats.find(({ labels }) =>
+      labels.service === service && labels.topic === topic && labels.queue === queue
+    );
+    if (same === undefined) this.#stats.push(new SubscriptionStats({ service, topic, queue }));
+    return same ?? this.#stats.at(-1)!;
+  }
+
+  #lookLater(): Timer {
+    return this.#options.how.system.clock.after(LOOK, () => {
+      this.#timer = this.#lookLater();
+      this.#logProblems();
+    });
+  }
+
+  #logProblems(): void {
+    const { log } = this.#options.how.components;
+    for (const open of this.#open) {
+      const [problem, { labels }] = [problemOf(open), open.stats];
+      if (problem !== undefined && !open.logged) {
+        log.error("a subscription receives no events", { ...labels, problem });
+      }
+      if (problem === undefined && open.logged) log.info("a subscription receives events again", labels);
+      open.logged = problem !== undefined;
+    }
   }
 
   /** Tracks the event handlers in progress. */
@@ -107,13 +202,31 @@ export class Subscriptions {
 
   /** Ends the subscriptions, and waits until all events that have arrived are handled, or for the signal. */
   async drain(signal: AbortSignal): Promise<void> {
-    await drainAll(this.#open.splice(0), signal);
+    this.#timer?.cancel();
+    await drainAll(this.#open.splice(0).map(({ made }) => made), signal);
   }
 
   /** Whether there are subscriptions that were not drained. */
   get isOpen(): boolean {
     return this.#open.length > 0;
   }
+}
+
+/** Returns the methods of each subscription at the broker: those of a service with the same topic and queue share one. */
+function membersOf(handled: readonly Handled[]): Iterable<readonly Method[]> {
+  const methods = handled.flatMap((one) =>
+    one.definition.subscriptions.map((subscription) => ({ ...one, subscription }))
+  );
+  return Map.groupBy(
+    methods,
+    ({ definition: { name }, subscription: { topic, queue } }, at) =>
+      queue === undefined ? at : `${name} ${topic} ${queue}`,
+  ).values();
+}
+
+function problemOf({ made, ended }: Open): string | undefined {
+  const problem = ended ?? made.problem;
+  return problem === undefined ? undefined : redact(MuonError.from(problem).detail);
 }
 
 /**

@@ -5,6 +5,7 @@
  */
 
 import type { Decision, ResourceReport } from "../../plugin.ts";
+import type { Backlog } from "../backlog.ts";
 
 /**
  * One message to the pages, each second. A part that has not changed since the message before is left out; the first
@@ -31,6 +32,8 @@ export interface Update {
   readonly topics?: readonly TopicView[];
   /** Dead letters, the latest first. `null`: they cannot be read. */
   readonly letters?: readonly LetterView[] | null;
+  /** The events that wait. `null`: they cannot be counted. */
+  readonly backlog?: Omit<Backlog, "unread"> | null;
   /** Requests that are new or have changed. */
   readonly traces?: readonly Trace[];
   /** New log lines, the oldest first. */

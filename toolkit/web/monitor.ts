@@ -13,6 +13,7 @@ import {
 import { redactedError } from "../outside_error.ts";
 import type { Mesh } from "../../mod.ts";
 import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
+import { readBacklog } from "../backlog.ts";
 import { isAlive, reasonOf } from "../cli/nodes.ts";
 import { readDeadLetters } from "../dead_letters.ts";
 import { Descriptions } from "./descriptions.ts";
@@ -31,6 +32,9 @@ const INTERVAL = 1_000;
 const PATIENCE = 900;
 /** Looks between two readings of the dead letters: if their number has changed, and always. */
 const LETTERS = { every: 5, always: 30 } as const;
+/** The waiting events are counted every so many ms at most, and for at most this share of the time. */
+const BACKLOG = { every: 5_000, share: 0.05 } as const;
+const NO_BACKLOG = { queues: [], scheduled: [], outboxes: [] } as const;
 /** Log lines that are kept. */
 const LINES = 500;
 /** How long it goes on when the last page is closed, in ms: somebody may load it again. */
@@ -63,6 +67,11 @@ export class Monitor implements AsyncDisposable {
   #lines: Line[] = [];
   #log: readonly Line[] = [];
   #letters: { readonly size: number; readonly views: Update["letters"] } = { size: 0, views: [] };
+  /** The events that wait, and when to count them again. */
+  #backlog: { readonly view: Required<Update>["backlog"]; readonly stale: number } = {
+    view: NO_BACKLOG,
+    stale: 0,
+  };
   #records: readonly ServiceRecord[] = [];
   #services: readonly ServiceView[] = [];
   #series = new Series();
@@ -189,6 +198,7 @@ export class Monitor implements AsyncDisposable {
       // A slow node must not delay the update.
       void this.#readLetters(asked, { always: round % LETTERS.always === 0, signal });
     }
+    if (this.#backlog.stale <= clock.now()) void this.#readBacklog(asked, signal);
     const points = this.#series.take();
     this.#history = [...this.#history, points].slice(-KEPT);
     this.#send({
@@ -201,6 +211,7 @@ export class Monitor implements AsyncDisposable {
       edges: this.#traffic.edges(topics),
       topics,
       letters: this.#letters.views,
+      backlog: this.#backlog.view,
       traces: this.#traces.take(),
       lines: this.#lines.splice(0).sort((a, b) => a.time < b.time ? -1 : 1),
     });
@@ -231,6 +242,19 @@ export class Monitor implements AsyncDisposable {
     } catch {
       this.#letters = { size: 0, views: null };
     }
+  }
+
+  async #readBacklog(places: readonly Place[], signal: AbortSignal): Promise<void> {
+    const { clock } = this.#line.system;
+    const began = clock.now();
+    this.#backlog = { ...this.#backlog, stale: Infinity };
+    const records = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
+    const view = await readBacklog(this.#line, { records, signal }).then(
+      ({ unread: _, ...view }) => view,
+      () => null,
+    );
+    const pause = view === null ? 0 : (clock.now() - began) / BACKLOG.share;
+    this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG.every, pause) };
   }
 
   async #ask(mesh: Mesh, place: Place, signal: AbortSignal): Promise<Look> {

@@ -63,13 +63,19 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
     "POST /-/redrive": async (request) => {
       const { id } = fields(await bodyOf(request));
       const records = await recordsOf(await line.registry());
-      const { again, unread: [failed] } = await redriveDeadLetters(line, {
+      const { again, letters: [skipped] = [], unread: [failed] } = await redriveDeadLetters(line, {
         records,
         id: String(id),
         signal: request.signal,
       });
       monitor.lettersChanged();
       if (failed !== undefined && (again === 0 || id === "all")) throw failed.error;
+      if (skipped !== undefined) {
+        throw new MuonError(
+          "failed_precondition",
+          `Delivering ${again} again, but not ${skipped.id}: ${skipped.reason}`,
+        );
+      }
       if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);
       return json({ again });
     },

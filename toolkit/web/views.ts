@@ -15,6 +15,9 @@ import type { Place } from "./targets.ts";
 const NOT_LABELS = new Set([
   "muon",
   "secure",
+  "muon_event_schemas",
+  "muon_local_store",
+  "muon_queues",
   "server",
   "broker",
   "registry",

@@ -16,6 +16,7 @@ import { registerDead, serving } from "../../../testing/conformance/part.ts";
 import type { InputContext } from "../../../toolkit/bot/input.ts";
 import { OUTPUT_TYPE } from "../../../toolkit/cli/proxy.ts";
 import { eventually } from "../command.ts";
+import { EVENT_SITUATIONS } from "./event_situations.ts";
 import { FILES } from "./files.ts";
 import type { Run } from "./run.ts";
 
@@ -151,8 +152,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   },
 
   // Events
-  "a dead letter waits": (run) => leaveDeadLetters(run, 1),
-  "21 dead letters wait": (run) => leaveDeadLetters(run, 21),
+  ...EVENT_SITUATIONS,
   "news is published": (run) =>
     run.meanwhile = () =>
       eventually(async () => {
@@ -325,18 +325,6 @@ async function startForeign({ shop }: Run, name: string, respond: (body: string)
     fetch: async (request) => Response.json(await respond(await request.text())),
   });
   await (await shop.connect()).registry.register(recordOf(name), TTL);
-}
-
-async function leaveDeadLetters({ shop }: Run, count: number): Promise<void> {
-  const mailer = await shop.start(
-    (service) =>
-      service.subscribe("order.placed", () => ({ deadLetter: "the mail server is down" }), {
-        queue: "mail",
-      }),
-    { name: "shop.mailer" },
-  );
-  for (let i = 0; i < count; i++) await mailer.publish("order.placed", { id: "o1" });
-  await eventually(() => mailer.deadLetters.size === count);
 }
 
 function refused(id: string): MuonError {

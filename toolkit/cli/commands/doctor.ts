@@ -1,7 +1,7 @@
 /** `muon doctor` */
 import type { Stats } from "../../command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
-import { readDeadLetters } from "../../dead_letters.ts";
+import { checkDefaults, checkKeptEvents, checkSubscriptions, type Finding } from "../check_events.ts";
 import { checkRules } from "../check_rules.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { failureOf } from "../errors.ts";
@@ -15,13 +15,6 @@ import { clean, styleOf } from "../view/style.ts";
 const CLOCK_SKEW = 2;
 /** Share of failed calls from which a method is reported. */
 const FAILING = 0.05;
-
-interface Finding {
-  /** Whether it is well; `warn`: it works, and somebody should look at it. */
-  readonly ok: boolean | "warn";
-  readonly what: string;
-  readonly next?: string;
-}
 
 const RUNTIMES: Readonly<Record<string, string>> = { deno: "Deno", bun: "Bun", node: "Node" };
 
@@ -85,20 +78,10 @@ export default defineCommand({
       ? []
       : await checkRules(line, { records, responding, signal: io.signal });
     findings.push(...idle.map((finding): Finding => ({ ok: "warn", ...finding })));
+    const asking = { records: responding, signal: io.signal, timeout: line.flags.timeout };
+    findings.push(...checkDefaults(records), ...await checkSubscriptions(line, asking));
     try {
-      const { topics } = await readDeadLetters(line, {
-        records: responding,
-        signal: io.signal,
-        timeout: line.flags.timeout,
-        most: 1,
-      });
-      for (const { topic, count } of topics) {
-        findings.push({
-          ok: "warn",
-          what: `${topic} has ${count} dead ${count === 1 ? "letter" : "letters"}`,
-          next: "muon events",
-        });
-      }
+      findings.push(...await checkKeptEvents(line, asking));
     } catch (error) {
       io.signal.throwIfAborted();
       findings.push({

@@ -2,56 +2,68 @@
 import type { LetterList, Stats } from "../../command_line.ts";
 import { processesOf } from "../../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
-import { readDeadLetters, redriveDeadLetters } from "../../dead_letters.ts";
-import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
+import { type Backlog, readBacklog } from "../../backlog.ts";
+import { readDeadLetters } from "../../dead_letters.ts";
+import { defineCommand, type Io, wrongUse } from "../command.ts";
+import * as actions from "../event_actions.ts";
 import { eachNode } from "../nodes.ts";
 import { reportUnread } from "../recordings.ts";
 import { allServices } from "../services.ts";
+import { backlogJson, backlogText } from "../view/backlog.ts";
 import { jsonLine } from "../view/json.ts";
 import { table } from "../view/table.ts";
 
 /** How many dead letters a terminal shows. */
 const SHOWN = 20;
+/** The flags that change something. */
+const ACTIONS = ["again", "discard", "delete_queue", "reassign"] as const;
 
 export default defineCommand({
-  summary: "Lists topics, who publishes and handles them, how often, and dead letters",
+  summary: "Lists topics, who publishes and handles them, waiting events and dead letters",
   usage: "",
   words: [],
-  examples: ["events", "events --again all", "events --json"],
-  flags: { again: { type: "string", help: "Deliver a dead letter again, by its event's id, or all" } },
+  examples: ["events", "events --again all", "events --delete_queue old-mailer", "events --json"],
+  flags: {
+    again: { type: "string", help: "Deliver a dead letter again, by its event's id, or all" },
+    discard: { type: "string", help: "Delete a dead letter, by its event's id, or all" },
+    delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
+    topic: { type: "string", help: "The topic of that queue, if several have one of its name" },
+    reassign: { type: "string", help: "Give the events in outboxes that are for this broker to another" },
+    to: { type: "string", help: "That other broker, or any (default: the one of --broker)" },
+  },
   details:
-    "PER S counts published events, on average since their services started. Dead letters are events that no handler could\n" +
-    "process.",
+    "PER S counts published events, on average since their services started. WAITING includes events that a handler has\n" +
+    "now. Dead letters are events that no handler could process.",
   needs: "mesh",
-  changes: ({ again }) => again !== undefined,
+  changes: (flags) => ACTIONS.some((name) => flags[name] !== undefined),
   async run(io, line) {
     const [extra] = line.words;
     if (extra !== undefined) {
       throw wrongUse(`events takes no name, and ${extra} was given`, "muon help events");
     }
-    const { again: id, timeout } = line.flags;
+    const { again, discard, delete_queue: queue, topic, reassign: from, to, timeout } = line.flags;
+    const [first, second] = ACTIONS.filter((name) => line.flags[name] !== undefined);
+    if (second !== undefined) {
+      throw wrongUse(`Choose --${first} or --${second}, not both`, "muon help events");
+    }
+    if ((topic !== undefined && queue === undefined) || (to !== undefined && from === undefined)) {
+      throw wrongUse("--topic goes with --delete_queue, and --to with --reassign", "muon help events");
+    }
     const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
     const asking = { records, signal: io.signal, timeout };
-    if (id === undefined) {
-      const [letters, publishers] = await Promise.all([
-        readDeadLetters(line, { ...asking, most: io.json ? Infinity : SHOWN }),
-        publishersOf(line, asking),
-      ]);
-      show(io, { letters, handlers: handlersOf(records), publishers });
-      reportUnread(io, letters.unread, { all: false });
-      return 0;
-    }
-    const { again: length, unread } = await redriveDeadLetters(line, { ...asking, id });
-    reportUnread(io, unread, { all: false });
-    if (length === 0 && id !== "all") {
-      throw new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
-    }
-    io.out(
-      io.json
-        ? `${jsonLine({ again: length })}\n`
-        : `Delivering ${length} ${length === 1 ? "event" : "events"} again\n`,
-    );
-    return id === "all" && unread.length > 0 ? 1 : 0;
+    if (again !== undefined) return await actions.again(io, line, { ...asking, id: again });
+    if (discard !== undefined) return await actions.discard(io, line, { ...asking, id: discard });
+    if (queue !== undefined) return await actions.deleteQueue(io, line, { ...asking, queue, topic });
+    if (from !== undefined) return await actions.reassign(io, line, { ...asking, from, to });
+    const [letters, publishers, backlog] = await Promise.all([
+      readDeadLetters(line, { ...asking, most: io.json ? Infinity : SHOWN }),
+      publishersOf(line, asking),
+      readBacklog(line, { ...asking, patience: timeout }),
+    ]);
+    show(io, { letters, handlers: handlersOf(records), publishers, backlog, now: line.system.clock.wall() });
+    const unread = new Map([...backlog.unread, ...letters.unread].map((one) => [one.node, one]));
+    reportUnread(io, [...unread.values()], { all: false });
+    return 0;
   },
 });
 
@@ -98,7 +110,9 @@ async function publishersOf(
   return found;
 }
 
-function show(io: Io, { letters, handlers, publishers }: {
+function show(io: Io, { letters, handlers, publishers, backlog, now }: {
+  readonly backlog: Backlog;
+  readonly now: number;
   readonly letters: LetterList;
   readonly handlers: ReadonlyMap<string, ReadonlySet<string>>;
   readonly publishers: ReadonlyMap<string, Publishers>;
@@ -121,7 +135,7 @@ function show(io: Io, { letters, handlers, publishers }: {
       ...letter,
       time: new Date(letter.time).toISOString(),
     }));
-    return io.out(`${jsonLine({ topics, deadLetters })}\n`);
+    return io.out(`${jsonLine({ topics, deadLetters, ...backlogJson(backlog) })}\n`);
   }
   if (topics.length === 0) io.out("No service subscribes to a topic.\n");
   else {
@@ -143,6 +157,7 @@ function show(io: Io, { letters, handlers, publishers }: {
     ]);
     io.out(table(columns, rows, { io }));
   }
+  io.out(backlogText(backlog, { io, now }));
   const total = letters.topics.reduce((sum, { count }) => sum + count, 0);
   if (total === 0) return;
   const columns = [{ title: "EVENT" }, { title: "TOPIC" }, { title: "QUEUE" }, {

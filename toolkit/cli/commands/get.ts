@@ -26,6 +26,9 @@ const NOT_LABELS = new Set([
   "broker",
   "registry",
   "secure",
+  "muon_event_schemas",
+  "muon_local_store",
+  "muon_queues",
   "sidecar",
 ]);
 

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Backlog } from "./backlog.js";
 import { clock, number } from "./format.js";
 import { html, useState } from "./preact.js";
 
@@ -57,6 +58,7 @@ export function Events({ state }) {
           </table>
         `}
     </section>
+    <${Backlog} state=${state} />
     <${Letters} state=${state} />
   `;
 }

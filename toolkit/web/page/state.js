@@ -39,6 +39,7 @@ const EMPTY = {
   edges: [],
   topics: [],
   letters: [],
+  backlog: { queues: [], scheduled: [], outboxes: [] },
   traces: new Map(),
   lines: [],
   prefix: "",

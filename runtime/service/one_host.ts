@@ -1,0 +1,56 @@
+/**
+ * Defaults whose guarantee ends with a second host: the store in a local file, and the broker that stores events. A node
+ * that is affected says so in its metadata, for other nodes and `muon doctor`.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { ServiceRecord } from "../model/record.ts";
+import type { AnyResource, Resource } from "../model/resource.ts";
+import { rankOf } from "../selector/rendezvous.ts";
+import type { ServiceRuntimeOptions } from "./start_options.ts";
+
+/** Is open in a process that uses the store in the default file. */
+export const localStore: Resource<void> = { name: "local store", open() {} };
+
+/** The warning for {@link losesEvents}. */
+export const UNSTORED_QUEUES =
+  "with this registry the default broker is http, so queues lose the events that are published while no member runs; " +
+  "choose --broker redis or --broker jetstream, or --broker http to accept that";
+
+/** The warning for {@link withSeparateStores}. */
+export const SEPARATE_STORES =
+  "nodes of a service keep their data in separate files, so each runs every job, and has its own locks, buckets and " +
+  "settings; start all with the same --kv, such as --kv redis://HOST";
+
+/** Returns the metadata of a node that says which of these defaults it has. */
+export function oneHostMetadata(
+  { subscriptions }: ServiceDefinition,
+  { how: { system: { platform }, components: { broker, registry }, options }, opened }: {
+    readonly how: ServiceRuntimeOptions;
+    readonly opened: readonly AnyResource[];
+  },
+): Readonly<Record<string, string>> {
+  const hasQueues = subscriptions.some(({ queue, durable }) => queue !== undefined && durable !== false);
+  return {
+    ...hasQueues && options.broker === undefined && broker.name === "http" && { muon_queues: "unstored" },
+    ...registry.name !== "memory" && opened.includes(localStore) &&
+      { muon_local_store: rankOf(0, `${platform.hostname} ${platform.stateDirectory}`).toString(16) },
+  };
+}
+
+/** Whether a service has queues, and a broker that stores no events although nobody chose that. */
+export function losesEvents({ nodes }: ServiceRecord): boolean {
+  return nodes.some(({ metadata }) => metadata?.muon_queues === "unstored");
+}
+
+/** Returns the services whose nodes use the default store in different files. */
+export function withSeparateStores(records: readonly ServiceRecord[]): readonly string[] {
+  return [...Map.groupBy(records, ({ name }) => name)].flatMap(([name, versions]) => {
+    const files = versions.flatMap(({ nodes }) =>
+      nodes.flatMap(({ metadata }) => metadata?.muon_local_store ?? [])
+    );
+    return new Set(files).size > 1 ? [name] : [];
+  });
+}

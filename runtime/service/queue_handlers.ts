@@ -1,0 +1,77 @@
+/**
+ * Several methods of a service on one topic and queue. They are one member of the queue, and each gets every event.
+ *
+ * @module
+ */
+
+import type { Delivery, DeliveryResult } from "../broker/broker.ts";
+import type { SubscriptionDefinition } from "../model/definition.ts";
+import type { RetryPolicy } from "../model/policy.ts";
+
+/** Handles a delivery. */
+export type HandleDelivery = (delivery: Delivery) => Promise<DeliveryResult>;
+
+/** Most events for which a process remembers the methods that are done. */
+const REMEMBERED = 10_000;
+
+/** The subscriptions that share their queue with an earlier one of their service. */
+export const FURTHER_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
+
+/**
+ * Returns a handler that runs several at the same time. If one fails, the delivery fails. The next delivery to this
+ * process leaves out those that are done; in another process, all run again.
+ */
+export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
+  if (handlers.length === 1) return handlers[0]!;
+  /** The results of unfinished events, by id. */
+  const earlier = new Map<string, readonly PromiseSettledResult<DeliveryResult>[]>();
+  return async (delivery) => {
+    const { message: { id }, attempt } = delivery;
+    const before = attempt > 1 ? earlier.get(id) : undefined;
+    earlier.delete(id);
+    const results = await Promise.allSettled(handlers.map((handle, at) => {
+      const last = before?.[at];
+      return last?.status === "fulfilled" && retryOf(last) === undefined ? last.value : handle(delivery);
+    }));
+    const failure = results.find((result) => result.status === "rejected");
+    const delays = results.flatMap((result) => retryOf(result) ?? []);
+    if (failure === undefined && delays.length === 0) {
+      return results.map((result) => (result as PromiseFulfilledResult<DeliveryResult>).value).find(Boolean);
+    }
+    earlier.set(id, results);
+    if (earlier.size > REMEMBERED) earlier.delete(earlier.keys().next().value!);
+    if (delays.length > 0) return { retry: Math.max(...delays) };
+    throw failure!.reason;
+  };
+}
+
+function retryOf(result: PromiseSettledResult<DeliveryResult>): number | undefined {
+  return result.status === "fulfilled" && result.value && "retry" in result.value
+    ? result.value.retry
+    : undefined;
+}
+
+/** Returns the options that satisfy all methods: the lowest concurrency, the most patient retries, the first `from`. */
+export function sharedOptions(methods: readonly SubscriptionDefinition[]): SubscriptionDefinition {
+  return methods.reduce((all, { durable, concurrency, retry, from }) => ({
+    ...all,
+    durable: all.durable || (durable ?? all.durable),
+    concurrency: pick(Math.min, all.concurrency, concurrency),
+    from: all.from === undefined || all.from === "new" ? from ?? all.from : all.from,
+    ...retry && {
+      retry: Object.fromEntries(
+        (["attempts", "backoff", "maxBackoff"] satisfies (keyof RetryPolicy)[])
+          .map((name) => [name, pick(Math.max, all.retry?.[name], retry[name])])
+          .filter(([, value]) => value !== undefined),
+      ),
+    },
+  }));
+}
+
+function pick(
+  best: (a: number, b: number) => number,
+  a: number | undefined,
+  b: number | undefined,
+): number | undefined {
+  return a === undefined || b === undefined ? a ?? b : best(a, b);
+}

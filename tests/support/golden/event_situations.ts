@@ -1,0 +1,80 @@
+/**
+ * The situations of golden files in which events wait.
+ *
+ * @module
+ */
+
+import { z } from "zod";
+import { MuonError, topic } from "../../../mod.ts";
+import { event, kv } from "../../../os/mod.ts";
+import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
+import { eventually } from "../command.ts";
+import type { Run } from "./run.ts";
+
+/** Each prepares a run, which has a shop of its own. */
+export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
+  "a dead letter waits": (run) => leaveDeadLetters(run, 1),
+  "21 dead letters wait": (run) => leaveDeadLetters(run, 21),
+  "a subscriber is gone"(run) {
+    const letters = [undefined, "mail"].map((queue, n) => ({
+      topic: "order.placed",
+      queue,
+      message: { id: `e${n}` },
+    }));
+    const gone = new MuonError("failed_precondition", "the subscription that gave it up is closed");
+    useStoringBroker(run, {
+      deadLetters: Object.assign(letters, {
+        redrive: ({ queue }: { queue?: string }) =>
+          queue === undefined ? Promise.reject(gone) : Promise.resolve(),
+      }),
+    });
+  },
+  "queues are behind"(run) {
+    const now = run.shop.clock.wall();
+    useStoringBroker(run, {
+      queues: () => [
+        { topic: "order.placed", queue: "old-mailer", members: 0, waiting: 777, oldest: now - 7_200_000 },
+        { topic: "order.placed", queue: "ledger", members: 2, waiting: 31, oldest: now - 1_200_000 },
+        { topic: "order.paid", queue: "ledger", members: 2, waiting: 0, oldest: undefined },
+      ],
+      scheduled: () => [{ topic: "order.overdue", count: 12, next: now + 300_000 }],
+      deleteQueue: () => true,
+    });
+  },
+  async "an outbox is stuck"({ shop }) {
+    const orders = kv("orders", z.number());
+    const placed = topic("order.placed", z.string());
+    const settings = { kv: "memory:" };
+    const options = shop.options({ seed: 60 });
+    const broker = Object.assign(createMemoryBroker({ system: options.system }), {
+      name: "redis",
+      publish: () => Promise.reject(new MuonError("unavailable", "connection refused")),
+    });
+    const old = await shop.connect({ ...options, broker, settings });
+    await old.use(orders).set("1", 1, { publish: event(placed, "1") });
+    await old[Symbol.asyncDispose]();
+    await shop.clock.advance(120_000);
+    const seller = await shop.start((service) => service, { name: "shop.seller", settings });
+    await seller.use(orders).set("2", 1, { publish: event(placed, "2", { delay: 60_000 }) });
+  },
+};
+
+function useStoringBroker(run: Run, members: object): void {
+  const broker = createMemoryBroker({ system: run.options.system });
+  run.options = {
+    ...run.options,
+    broker: Object.assign(broker, { can: { ...broker.can, durable: true } }, members),
+  };
+}
+
+async function leaveDeadLetters({ shop }: Run, count: number): Promise<void> {
+  const mailer = await shop.start(
+    (service) =>
+      service.subscribe("order.placed", () => ({ deadLetter: "the mail server is down" }), {
+        queue: "mail",
+      }),
+    { name: "shop.mailer" },
+  );
+  for (let i = 0; i < count; i++) await mailer.publish("order.placed", { id: "o1" });
+  await eventually(() => mailer.deadLetters.size === count);
+}

@@ -1,0 +1,177 @@
+/**
+ * The events that wait: in the queues of the broker or of the nodes, in outboxes, and in the file of the default broker.
+ *
+ * @module
+ */
+
+import { KV } from "../os/kv/kinds.ts";
+import { stores } from "../os/kv/stores.ts";
+import { lacksEndpoint } from "../os/nodes/places.ts";
+import type { Unread } from "../os/nodes/recordings.ts";
+import type { Broker } from "../runtime/broker/broker.ts";
+import {
+  type LaneState,
+  type ListedQueue,
+  type NodeBacklog,
+  type OutboxState,
+  sumOfQueues,
+} from "../runtime/model/event.ts";
+import { type Outboxes, outboxes } from "../runtime/service/outboxes.ts";
+import { deadlineIn, until } from "../runtime/service/phases.ts";
+import { type CommandLine, MuonError } from "./command_line.ts";
+import { type Asking, askNodes } from "./dead_letters.ts";
+
+type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
+
+/** How long the broker and the store have to count, if no timeout is given, in ms. */
+const PATIENCE = 30_000;
+
+/** The events that wait. */
+export interface Backlog {
+  /** The queues, by topic and name. */
+  readonly queues: readonly ListedQueue[];
+  /** The events that the broker keeps for later. */
+  readonly scheduled: readonly {
+    readonly topic: string;
+    readonly count: number;
+    readonly next?: number | undefined;
+  }[];
+  /** The outboxes that have events, or cannot be read. `name` says where each is. */
+  readonly outboxes: readonly Omit<OutboxState, "store">[];
+  /** The file of the default broker, if another broker is in use and events wait there that nobody handles. */
+  readonly left?: { readonly path: string; readonly queues: readonly ListedQueue[] };
+  /** The nodes whose events are missing. */
+  readonly unread: readonly Unread[];
+}
+
+/**
+ * Counts the events that wait.
+ *
+ * @param how `patience`: how long the broker and the store may take, in ms.
+ * @throws {MuonError} If the broker cannot be read.
+ */
+export async function readBacklog(
+  line: Line,
+  { patience = PATIENCE, ...how }: Asking & { readonly patience?: number | undefined },
+): Promise<Backlog> {
+  const broker = await line.broker();
+  using deadline = deadlineIn(line.system.clock, patience);
+  const inTime = <T>(what: string, work: Promise<T>) =>
+    until(AbortSignal.any([deadline.signal, how.signal]), work).catch((error) => {
+      if (!deadline.signal.aborted) throw error;
+      throw new MuonError("deadline_exceeded", `The ${what} has not responded within ${patience} ms`, {
+        id: `muon.${what}`,
+      });
+    });
+  const [[stored, scheduled = []], nodes, own, left] = await Promise.all([
+    inTime("broker", Promise.all([broker.can.durable ? broker.queues?.() : undefined, broker.scheduled?.()])),
+    askNodes(line, { ...how, endpoint: "Debug.Backlog", read: asBacklog }),
+    inTime("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
+      { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
+    ]),
+    // It is only a hint, and the file may be another program's.
+    inTime("broker", leftBehind(line, broker)).catch(() => undefined),
+  ]);
+  // All nodes of a service, and all users of a store, see the same outbox.
+  const all = [...nodes.results.flatMap(({ outboxes }) => outboxes), ...own ?? []]
+    .map(({ store, name, ...state }) => ({ name: store === undefined ? name : `kv ${store}`, ...state }))
+    .filter(({ lanes, refused, problem }) => lanes.length > 0 || refused > 0 || problem !== undefined);
+  const queues = stored ?? sumOfQueues(nodes.results.flatMap(({ queues }) => queues));
+  return {
+    queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
+      .sort((a, b) => a.topic.localeCompare(b.topic) || a.queue.localeCompare(b.queue)),
+    scheduled,
+    outboxes: [...new Map(all.map((outbox) => [outbox.name, outbox])).values()],
+    ...left && { left },
+    // Earlier releases lack the endpoint.
+    unread: nodes.unread.filter(({ error }) => !lacksEndpoint(error)),
+  };
+}
+
+/** Moves the events of one broker to another, in the store of `--kv` and in the outboxes of all nodes. */
+export async function reassignEvents(
+  line: Line,
+  { from, to, ...how }: Asking & { readonly from: string; readonly to: string },
+): Promise<{ readonly moved: number; readonly unread: readonly Unread[] }> {
+  const own = await withOwnStore(line, (open) => open.reassign(from, to)) ?? 0;
+  const { results, unread } = await askNodes(line, {
+    ...how,
+    timeout: how.timeout ?? PATIENCE,
+    endpoint: "Debug.Reassign",
+    input: { from, to },
+    read: ({ moved }: { readonly moved: number }) => Number(moved) || 0,
+  });
+  return {
+    moved: results.reduce((sum, moved) => sum + moved, own),
+    unread: unread.filter(({ error }) => !lacksEndpoint(error)),
+  };
+}
+
+/** Returns the name by which outboxes know the broker of a command. */
+export async function brokerNameOf(line: Pick<Line, "mesh">): Promise<string> {
+  return (await line.mesh()).use({ name: "broker name", open: ({ brokerName }) => brokerName() });
+}
+
+/** Works with the outbox of `--kv`, without publishing its events. Does not create the default file. */
+async function withOwnStore<T>(line: Line, work: (open: Outboxes) => Promise<T>): Promise<T | undefined> {
+  const mesh = await line.mesh();
+  const url = mesh.use(stores).urlOf("");
+  if (url === "sqlite:" && await defaultFile(line, "kv.db") === undefined) return undefined;
+  const store = mesh.use(stores).create(url, KV);
+  try {
+    store.leaveEvents();
+    await store.ready();
+    return await work(mesh.use(outboxes));
+  } finally {
+    await store.close();
+  }
+}
+
+async function leftBehind(line: Line, { name }: Broker): Promise<Backlog["left"]> {
+  const path = name === "sqlite" || name === "memory" ? undefined : await defaultFile(line, "events.db");
+  if (path === undefined) return undefined;
+  const { createSqliteBroker } = await import("../runtime/broker/sqlite/sqlite.ts");
+  await using broker = createSqliteBroker({ system: line.system, path });
+  const queues = (await broker.queues?.() ?? []).filter(({ members, waiting }) =>
+    members === 0 && waiting > 0
+  );
+  return queues.length === 0 ? undefined : { path, queues };
+}
+
+async function defaultFile({ system: { platform } }: Line, name: string): Promise<string | undefined> {
+  const path = `${platform.stateDirectory}/muon/${name}`;
+  return await platform.files?.stat(path) === undefined ? undefined : path;
+}
+
+/** Any program can be a node, and respond with anything. */
+function asBacklog({ queues, outboxes }: NodeBacklog, service: string): NodeBacklog {
+  const count = (value: unknown) => Number(value) || 0;
+  const time = (value: unknown) =>
+    typeof value === "number" && new Date(value).getTime() >= 0 ? value : undefined;
+  return {
+    queues: queues.map(({ topic, queue, members, waiting, oldest }) => (
+      {
+        topic: String(topic),
+        queue: String(queue),
+        members: count(members),
+        waiting: count(waiting),
+        oldest: time(oldest),
+      }
+    )),
+    outboxes: outboxes.map(({ name, store, lanes, refused, problem }) => ({
+      name: `${service} ${name}`,
+      ...store && { store: String(store) },
+      ...problem && { problem: String(problem) },
+      refused: count(refused),
+      lanes: lanes.map(({ broker, waiting, oldest, scheduled, next }): LaneState => (
+        {
+          broker: String(broker),
+          waiting: count(waiting),
+          oldest: time(oldest),
+          scheduled: count(scheduled),
+          next: time(next),
+        }
+      )),
+    })),
+  };
+}

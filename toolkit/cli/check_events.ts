@@ -1,0 +1,140 @@
+/**
+ * What `muon doctor` finds about events and jobs.
+ *
+ * @module
+ */
+
+import type { ServiceRecord } from "../../plugin.ts";
+import { ANY_BROKER, stuckSince } from "../../runtime/model/event.ts";
+import {
+  losesEvents,
+  SEPARATE_STORES,
+  UNSTORED_QUEUES,
+  withSeparateStores,
+} from "../../runtime/service/one_host.ts";
+import { type Backlog, brokerNameOf, readBacklog } from "../backlog.ts";
+import type { CommandLine, Health } from "../command_line.ts";
+import { type Asking, readDeadLetters } from "../dead_letters.ts";
+import { eachNode } from "./nodes.ts";
+import { eventCount } from "./view/backlog.ts";
+import { ago } from "./view/duration.ts";
+
+/** Age of its oldest event from which a queue with members is reported, in ms. Retries take up to 14 minutes. */
+const BEHIND = 900_000;
+
+/** Something that `muon doctor` reports. */
+export interface Finding {
+  /** Whether it is well; `warn`: it works, and somebody should look at it. */
+  readonly ok: boolean | "warn";
+  /** What was found. */
+  readonly what: string;
+  /** What to do. */
+  readonly next?: string;
+}
+
+/** Returns the services with defaults that are meant for one host. */
+export function checkDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
+  const finding = (warning: string) => (service: string): Finding => {
+    const [what, next] = warning.split("; ");
+    return { ok: "warn", what: `${service}: ${what}`, next: next! };
+  };
+  return [
+    ...Array.from(new Set(records.filter(losesEvents).map(({ name }) => name)), finding(UNSTORED_QUEUES)),
+    ...withSeparateStores(records).map(finding(SEPARATE_STORES)),
+  ];
+}
+
+/** Returns the subscriptions that cannot receive events. */
+export async function checkSubscriptions(
+  line: Parameters<typeof eachNode>[0],
+  { records, signal }: Asking,
+): Promise<readonly Finding[]> {
+  const subscribers = records.filter(({ endpoints }) =>
+    endpoints.some(({ metadata }) => metadata.subscriber === "true")
+  );
+  const answers = await eachNode<Health>(line, subscribers, { endpoint: "Debug.Health", signal });
+  return answers.flatMap(({ record, node, value }) =>
+    Object.entries(Object(value?.deaf)).map(([subscription, problem]) => ({
+      ok: false,
+      what: `${record.name} at ${node.address}: its ${subscription} receives no events: ${problem}`,
+      next: "check that the broker's server runs, and that this node can connect to it",
+    }))
+  );
+}
+
+/**
+ * Returns dead letters, and events that wait for too long.
+ *
+ * @throws {MuonError} If the broker cannot be read.
+ */
+export async function checkKeptEvents(line: CommandLine, how: Asking): Promise<readonly Finding[]> {
+  const [{ topics }, backlog] = await Promise.all([
+    readDeadLetters(line, { ...how, most: 1 }),
+    readBacklog(line, { ...how, patience: how.timeout }),
+  ]);
+  const now = line.system.clock.wall();
+  const broker = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
+  return [
+    ...topics.map(({ topic, count }) => ({
+      what: `${topic} has ${count} dead ${count === 1 ? "letter" : "letters"}`,
+      next: "muon events",
+    })),
+    ...inQueues(backlog, now),
+    ...inOutboxes(backlog, { now, own: broker }),
+  ].map((finding) => ({ ok: "warn", ...finding }));
+}
+
+function* inQueues({ queues, left }: Backlog, now: number): Iterable<Omit<Finding, "ok">> {
+  for (const { topic, queue, members, waiting, oldest = now } of queues) {
+    const what = `${topic} has ${eventCount(waiting)} in the queue ${queue}`;
+    if (members === 0 && waiting > 0) {
+      yield {
+        what: `${what}, which has no member`,
+        next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
+      };
+    } else if (now - oldest > BEHIND) {
+      yield {
+        what: `${what}, the oldest for ${ago((now - oldest) / 1_000)}`,
+        next: "look at the log of its members, or start more of them",
+      };
+    }
+  }
+  if (left === undefined) return;
+  const waiting = left.queues.reduce((sum, { waiting }) => sum + waiting, 0);
+  yield {
+    what: `${left.path} still has ${eventCount(waiting)} for ${
+      [...new Set(left.queues.map(({ queue }) => queue))].join(", ")
+    }`,
+    next: "run their subscribers with --broker sqlite until they are handled",
+  };
+}
+
+function* inOutboxes(
+  { outboxes }: Backlog,
+  { now, own }: { now: number; own: string },
+): Iterable<Omit<Finding, "ok">> {
+  for (const { name, lanes, refused, problem } of outboxes) {
+    if (problem !== undefined) {
+      yield { what: `the outbox ${name} cannot be read: ${problem}`, next: "check that its server runs" };
+    }
+    if (refused > 0) {
+      yield {
+        what: `the outbox ${name} has ${eventCount(refused)} that cannot be published`,
+        next: "the reasons are in the column refused of muon_outbox, or in the bucket muon.outbox.refused",
+      };
+    }
+    for (const lane of lanes) {
+      const since = stuckSince(lane, now);
+      if (since === undefined) continue;
+      const { broker, waiting, scheduled } = lane;
+      yield {
+        what: `the outbox ${name} has ${
+          eventCount(waiting + scheduled)
+        } for the broker ${broker}, the oldest due for ${ago((now - since) / 1_000)}`,
+        next: broker === own || broker === ANY_BROKER
+          ? "start a service that uses the outbox, or look at its log"
+          : `start a service with that broker, or: muon events --reassign ${broker}`,
+      };
+    }
+  }
+}

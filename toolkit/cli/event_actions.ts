@@ -1,0 +1,93 @@
+/**
+ * What `muon events` can change: dead letters, queues and outboxes.
+ *
+ * @module
+ */
+
+import { brokerNameOf, reassignEvents } from "../backlog.ts";
+import type { CommandLine } from "../command_line.ts";
+import { type Asking, discardDeadLetters, redriveDeadLetters } from "../dead_letters.ts";
+import { CommandError, type Io, wrongUse } from "./command.ts";
+import { writeNote } from "./errors.ts";
+import { reportUnread } from "./recordings.ts";
+import { eventCount } from "./view/backlog.ts";
+import { jsonLine } from "./view/json.ts";
+import { clean } from "./view/style.ts";
+
+type Action<T> = (io: Io, line: CommandLine, how: Asking & T) => Promise<number>;
+
+/** Delivers dead letters again. Returns the exit code. */
+export const again: Action<{ readonly id: string }> = async (io, line, how) => {
+  const { again, skipped = 0, letters = [], unread } = await redriveDeadLetters(line, how);
+  reportUnread(io, unread, { all: false });
+  if (again + skipped === 0 && how.id !== "all") throw noLetter(how.id);
+  for (const { id, topic, reason } of letters) {
+    writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${id}`);
+  }
+  const rest = skipped === 0 ? "" : `, and skipping ${skipped}`;
+  print(io, { again, ...skipped > 0 && { skipped } }, `Delivering ${eventCount(again)} again${rest}`);
+  return skipped > 0 || (how.id === "all" && unread.length > 0) ? 1 : 0;
+};
+
+/** Deletes dead letters. Returns the exit code. */
+export const discard: Action<{ readonly id: string }> = async (io, line, how) => {
+  const { removed, unread } = await discardDeadLetters(line, how);
+  reportUnread(io, unread, { all: false });
+  if (removed === 0 && how.id !== "all") throw noLetter(how.id);
+  print(io, { discarded: removed }, `Deleted ${removed} dead ${removed === 1 ? "letter" : "letters"}`);
+  return how.id === "all" && unread.length > 0 ? 1 : 0;
+};
+
+/** Deletes a queue that has no members. Returns the exit code. */
+export const deleteQueue: Action<{ readonly queue: string; readonly topic: string | undefined }> = async (
+  io,
+  line,
+  { queue, topic },
+) => {
+  const broker = await line.broker();
+  const all = await broker.queues?.() ?? [];
+  const [found, ...others] = all.filter((one) => one.queue === queue && one.topic === (topic ?? one.topic));
+  if (found !== undefined && others.length > 0) {
+    throw wrongUse(
+      `Several topics have a queue ${queue}`,
+      `muon events --delete_queue ${queue} --topic ${found.topic}`,
+    );
+  }
+  if (found !== undefined && found.members > 0) {
+    throw new CommandError(`The queue ${queue} of ${found.topic} has members`, {
+      status: "failed_precondition",
+      next: "stop them first",
+    });
+  }
+  if (found === undefined || !await broker.deleteQueue?.(found.topic, queue)) {
+    throw new CommandError(`The ${broker.name} broker keeps no queue ${queue}`, { next: "muon events" });
+  }
+  const deleted = { topic: found.topic, queue, events: found.waiting };
+  print(io, { deleted }, `Deleted the queue ${queue} of ${found.topic}, with ${eventCount(found.waiting)}`);
+  return 0;
+};
+
+/** Moves the events in outboxes to another broker. Returns the exit code. */
+export const reassign: Action<{ readonly from: string; readonly to: string | undefined }> = async (
+  io,
+  line,
+  how,
+) => {
+  const to = how.to ?? await brokerNameOf(line);
+  if (to === how.from) {
+    throw wrongUse(`${to} is the broker that would get the events`, "choose another with --broker or --to");
+  }
+  const { moved, unread } = await reassignEvents(line, { ...how, to });
+  reportUnread(io, unread, { all: false });
+  if (moved === 0) throw new CommandError(`No outbox has events for ${how.from}`, { next: "muon events" });
+  print(io, { reassigned: moved, to }, `Reassigned ${eventCount(moved)} to ${to}`);
+  return unread.length > 0 ? 1 : 0;
+};
+
+function noLetter(id: string): CommandError {
+  return new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
+}
+
+function print(io: Io, json: object, text: string): void {
+  io.out(`${io.json ? jsonLine(json) : clean(text)}\n`);
+}

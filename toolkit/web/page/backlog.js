@@ -1,0 +1,99 @@
+/**
+ * The events that wait in queues and outboxes.
+ *
+ * @module
+ */
+
+import { age, count, number } from "./format.js";
+import { html } from "./preact.js";
+
+/** @import { State } from "./state.js" */
+
+/** @param {{ state: State }} props */
+export function Backlog({ state: { backlog, time } }) {
+  const since = (/** @type {number | undefined} */ oldest) =>
+    oldest === undefined ? "–" : age((time - oldest) / 1_000);
+  const { queues = [], scheduled = [], outboxes = [], left } = backlog ?? {};
+  const lanes = outboxes.flatMap(({ name, lanes }) => lanes.map((lane) => ({ name, ...lane })));
+  const notes = [
+    ...scheduled.map(({ topic, count: events }) => `${topic} has ${count(events, "event")} for later.`),
+    ...left?.queues.map(({ topic, queue, waiting }) =>
+      `${left.path} still has ${count(waiting, "event")} of ${topic} for ${queue}.`
+    ) ?? [],
+  ];
+  return html`
+    <section class="panel">
+      <header><h2>Queues</h2></header>
+      ${backlog === null
+        ? html`<p class="empty">The broker does not show them. <code>muon events</code> says why.</p>`
+        : queues.length === 0
+        ? html`<p class="empty">No topic has a queue.</p>`
+        : html`
+          <table>
+            <thead>
+              <tr>
+                <th>Topic</th>
+                <th>Queue</th>
+                <th class="number">Members</th>
+                <th class="number">Waiting</th>
+                <th class="number">Oldest</th>
+              </tr>
+            </thead>
+            <tbody>
+              ${queues.map(({ topic, queue, members, waiting, oldest }) =>
+                html`
+                  <tr key=${`${topic} ${queue}`}>
+                    <td><b>${topic}</b></td>
+                    <td>${queue || "–"}</td>
+                    <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
+                    <td class="number">${number(waiting)}</td>
+                    <td class="number">${since(oldest)}</td>
+                  </tr>
+                `
+              )}
+            </tbody>
+          </table>
+        `}
+      ${notes.map((note) => html`<p class="empty" key=${note}>${note}</p>`)}
+    </section>
+    ${outboxes.length > 0 && html`
+      <section class="panel">
+        <header><h2>Outboxes</h2></header>
+        ${lanes.length > 0 && html`
+          <table>
+            <thead>
+              <tr>
+                <th>Outbox</th>
+                <th>For broker</th>
+                <th class="number">Waiting</th>
+                <th class="number">Oldest</th>
+                <th class="number wide">For later</th>
+              </tr>
+            </thead>
+            <tbody>
+              ${lanes.map(({ name, broker, waiting, oldest, scheduled }) =>
+                html`
+                  <tr key=${`${name} ${broker}`}>
+                    <td><b>${name}</b></td>
+                    <td>${broker}</td>
+                    <td class="number">${number(waiting)}</td>
+                    <td class="number">${since(oldest)}</td>
+                    <td class="number wide">${number(scheduled)}</td>
+                  </tr>
+                `
+              )}
+            </tbody>
+          </table>
+        `}
+        ${outboxes.filter(({ refused, problem }) => refused > 0 || problem !== undefined).map((
+          { name, refused, problem },
+        ) =>
+          html`
+            <p class="empty broken" key=${name}>${name}: ${problem ??
+              `${count(refused, "event")} cannot be published`}</p>
+          `
+        )}
+      </section>
+    `}
+  `;
+}
