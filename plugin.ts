@@ -60,15 +60,30 @@ export {
   type Delivery,
   type DeliveryResult,
   type Message,
+  type PublishMessageOptions,
+  type QueueState,
   type ReadOptions,
+  RefusedMessage,
   type RetryPolicy,
+  type ScheduledState,
   type StoredMessage,
   type SubscribeOptions,
   type Subscription,
   verdictOf,
 } from "./runtime/broker/broker.ts";
 export { checkSubscribe } from "./runtime/broker/delivery_policy.ts";
-export { Consumer, type ConsumerOptions, type Reserved } from "./runtime/broker/consumer.ts";
+export { Consumer, type ConsumerOptions } from "./runtime/broker/consumer.ts";
+export { type BrokerContext, createBroker } from "./runtime/broker/create_broker.ts";
+export type {
+  BrokerDriver,
+  JoinOptions,
+  ListenDriver,
+  Listener,
+  QueueDriver,
+} from "./runtime/broker/driver.ts";
+export type { Member, Reserved } from "./runtime/broker/member.ts";
+export type { ScheduleStore } from "./runtime/broker/scheduler.ts";
+export type { LetterStore, StoredLetter } from "./runtime/broker/stored_letters.ts";
 export type { Receipt } from "./runtime/model/call.ts";
 
 // Selectors.

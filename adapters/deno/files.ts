@@ -5,7 +5,7 @@
  */
 
 import type { FileInfo, Files } from "../../runtime/system/platform.ts";
-import { unlessExists, unlessMissing, watchPath } from "../node/paths.ts";
+import { absolute, unlessExists, unlessMissing, watchPath } from "../node/paths.ts";
 
 /** The machine's file system on Deno. */
 export const denoFiles: Files = {
@@ -51,6 +51,7 @@ export const denoFiles: Files = {
     };
   },
 
+  absolute,
   async makeDirectory(path, options = {}) {
     await Deno.mkdir(path, { recursive: true, mode: options.mode ?? 0o777 });
   },

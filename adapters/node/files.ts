@@ -6,7 +6,7 @@
 
 import process from "node:process";
 import type { FileInfo, Files } from "../../runtime/system/platform.ts";
-import { unlessExists, unlessMissing, watchPath } from "./paths.ts";
+import { absolute, unlessExists, unlessMissing, watchPath } from "./paths.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, even on Deno, which does not need
 // it.
@@ -59,6 +59,7 @@ export const machineFiles: Files = {
     };
   },
 
+  absolute,
   async makeDirectory(path, options = {}) {
     await mkdir(path, { recursive: true, mode: options.mode ?? 0o777 });
   },

@@ -6,6 +6,13 @@
 
 import process from "node:process";
 
+/** Returns a path from the root. `node:path` is loaded only for one that is not. */
+export function absolute(path: string): string {
+  return /^(\/[^/.][^/]*|\/\.[^/.][^/]*)+$/.test(path)
+    ? path
+    : process.getBuiltinModule("node:path").resolve(path);
+}
+
 /** Returns the result of `work`, or `undefined` if its path does not exist. */
 export async function unlessMissing<T>(work: Promise<T>): Promise<T | undefined> {
   try {

@@ -9,10 +9,34 @@ import type { BrokerAbilities } from "./broker.ts";
 /** The abilities of muon's brokers, by the name that `--broker` takes. */
 export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
   http: { durable: false, ack: true, replay: false, ordered: false, delay: true, wildcard: false },
-  sqlite: { durable: true, ack: true, replay: true, ordered: true, delay: true, wildcard: false },
-  jetstream: { durable: true, ack: true, replay: true, ordered: false, delay: true, wildcard: false },
+  sqlite: {
+    durable: true,
+    ack: true,
+    replay: true,
+    ordered: true,
+    delay: true,
+    wildcard: false,
+    schedule: true,
+  },
+  jetstream: {
+    durable: true,
+    ack: true,
+    replay: true,
+    ordered: false,
+    delay: true,
+    wildcard: false,
+    schedule: true,
+  },
   nats: { durable: false, ack: true, replay: false, ordered: false, delay: true, wildcard: true },
-  redis: { durable: true, ack: true, replay: true, ordered: true, delay: true, wildcard: false },
+  redis: {
+    durable: true,
+    ack: true,
+    replay: true,
+    ordered: true,
+    delay: true,
+    wildcard: false,
+    schedule: true,
+  },
   memory: {
     durable: false,
     ack: true,

@@ -112,8 +112,8 @@ export interface ScheduledState {
   readonly topic: string;
   /** Number of messages. */
   readonly count: number;
-  /** When the first is due, in ms since the epoch. */
-  readonly next: number;
+  /** When the first is due, in ms since the epoch. `undefined`: the broker does not know. */
+  readonly next: number | undefined;
 }
 
 /** Options of {@link Broker.subscribe}. A broker rejects options that it does not support. */
@@ -145,6 +145,8 @@ export interface Subscription extends AsyncDisposable {
   readonly closed: Promise<Error | undefined>;
   /** Why it cannot receive messages now. It recovers by itself. @default {it can} */
   readonly problem?: Error | undefined;
+  /** The messages that wait in this process. @default {they wait on the broker's server, see {@link Broker.queues}} */
+  readonly backlog?: Pick<QueueState, "waiting" | "oldest">;
 }
 
 /** What a broker supports. */
@@ -216,6 +218,8 @@ export interface StoredMessage {
 export interface Broker extends AsyncDisposable {
   /** Name of the implementation, as in `--broker`. */
   readonly name: string;
+  /** Where its server or file is, the same in all processes that use it. It may have credentials. @default {nowhere} */
+  readonly address?: string | undefined;
   /** What this broker supports. */
   readonly can: BrokerAbilities;
   /**

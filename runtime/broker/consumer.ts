@@ -10,73 +10,73 @@ import { type RetryPolicy, retryPolicyOf } from "../model/policy.ts";
 import { traceOfEvent } from "../model/trace.ts";
 import { sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { Platform, System } from "../system/platform.ts";
+import { untilAborted } from "../util/async.ts";
+import { sharedBy } from "../util/shared.ts";
 import {
   type Delivery,
   type DeliveryResult,
-  type Message,
+  RefusedMessage,
   type SubscribeOptions,
   type Subscription,
   verdictOf,
 } from "./broker.ts";
 import { retryDelay, STORED_RETRY } from "./delivery_policy.ts";
+import { LEASE, type Member, type Reserved } from "./member.ts";
+import { Pacer } from "./pacer.ts";
+import { Renewals } from "./renewals.ts";
+import { Suspects } from "./suspects.ts";
 
 /** Default number of deliveries at the same time. */
-const CONCURRENCY = 64;
+export const CONCURRENCY = 64;
 /** Pause after the broker's server or file failed, in ms. It starts at `backoff` and doubles up to `maxBackoff`. */
-const PAUSE = { backoff: 100, maxBackoff: 10_000 };
+const PAUSE = { backoff: 100, maxBackoff: 2_000 };
 /** Longest delay before a redelivery, in ms. */
 const MAX_DELAY = 2 ** 31 - 1;
-
-/** A message that the broker has reserved for this subscriber, until one of its methods is called. */
-export interface Reserved {
-  /** Topic it was published to. */
-  readonly topic: string;
-  /** The message. */
-  readonly message: Message;
-  /** Number of this delivery, from 1. Deliveries to other subscribers of the queue count, too. */
-  readonly attempt: number;
-  /** Reports that the message was handled. The broker removes it from this queue. */
-  done(): Promise<void> | void;
-  /** Delivers the message again after `delay` ms, to any member of the queue. */
-  retry(delay: number): Promise<void> | void;
-  /** Stores the message as a dead letter. No member receives it again. */
-  giveUp(reason: string): Promise<void> | void;
-  /**
-   * Delivers the message to another member at once. `begun`: the handler was interrupted, so the delivery counts as an
-   * attempt.
-   */
-  release(how: { readonly begun: boolean }): Promise<void> | void;
-}
+/** Delay before a message that did not fit as a dead letter comes again, in ms. */
+const PARKED = 3_600_000;
+/** Maximum length of the reason in a dead letter. */
+const MAX_REASON = 4_096;
+/** From this delivery on, an interrupted message is a suspect. One crash is usually nobody's fault. */
+const SUSPECT = 3;
+/** How many late successes are remembered. */
+const LATE = 4_096;
 
 /** Options of {@link Consumer}. */
-export interface ConsumerOptions {
+export interface ConsumerOptions extends Pick<Member, "lease" | "renew" | "retire"> {
   /** Topic of the subscription, for the log. */
   readonly topic: string;
   /** The handler. */
   readonly handle: (delivery: Delivery) => Promise<DeliveryResult> | DeliveryResult;
   /** Options that the subscriber passed. */
   readonly subscribe: SubscribeOptions;
-  /**
-   * Reserves up to `count` messages. Waits until there is at least one. Returns none if the signal is aborted. If it
-   * rejects, the error is logged and it is called again after a pause.
-   */
+  /** As {@link Member.take}. */
   readonly take: (count: number, signal: AbortSignal) => Promise<readonly Reserved[]>;
+  /** Called for each new dead letter. */
+  readonly buried?: () => void;
   /** Called once, when the subscription has ended. */
   readonly ended?: () => Promise<void> | void;
   /** Default retry policy, for what the subscriber does not set. @default {STORED_RETRY} */
   readonly retry?: RetryPolicy | undefined;
-  /** Clock, and random numbers for jitter. */
-  readonly system: Pick<System, "clock" | "random">;
+  /** Clock, and random numbers for jitter. With `platform`, handlers that compute leave time for renewals. */
+  readonly system: Pick<System, "clock" | "random"> & { readonly platform?: Pick<Platform, "endOfTurn"> };
   /** Logs failures of the broker, and each dead letter. */
   readonly log: Logger;
 }
 
+/** A message that the subscription has. */
+interface Held {
+  /** Its latest reservation. */
+  reserved: Reserved;
+  state: "waiting" | "running" | "succeeded" | "returning";
+  /** {@link Renewals.lapses} when it was reserved. */
+  lapses: number;
+}
+
 /**
  * A subscription to a broker that stores messages. The broker reserves and acknowledges messages. This class runs the
- * handler, decides on retries, and shuts the subscription down gracefully.
- *
- * With it, a broker for a server fits into one file: `take` fetches from a consumer group, `done` acknowledges.
+ * handler, decides on retries, and shuts the subscription down gracefully. `createBroker` makes one for each
+ * {@link Member} of a driver.
  *
  * @example
  * ```ts
@@ -88,40 +88,50 @@ export interface ConsumerOptions {
  * ```
  */
 export class Consumer implements Subscription {
-  readonly closed: Promise<Error | undefined>;
   readonly #options: ConsumerOptions;
+  readonly #about: { readonly topic: string; readonly queue: string | undefined };
   readonly #retry: RetryPolicy;
-  readonly #concurrency: number;
+  readonly #pacer: Pacer;
+  readonly #renewals: Renewals | undefined;
   /** Aborted when no more messages may be taken. */
   readonly #stop = new AbortController();
   /** Aborted when handlers must end. */
   readonly #cut = new AbortController();
-  readonly #running = new Map<Reserved, Promise<void>>();
+  readonly #held = new Set<Held>();
+  /** Positions of messages that were handled after their reservation had ended. They may be on their way again. */
+  readonly #late = new Set<string | number>();
   readonly #loop: Promise<void>;
-  #room = Promise.withResolvers<void>();
+  readonly #closed = Promise.withResolvers<undefined>();
+  readonly closed: Promise<Error | undefined> = this.#closed.promise;
+  /** Resolved when a message is no longer held, or the subscription stops. */
+  #change: PromiseWithResolvers<void> | undefined;
+  #retired = false;
+  #problem: Error | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(options: ConsumerOptions) {
+    const { topic, subscribe, renew, lease = LEASE, system: { clock, platform }, log } = options;
+    const about = this.#about = { topic, queue: subscribe.queue };
+    const held = (): Reserved[] => Array.from(this.#held, ({ reserved }) => reserved);
     this.#options = options;
-    this.#retry = retryPolicyOf(options.subscribe.retry, options.retry ?? STORED_RETRY);
-    this.#concurrency = options.subscribe.concurrency ?? CONCURRENCY;
-    const closed = Promise.withResolvers<undefined>();
-    this.closed = closed.promise;
+    this.#retry = retryPolicyOf(subscribe.retry, options.retry ?? STORED_RETRY);
+    this.#pacer = new Pacer({ clock, platform, budget: lease / 5 });
+    this.#renewals = renew && new Renewals({ renew, held, lease, clock, log, about });
     this.#loop = this.#run();
-    this.#closed = () => closed.resolve(undefined);
   }
 
-  readonly #closed: () => void;
+  get problem(): Error | undefined {
+    return this.#problem ?? this.#renewals?.problem;
+  }
 
   async drain(signal?: AbortSignal): Promise<void> {
-    this.#stop.abort();
-    await this.#loop;
-    const late = Promise.withResolvers<void>();
-    const abort = () => late.resolve();
-    if (signal?.aborted) abort();
-    signal?.addEventListener("abort", abort, { once: true });
-    await Promise.race([late.promise, Promise.all(this.#running.values())]);
-    signal?.removeEventListener("abort", abort);
+    // Nobody else receives the events of a subscription without a queue, so handle them first.
+    if (this.#about.queue === undefined && !signal?.aborted) {
+      await untilAborted(this.#retire(), signal).catch(ignore);
+    }
+    await this.#stopTaking();
+    for (const held of this.#held) if (held.state === "waiting") void this.#handOver(held);
+    while (this.#held.size > 0 && !signal?.aborted) await untilAborted(this.#changed(), signal).catch(ignore);
     await this.#close();
   }
 
@@ -129,127 +139,204 @@ export class Consumer implements Subscription {
     await this.#close();
   }
 
+  async #retire(): Promise<void> {
+    if (this.#options.retire === undefined || this.#stop.signal.aborted) return;
+    await this.#options.retire();
+    this.#retired = true;
+    await this.#loop;
+  }
+
+  #stopTaking(): Promise<void> {
+    this.#stop.abort();
+    this.#wake();
+    return this.#loop;
+  }
+
   #close(): Promise<void> {
     return this.#closing ??= (async () => {
       const { topic, ended } = this.#options;
-      this.#stop.abort();
+      const stopped = this.#stopTaking();
       this.#cut.abort(new MuonError("canceled", `the subscription to "${topic}" was closed`));
-      await this.#loop;
-      // These handlers may never finish. If one still does, the event is delivered twice, which is better than not at
+      await stopped;
+      // Running handlers may never finish. If one still does, the event is delivered twice, which is better than not at
       // all.
-      const left = [...this.#running.keys()];
-      this.#running.clear();
-      await Promise.all(left.map((reserved) => this.#settle(() => reserved.release({ begun: true }))));
+      for (const held of this.#held) {
+        if (held.state === "waiting" || held.state === "running") void this.#handOver(held);
+      }
+      while (this.#held.size > 0) await this.#changed();
+      this.#renewals?.stop();
       await ended?.();
-      this.#closed();
+      this.#closed.resolve(undefined);
     })();
+  }
+
+  #changed(): Promise<void> {
+    return (this.#change ??= Promise.withResolvers()).promise;
+  }
+
+  #wake(): void {
+    this.#change?.resolve();
+    this.#change = undefined;
   }
 
   async #run(): Promise<void> {
     const { signal } = this.#stop;
-    const { take, topic, subscribe: { queue }, system: { clock, random }, log } = this.#options;
+    const { take, subscribe: { concurrency = CONCURRENCY }, log } = this.#options;
     for (let failed = 0; !signal.aborted;) {
-      const count = this.#concurrency - this.#running.size;
-      if (count <= 0) {
-        this.#room = Promise.withResolvers();
-        const stop = () => this.#room.resolve();
-        signal.addEventListener("abort", stop, { once: true });
-        await this.#room.promise;
-        signal.removeEventListener("abort", stop);
+      const held = this.#held.size;
+      const retired = this.#retired;
+      if (held >= concurrency) {
+        await this.#changed();
         continue;
       }
       try {
-        for (const reserved of await take(count, signal)) this.#start(reserved);
+        const taken = await take(concurrency - held, signal);
+        if (failed > 0 && !signal.aborted) log.info("events are received again", this.#about);
         failed = 0;
+        this.#problem = undefined;
+        for (const reserved of taken) this.#accept(reserved);
+        if (!retired || taken.length > 0) continue;
+        // A message that is held may keep back the next one with its key.
+        if (held === 0) return;
+        if (this.#held.size === held && !signal.aborted) await this.#changed();
       } catch (error) {
-        if (signal.aborted) return;
-        if (failed++ === 0) log.error("no events can be taken", { topic, queue, error });
-        await sleep(clock, retryDelay(PAUSE, failed, random.next()), { signal, background: true }).catch(
-          () => {},
-        );
+        if (signal.aborted || retired) return;
+        if (failed++ === 0) log.error("no events can be taken", { ...this.#about, error });
+        this.#problem = MuonError.from(error);
+        await this.#pause(failed, signal);
       }
     }
   }
 
-  #start(reserved: Reserved): void {
-    if (this.#stop.signal.aborted) return void this.#settle(() => reserved.release({ begun: false }));
-    const handling = this.#deliver(reserved).then(() => {
-      this.#running.delete(reserved);
-      this.#room.resolve();
+  #accept(reserved: Reserved): void {
+    const { attempt, position, begin } = reserved;
+    const lapses = this.#renewals?.lapses ?? 0;
+    const twin = attempt > 1 && position !== undefined
+      ? this.#held.values().find((held) => held.reserved.position === position && held.state !== "returning")
+      : undefined;
+    if (twin !== undefined && twin.state !== "succeeded") {
+      return void Object.assign(twin, { reserved, lapses });
+    }
+    const held: Held = { reserved, state: "waiting", lapses };
+    if (this.#held.size === 0) this.#renewals?.hold();
+    this.#held.add(held);
+    if (twin !== undefined || (attempt > 1 && this.#late.delete(position!))) return void this.#succeed(held);
+    const { attempts } = this.#retry;
+    if (begin === undefined || attempt < Math.min(SUSPECT, attempts) || attempt > attempts) {
+      return this.#pacer.add(() => void this.#deliver(held));
+    }
+    sharedBy(this.#options.system.clock, "suspects", () => new Suspects()).add({
+      attempt,
+      last: attempt === attempts,
+      run: () => untilAborted(this.#deliver(held), this.#cut.signal).catch(ignore),
     });
-    this.#running.set(reserved, handling);
   }
 
-  async #deliver(reserved: Reserved): Promise<void> {
+  async #deliver(held: Held): Promise<void> {
+    if (held.state !== "waiting") return;
+    // After a lapse, another member may have handled it, and later ones with its key.
+    if (this.#stop.signal.aborted || this.#hasLapsed(held)) return await this.#handOver(held);
     const { handle, system } = this.#options;
-    const { topic, message, attempt } = reserved;
-    await undefined; // It counts as running from here on.
+    const { topic, message, attempt, unreadable, begin } = held.reserved;
+    if (unreadable !== undefined) return await this.#giveUp(held, unreadable);
     if (attempt > this.#retry.attempts) {
-      return await this.#giveUp(reserved, "its handler never finished: each time, the process ended before");
+      return await this.#giveUp(held, "its handler never finished: each time, the process ended before");
     }
-    let reason: string;
-    let delay: number | undefined;
+    held.state = "running";
+    if (begin !== undefined) await this.#report(begin);
+    if (held.state !== "running") return;
+    let verdict: ReturnType<typeof verdictOf> | { readonly failure: string };
     try {
-      const verdict = verdictOf(await handle({ topic, message, attempt, signal: this.#cut.signal }));
-      if (verdict === undefined) return await this.#end(reserved, () => reserved.done());
-      if ("deadLetter" in verdict) return await this.#giveUp(reserved, verdict.deadLetter);
-      reason = "the handler asked for another delivery";
-      delay = Math.min(MAX_DELAY, Math.max(0, verdict.retry));
+      verdict = verdictOf(await handle({ topic, message, attempt, signal: this.#cut.signal }));
     } catch (error) {
-      reason = isError(error) ? messageOf(error) : MuonError.from(error).detail;
+      verdict = { failure: isError(error) ? messageOf(error) : MuonError.from(error).detail };
     }
-    if (attempt >= this.#retry.attempts) return await this.#giveUp(reserved, reason);
-    await this.#end(
-      reserved,
-      () => reserved.retry(delay ?? retryDelay(this.#retry, attempt, system.random.next())),
-    );
+    // The subscription was closed, which has released the message.
+    if (held.state !== "running") return;
+    this.#renewals?.catchUp();
+    if (verdict === undefined) return await this.#succeed(held);
+    if ("deadLetter" in verdict) return await this.#giveUp(held, verdict.deadLetter);
+    if (attempt >= this.#retry.attempts) {
+      return await this.#giveUp(
+        held,
+        "failure" in verdict ? verdict.failure : "the handler asked for another delivery",
+      );
+    }
+    const delay = "retry" in verdict
+      ? Math.min(MAX_DELAY, Math.max(0, verdict.retry))
+      : retryDelay(this.#retry, attempt, system.random.next());
+    await this.#end(held, "returning", () => held.reserved.retry(delay));
   }
 
-  async #giveUp(reserved: Reserved, why: string): Promise<void> {
-    const reason = redact(why);
-    const { topic, subscribe: { queue }, log } = this.#options;
+  #hasLapsed({ lapses }: Held): boolean {
+    return lapses !== (this.#renewals?.lapses ?? 0);
+  }
+
+  #succeed(held: Held): Promise<void> {
+    const { position } = held.reserved;
+    if (position !== undefined && this.#hasLapsed(held)) {
+      this.#late.add(position);
+      if (this.#late.size > LATE) this.#late.delete(this.#late.values().next().value!);
+    }
+    return this.#end(held, "succeeded", () => held.reserved.done());
+  }
+
+  #handOver(held: Held): Promise<void> {
+    const begun = held.state === "running";
+    return this.#end(held, "returning", () => held.reserved.release({ begun }));
+  }
+
+  #giveUp(held: Held, why: string): Promise<void> {
+    const { log, buried } = this.#options;
+    const { reserved } = held;
     const { message, attempt: attempts } = reserved;
-    if (!this.#running.has(reserved)) return;
-    await this.#end(reserved, () => reserved.giveUp(reason));
-    log.error("event became a dead letter", {
-      topic,
-      queue,
-      id: message.id,
-      attempts,
-      reason,
-      trace: traceOfEvent(message),
+    const reason = redact(why).slice(0, MAX_REASON).toWellFormed();
+    const about = { ...this.#about, id: message.id, attempts, reason, trace: traceOfEvent(message) };
+    return this.#end(held, "returning", async () => {
+      try {
+        await reserved.giveUp(reason);
+      } catch (error) {
+        if (!(error instanceof RefusedMessage)) throw error;
+        log.error("event does not fit as a dead letter, and stays in its queue", { ...about, error });
+        return await reserved.retry(PARKED);
+      }
+      buried?.();
+      log.error("event became a dead letter", about);
     });
   }
 
-  /**
-   * Reports a result to the broker. Does nothing after the subscription was closed, as that has released the message.
-   */
-  async #end(reserved: Reserved, tell: () => Promise<void> | void): Promise<void> {
-    if (this.#running.has(reserved)) await this.#settle(tell);
+  async #end(held: Held, state: Held["state"], tell: () => Promise<void> | void): Promise<void> {
+    held.state = state;
+    await this.#report(tell);
+    this.#held.delete(held);
+    this.#wake();
   }
 
   /**
    * Repeats a report to the broker until it succeeds. A handled message must not come again because a disk was full.
    */
-  async #settle(tell: () => Promise<void> | void): Promise<void> {
-    const { topic, subscribe: { queue }, system: { clock, random }, log } = this.#options;
+  async #report(tell: () => Promise<void> | void): Promise<void> {
     for (let failed = 1;; failed++) {
       try {
         return await tell();
       } catch (error) {
         const { signal } = this.#cut;
         if (failed === 1 || signal.aborted) {
-          log.error("the result of an event was not stored: it may be delivered again", {
-            topic,
-            queue,
+          this.#options.log.error("the result of an event was not stored: it may be delivered again", {
+            ...this.#about,
             error,
           });
         }
         if (signal.aborted) return;
-        await sleep(clock, retryDelay(PAUSE, failed, random.next()), { signal, background: true }).catch(
-          () => {},
-        );
+        await this.#pause(failed, signal);
       }
     }
   }
+
+  #pause(failed: number, signal: AbortSignal): Promise<void> {
+    const { clock, random } = this.#options.system;
+    return sleep(clock, retryDelay(PAUSE, failed, random.next()), { signal, background: true }).catch(ignore);
+  }
 }
+
+function ignore(): void {}

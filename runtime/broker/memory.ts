@@ -228,6 +228,7 @@ class Memory implements MemoryBroker {
     const { at } = options;
     const { clock } = this.#options.system;
     if (at === undefined || at <= clock.wall()) {
+      if (at !== undefined) scheduleOf(this.#bus).cancel(topic, message.id);
       return { id: message.id, accepted: this.#bus.publish(topic, message) };
     }
     scheduleOf(this.#bus).add(topic, message, { at, clock });

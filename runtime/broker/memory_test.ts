@@ -19,6 +19,7 @@ function harness(policy: Partial<DeliveryPolicy>): BrokerHarness {
     here,
     there,
     other,
+    wall: () => clock.wall(),
     advance: (ms) => clock.advance(ms),
     deadLetters: () => [here, there, other].flatMap((broker) => [...broker.deadLetters]),
     async [Symbol.asyncDispose]() {

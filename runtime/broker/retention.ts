@@ -5,14 +5,18 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import type { Logger } from "../system/log.ts";
 
 /** The default of brokers that store events on a disk, in ms: 7 days. */
 export const DISK_RETENTION: number = 7 * 86_400_000;
 
+/** The stored retention of a topic for which none was set: the broker's default applies. */
+export const DEFAULT_RETENTION = 0;
+
 /** The flag of these brokers. Each has its own default. */
 export const RETENTION_FLAG = {
   type: "period",
-  help: "How long events can be read again, as 7d; longer while a queue has not handled them",
+  help: "How long the events of this service's topics can be read again, as 7d",
 } as const;
 
 /**
@@ -23,6 +27,40 @@ export const RETENTION_FLAG = {
 export function checkRetention(retention: number): number {
   if (retention > 0) return retention;
   throw new RangeError(`retention must be a number of ms above 0: current value is ${retention}`);
+}
+
+/** How a process uses a topic. */
+export type Role = "publisher" | "subscriber";
+
+/**
+ * Returns the retention to store with a topic that a process begins to use. A publisher's setting replaces the stored one,
+ * a subscriber's can only lengthen it, and a process without a setting changes nothing.
+ *
+ * @param stored What is stored, in ms, or {@link DEFAULT_RETENTION}.
+ * @param options `own`: the setting of the process. `usual`: the broker's default. `log`: warns if events are kept for
+ * less time than before.
+ */
+export function nextRetention(
+  stored: number | undefined,
+  { topic, role, own, usual, log }: {
+    readonly topic: string;
+    readonly role: Role;
+    readonly own: number | undefined;
+    readonly usual: number;
+    readonly log: Logger;
+  },
+): number {
+  if (own === undefined || (role === "subscriber" && own < (stored || usual))) {
+    return stored ?? DEFAULT_RETENTION;
+  }
+  if (stored && own < stored) {
+    log.warn("--broker_retention shortens the retention of a topic: older events are deleted", {
+      topic,
+      from: inWords(stored),
+      to: inWords(own),
+    });
+  }
+  return own;
 }
 
 /**

@@ -56,6 +56,8 @@ export interface Files {
   stat(path: string): Promise<FileInfo | undefined>;
   /** Creates a directory and its parents; does nothing if it exists. */
   makeDirectory(path: string, options?: { readonly mode?: number }): Promise<void>;
+  /** Returns a path from the root. Without it, paths are used as they are. */
+  absolute?(path: string): string;
   /** Deletes a file; does nothing if it does not exist. */
   remove(path: string): Promise<void>;
   /**

@@ -9,12 +9,15 @@ import { testCapacity } from "./broker/capacity.ts";
 import { testClosing } from "./broker/closing.ts";
 import { testDelivery } from "./broker/delivery.ts";
 import { testBacklog, testDurable } from "./broker/durable.ts";
+import { testFaults, testOutages } from "./broker/faults.ts";
 import type { BrokerHarness, BrokerSettings, Run } from "./broker/harness.ts";
+import { testLater } from "./broker/later.ts";
+import { testQueues } from "./broker/queues.ts";
 import { testRedelivery } from "./broker/redelivery.ts";
 import { testRefusals } from "./broker/refusals.ts";
 import { testRetries } from "./broker/retries.ts";
 
-export { type BrokerHarness, type BrokerSettings, messageOf } from "./broker/harness.ts";
+export { type BrokerHarness, type BrokerProcess, type BrokerSettings, messageOf } from "./broker/harness.ts";
 
 /** Options of {@link testBroker}. */
 export interface BrokerSuite {
@@ -51,6 +54,14 @@ export function testBrokerBacklog(
 }
 
 /**
+ * Tests that subscriptions report a server that falls silent, and recover. It needs `start` in the harness, and takes a
+ * minute: run it in a file of its own, `*_long_test.ts`.
+ */
+export function testBrokerOutages(suite: Pick<BrokerSuite, "name" | "create" | "skip">): void {
+  describe(`broker ${suite.name}`, () => testOutages(runner(suite)));
+}
+
+/**
  * Runs the suite.
  *
  * @example
@@ -66,6 +77,9 @@ export function testBroker(suite: BrokerSuite): void {
     testClosing(run);
     if (suite.redelivery ?? true) testRedelivery(run);
     testDurable(run);
+    testFaults(run);
+    testLater(run);
+    testQueues(run);
     if (suite.bounded ?? true) testCapacity(run, SETTINGS);
     testRefusals(run);
   });

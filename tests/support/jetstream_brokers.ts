@@ -10,7 +10,8 @@ import { openJetStream } from "../../runtime/broker/jetstream/streams.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { connectNats } from "../../runtime/engine/nats.ts";
-import type { BrokerHarness } from "../../testing/conformance/broker.ts";
+import type { BrokerHarness, BrokerProcess } from "../../testing/conformance/broker.ts";
+import { breakableLink } from "./breakable_link.ts";
 
 /** Connects brokers to a NATS server. Disposing them deletes all its streams. */
 export async function jetStreamHarness(
@@ -28,12 +29,26 @@ export async function jetStreamHarness(
     await createJetStreamBroker({ nats: await connect(), system, retry, lease: 2_000 });
   const [here, there, other, operator] = [await broker(), await broker(), await broker(), await broker()];
   let letters: DeadLetter[] = [];
+  const started: BrokerProcess[] = [];
+  const empty = async (): Promise<void> => {
+    for (const stream of await Array.fromAsync(manager.streams.names())) await manager.streams.delete(stream);
+  };
   return {
     here,
     there,
     other,
     counts: false,
     minute: 4_500,
+    tooLarge: 1_048_576,
+    empty,
+    async start() {
+      const link = await breakableLink(Number(address.split(":").at(-1)));
+      const clock = { ...system.clock };
+      const nats = await connectNats({ address: link.address, clock, log: SILENT });
+      const broker = await createJetStreamBroker({ nats, system: { ...system, clock }, retry, lease: 1_000 });
+      started.push({ ...link, broker });
+      return started.at(-1)!;
+    },
     async advance(ms) {
       await sleep(system.clock, ms);
       await operator.deadLetters.count();
@@ -43,8 +58,11 @@ export async function jetStreamHarness(
     },
     deadLetters: () => letters,
     async [Symbol.asyncDispose]() {
-      for (const broker of [here, there, other, operator]) await broker[Symbol.asyncDispose]();
-      for await (const stream of manager.streams.names()) await manager.streams.delete(stream);
+      for (const { thaw } of started) thaw();
+      const brokers = [here, there, other, operator, ...started.map(({ broker }) => broker)];
+      await Promise.all(brokers.map((broker) => broker[Symbol.asyncDispose]()));
+      for (const { kill } of started) kill();
+      await empty();
       await nats[Symbol.asyncDispose]();
     },
   };

@@ -12,7 +12,8 @@ import {
   type RedisBroker,
   type RedisBrokerOptions,
 } from "../../runtime/broker/redis/redis.ts";
-import type { BrokerHarness, BrokerSettings } from "../../testing/conformance/broker.ts";
+import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
+import { breakableLink } from "./breakable_link.ts";
 
 const system = await machine();
 
@@ -36,23 +37,35 @@ export async function redisHarness(address: string, { attempts }: BrokerSettings
   await flush(address);
   const retry = { attempts, backoff: 40, maxBackoff: 200 };
   const [here, there, other] = [
-    await open(address, { retry }),
+    await open(address, { retry, maxMessage: 50_000 }),
     await open(address, { retry }),
     await open(address, { retry }),
   ];
   let letters: DeadLetter[] = [];
+  const started: BrokerProcess[] = [];
   return {
     here,
     there,
     other,
     minute: 2 * LEASE,
+    tooLarge: 50_001,
+    empty: () => flush(address),
+    async start() {
+      const link = await breakableLink(Number(new URL(address).port));
+      const broker = await open(link.address, { retry, system: { ...system, clock: { ...system.clock } } });
+      started.push({ ...link, broker });
+      return started.at(-1)!;
+    },
     async advance(ms) {
       await new Promise((resolve) => setTimeout(resolve, ms));
       letters = await Array.fromAsync(here.deadLetters);
     },
     deadLetters: () => letters,
     async [Symbol.asyncDispose]() {
-      for (const broker of [here, there, other]) await broker[Symbol.asyncDispose]();
+      for (const { thaw } of started) thaw();
+      const brokers = [here, there, other, ...started.map(({ broker }) => broker)];
+      await Promise.all(brokers.map((broker) => broker[Symbol.asyncDispose]()));
+      for (const { kill } of started) kill();
     },
   };
 }

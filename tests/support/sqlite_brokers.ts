@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { system as machine } from "../../mod.ts";
@@ -15,8 +15,9 @@ import {
   type SqliteBroker,
   type SqliteBrokerOptions,
 } from "../../runtime/broker/sqlite/sqlite.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { seeded } from "../../runtime/system/random.ts";
-import type { BrokerHarness, BrokerSettings } from "../../testing/conformance/broker.ts";
+import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 
 const { platform } = await machine();
@@ -48,21 +49,57 @@ export function open(
   return createSqliteBroker({ system, path: join(path, "events.db"), ...options });
 }
 
+/** A system whose timers and turns can be held back. A broker then writes nothing. */
+function freezable(
+  clock: Clock,
+): Pick<BrokerProcess, "freeze" | "thaw"> & Pick<SqliteBrokerOptions, "system"> {
+  let held: (() => void)[] | undefined;
+  const gated = (work: () => void) => (): void => held === undefined ? work() : void held.push(work);
+  return {
+    system: {
+      random: seeded(++seed),
+      clock: {
+        now: () => clock.now(),
+        wall: () => clock.wall(),
+        after: (ms, callback, options) => clock.after(ms, gated(callback), options),
+      },
+      platform: { ...platform, endOfTurn: (work: () => void) => platform.endOfTurn(gated(work)) },
+    },
+    freeze: () => void (held ??= []),
+    thaw() {
+      const due = held ?? [];
+      held = undefined;
+      for (const work of due) work();
+    },
+  };
+}
+
 /** Creates three brokers for an empty events file. */
 export function sqliteHarness({ attempts }: BrokerSettings): BrokerHarness {
   const at = directory();
   const clock = fileClock();
   const retry = { attempts, backoff: 100, maxBackoff: 10_000 };
-  const [here, there, other] = [1, 2, 3].map(() => open(at.path, clock, { retry })) as [
+  const [here, there, other] = [1, 2, 3].map(() => open(at.path, clock, { retry, maxMessage: 50_000 })) as [
     SqliteBroker,
     SqliteBroker,
     SqliteBroker,
   ];
   let letters: DeadLetter[] = [];
+  const started: BrokerProcess[] = [];
   return {
     here,
     there,
     other,
+    wall: () => clock.wall(),
+    tooLarge: 50_001,
+    empty() {
+      for (const name of readdirSync(at.path)) rmSync(join(at.path, name));
+    },
+    start() {
+      const { system, freeze, thaw } = freezable(clock);
+      started.push({ broker: open(at.path, clock, { retry, system }), freeze, thaw, kill: freeze });
+      return started.at(-1)!;
+    },
     async advance(ms) {
       await clock.advance(ms);
       await new Promise((resolve) => setTimeout(resolve, 1));
@@ -70,7 +107,10 @@ export function sqliteHarness({ attempts }: BrokerSettings): BrokerHarness {
     },
     deadLetters: () => letters,
     async [Symbol.asyncDispose]() {
-      for (const broker of [here, there, other]) await broker[Symbol.asyncDispose]();
+      for (const { thaw } of started) thaw();
+      for (const broker of [here, there, other, ...started.map(({ broker }) => broker)]) {
+        await broker[Symbol.asyncDispose]();
+      }
       at[Symbol.dispose]();
       assert.equal(clock.pending, 0, "a timer was left");
     },

@@ -4,59 +4,60 @@
  * @module
  */
 
-import { checkTopicName } from "../../model/definition.ts";
-import { MuonError } from "../../model/errors.ts";
+import { connectNats, type Nats } from "../../engine/nats.ts";
+import { messageOf, MuonError } from "../../model/errors.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { sleep } from "../../system/clock.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
-import type { System } from "../../system/platform.ts";
-import { connectNats, type Nats } from "../../engine/nats.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
-import type {
-  Broker,
-  Delivery,
-  DeliveryResult,
-  Message,
-  ReadOptions,
-  Receipt,
-  RetryPolicy,
-  StoredMessage,
-  SubscribeOptions,
-  Subscription,
+import {
+  type Broker,
+  type DeadLetter,
+  type DeadLetters,
+  type ReadFrom,
+  RefusedMessage,
+  type RetryPolicy,
 } from "../broker.ts";
-import { checkSequence } from "../position.ts";
-import { checkSubscribe, STORED_RETRY } from "../delivery_policy.ts";
-import { DISK_RETENTION, RETENTION_FLAG } from "../retention.ts";
+import { type BrokerContext, createBroker } from "../create_broker.ts";
+import type { QueueDriver } from "../driver.ts";
+import { checkLease, LEASE_FLAG } from "../member.ts";
 import { checkSize, checkSubject } from "../nats/message.ts";
-import { JetStreamDeadLetters } from "./dead_letters.ts";
+import { checkSequence } from "../position.ts";
+import { RETENTION_FLAG } from "../retention.ts";
+import { jetStreamSchedule } from "./later.ts";
+import { JetStreamLetters, type LetterSource } from "./letters.ts";
+import { JetStreamMember } from "./member.ts";
+import { Notes } from "./notes.ts";
+import { deleteConsumers, placeOf, queuesOf } from "./queues.ts";
 import { readStream, timeOf } from "./read.ts";
 import { encodeStored, readStored } from "./stored_message.ts";
-import { checkStreams, type JetStream, openJetStream, Streams } from "./streams.ts";
-import { JetStreamSubscription } from "./subscription.ts";
+import { checkStreams, isCode, isRefusal, type JetStream, NANOS, openJetStream, Streams } from "./streams.ts";
 
-/** Default of `lease`, in ms. */
-const LEASE = 5_000;
 /** How long `publish` waits for the response of the server before it sends the event again, in ms. */
 const RESPONSE = 2_000;
 /** How long `publish` tries to reach the server, in ms. */
 const PATIENCE = 10_000;
 /** Pause before the next attempt, in ms. */
 const PAUSE = 100;
+/** Bytes of the header with a message's id, without the id. */
+const ID_HEADER = 27;
+/** The message, or its header, is larger than the stream allows. */
+const TOO_LARGE = [10054, 10097];
 
 /** Options of {@link createJetStreamBroker}. */
 export interface JetStreamBrokerOptions {
   /** The connection. The broker disposes it. */
   readonly nats: Nats;
-  /** Clock and random numbers. */
-  readonly system: Pick<System, "clock" | "random">;
+  /** Clock, random numbers, and the end of the turn. */
+  readonly system: BrokerContext["system"];
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
   readonly log?: Logger;
   /** How long the events of a new topic are kept, in ms. @default {7 days} */
-  readonly retention?: number;
+  readonly retention?: number | undefined;
   /** How many servers of a cluster store the events of a new topic. @default {1} */
   readonly replicas?: number;
-  /** How long an event stays with a process that does not respond, in ms. Then another one gets it. @default {5000} */
-  readonly lease?: number;
+  /** How long an event stays with a process that does not respond, in ms. @default {as its queue has it, or 5000} */
+  readonly lease?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
 }
@@ -64,7 +65,12 @@ export interface JetStreamBrokerOptions {
 /** A broker whose server stores the events. */
 export interface JetStreamBroker extends Broker {
   /** The dead letters of all processes that use the server. */
-  readonly deadLetters: JetStreamDeadLetters;
+  readonly deadLetters: DeadLetters & {
+    /** Counts the letters on the server. Otherwise `size` is their number when this process last read or changed them. */
+    count(): Promise<void>;
+    /** @deprecated Subscriptions store their dead letters themselves. */
+    add(letter: Omit<DeadLetter, "time">, source: LetterSource): Promise<void>;
+  };
 }
 
 /**
@@ -86,90 +92,69 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
   try {
     const jetstream = await openJetStream(options.nats);
     await checkStreams(jetstream, options.nats);
-    return new Stored(options, jetstream);
+    const driver = jetStreamDriver(jetstream, options);
+    const { letters } = driver;
+    const broker = createBroker(driver, options);
+    Object.assign(broker.deadLetters!, {
+      count: letters.count.bind(letters),
+      add: letters.add.bind(letters),
+    });
+    return broker as JetStreamBroker;
   } catch (error) {
     await options.nats[Symbol.asyncDispose]();
     throw error;
   }
 }
 
-class Stored implements JetStreamBroker {
-  readonly name = "jetstream";
-  readonly can = BROKER_ABILITIES.jetstream!;
-  readonly deadLetters: JetStreamDeadLetters;
-  readonly #options: JetStreamBrokerOptions;
-  readonly #jetstream: JetStream;
-  readonly #streams: Streams;
-  readonly #subscriptions = new Set<Subscription>();
+function jetStreamDriver(
+  jetstream: JetStream,
+  options: JetStreamBrokerOptions,
+): QueueDriver & { readonly letters: JetStreamLetters } {
+  const { nats, system: { clock }, log = SILENT, retention, replicas = 1, lease } = options;
+  checkLease(lease);
+  const streams = new Streams(jetstream, { retention, replicas, log });
+  const notes = new Notes({ nats, jetstream, streams, log });
+  const letters = new JetStreamLetters({ nats, jetstream, streams, notes, clock });
   /** Ids for the server, which stores a message once if it is sent twice. */
-  readonly #id: string;
-  #published = 0;
-  #open = true;
+  const ids = nats.createInbox();
+  let published = 0;
+  let closed = false;
 
-  constructor(options: JetStreamBrokerOptions, jetstream: JetStream) {
-    const { nats, system: { clock }, retention = DISK_RETENTION, replicas = 1 } = options;
-    this.#options = options;
-    this.#jetstream = jetstream;
-    this.#streams = new Streams(jetstream.manager, { retention, replicas });
-    this.#id = nats.createInbox();
-    this.deadLetters = new JetStreamDeadLetters({ nats, jetstream, streams: this.#streams, clock });
-  }
-
-  async publish(
+  async function publish(
     topic: string,
-    message: Message,
-    { signal }: { readonly signal?: AbortSignal | undefined } = {},
-  ): Promise<Receipt> {
-    checkTopicName(topic);
-    checkSubject(topic);
-    signal?.throwIfAborted();
-    this.#mustBeOpen("publish");
-    const { nats, system: { clock } } = this.#options;
-    const payload = encodeStored(topic, { message, before: 0 });
-    checkSize(topic, payload.length, nats.connection);
-    const msgID = `${this.#id}.${++this.#published}`;
-    const deadline = clock.now() + PATIENCE;
-    for (;;) {
+    { data, id, signal }: {
+      readonly data: Uint8Array;
+      readonly id: string;
+      readonly signal?: AbortSignal | undefined;
+    },
+  ): Promise<void> {
+    checkSize(topic, data.length + ID_HEADER + id.length, nats.connection);
+    for (const deadline = clock.now() + PATIENCE;; await sleep(clock, PAUSE, { signal })) {
       try {
-        await this.#streams.of(topic);
-        await this.#jetstream.client.publish(topic, payload, { msgID, timeout: RESPONSE });
-        return { id: message.id, accepted: 1 };
+        await streams.of(topic);
+        return void await jetstream.client.publish(topic, data, { msgID: id, timeout: RESPONSE });
       } catch (error) {
         signal?.throwIfAborted();
-        this.#mustBeOpen("publish");
-        if (!mayPass(error) || clock.now() >= deadline) throw nats.error("store the event", error);
+        if (isCode(error, ...TOO_LARGE)) {
+          throw new RefusedMessage(`the stream of "${topic}" refuses the message: ${messageOf(error)}`, {
+            cause: error,
+          });
+        }
+        if (closed || isRefusal(error) || clock.now() >= deadline) throw nats.error("store the event", error);
         // Without its stream, a topic has no subscriber on the server.
-        this.#streams.forget(topic);
-        await sleep(clock, PAUSE, { signal });
+        streams.forget(topic);
       }
     }
   }
 
-  async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
-    checkTopicName(topic);
-    checkSubject(topic);
-    checkSequence(options.from, this.name);
-    this.#mustBeOpen("read");
-    const stream = await this.#streams.of(topic);
-    await this.#checkStored(stream, { topic, from: options.from });
-    for await (const stored of readStream(this.#jetstream, stream, { ...options, subject: topic })) {
-      const position = `${stored.seq}`;
-      const { message } = readStored(stored, `${stream}:${position}`);
-      yield { position, time: timeOf(stored), message };
-    }
-  }
-
   /** @throws {MuonError} `out_of_range`, if events after the requested position or time were already deleted. */
-  async #checkStored(
-    stream: string,
-    { topic, from }: { readonly topic: string; readonly from: ReadOptions["from"] },
-  ): Promise<void> {
+  async function checkStored(stream: string, topic: string, from: ReadFrom | undefined): Promise<void> {
     if (typeof from !== "object") return;
-    const { state, config } = await this.#jetstream.manager.streams.info(stream);
-    const kept = config.max_age > 0 ? config.max_age / 1_000_000 : Infinity;
+    const { state, config } = await jetstream.manager.streams.info(stream);
+    const kept = config.max_age > 0 ? config.max_age / NANOS : Infinity;
     const deleted = "after" in from
       ? Number(from.after) + 1 < state.first_seq
-      : state.first_seq > 1 && new Date(from.time).getTime() < this.#options.system.clock.wall() - kept;
+      : state.first_seq > 1 && new Date(from.time).getTime() < clock.wall() - kept;
     if (!deleted) return;
     throw new MuonError(
       "out_of_range",
@@ -179,58 +164,69 @@ class Stored implements JetStreamBroker {
     );
   }
 
-  async subscribe(
-    topic: string,
-    handle: (delivery: Delivery) => Promise<DeliveryResult> | DeliveryResult,
-    options: SubscribeOptions = {},
-  ): Promise<Subscription> {
-    checkSubscribe(this, { ...options, topic });
-    checkSubject(topic);
-    checkSequence(options.from, this.name);
-    this.#mustBeOpen("subscribe");
-    const { nats, system, log = SILENT, lease = LEASE, retry } = this.#options;
-    let subscription: Subscription;
-    try {
-      subscription = await JetStreamSubscription.join({
-        nats,
-        jetstream: this.#jetstream,
-        streams: this.#streams,
-        topic,
-        handle,
-        options,
-        system,
-        log,
-        lease,
-        retry: { ...STORED_RETRY, ...retry },
-        deadLetters: this.deadLetters,
-        ended: () => void this.#subscriptions.delete(subscription),
+  const failing = (doing: string) => (error: unknown): never => {
+    throw nats.error(doing, error);
+  };
+
+  return {
+    name: "jetstream",
+    can: BROKER_ABILITIES.jetstream!,
+    address: nats.servers,
+    checkTopic: checkSubject,
+    letters,
+    schedule: jetStreamSchedule({ nats, jetstream, streams, clock, publish }),
+
+    async publish(topic, message, { signal }) {
+      await publish(topic, {
+        data: encodeStored(topic, { message, before: 0 }),
+        id: `${ids}.${++published}`,
+        signal,
       });
-    } catch (error) {
-      throw nats.error(`subscribe to "${topic}"`, error);
-    }
-    this.#subscriptions.add(subscription);
-    if (!this.#open) await subscription[Symbol.asyncDispose]();
-    this.#mustBeOpen("subscribe");
-    return subscription;
-  }
+      return 1;
+    },
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#open = false;
-    await Promise.all([...this.#subscriptions].map((subscription) => subscription[Symbol.asyncDispose]()));
-    await this.#options.nats[Symbol.asyncDispose]();
-  }
+    join(topic, { queue, from }) {
+      checkSequence(from, "jetstream");
+      return JetStreamMember.join({
+        nats,
+        jetstream,
+        streams,
+        notes,
+        letters,
+        topic,
+        queue,
+        from,
+        lease,
+        clock,
+        log,
+      });
+    },
 
-  #mustBeOpen(doing: string): void {
-    if (this.#open) return;
-    throw new MuonError("failed_precondition", `The jetstream broker is closed: ${doing} cannot be done`, {
-      id: "muon.broker",
-    });
-  }
-}
+    async *read(topic, options) {
+      checkSequence(options.from, "jetstream");
+      streams.forget(topic);
+      const stream = await streams.of(topic);
+      await checkStored(stream, topic, options.from);
+      for await (const stored of readStream(jetstream, stream, { ...options, subject: topic })) {
+        const position = `${stored.seq}`;
+        yield {
+          position,
+          time: timeOf(stored),
+          message: readStored(stored, `${stream}:${position}`).message,
+        };
+      }
+    },
 
-/** Whether another attempt may succeed. What JetStream refuses, such as an event for a full stream, stays refused. */
-function mayPass(error: unknown): boolean {
-  return !(error instanceof MuonError) && (error as Partial<Error> | undefined)?.name !== "JetStreamApiError";
+    queues: () => queuesOf(jetstream).catch(failing("list the queues")),
+    deleteQueue: (topic, queue) =>
+      streams.of(topic).then((stream) => deleteConsumers(jetstream, placeOf(stream, { topic, queue })))
+        .catch(failing("delete the queue")),
+
+    async [Symbol.asyncDispose]() {
+      closed = true;
+      await nats[Symbol.asyncDispose]();
+    },
+  };
 }
 
 /** The plugin for `--broker jetstream`. The address is that of the NATS server. */
@@ -239,6 +235,7 @@ export default definePlugin({
   name: "jetstream",
   flags: {
     broker_retention: RETENTION_FLAG,
+    broker_lease: LEASE_FLAG,
     jetstream_replicas: {
       type: "number",
       default: 1,
@@ -247,10 +244,11 @@ export default definePlugin({
   },
   create: async ({ address, system, log, tls, options }) =>
     await createJetStreamBroker({
-      nats: await connectNats({ address, clock: system.clock, log, tls }),
+      nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
       system,
       log,
       retention: options.broker_retention,
+      lease: options.broker_lease,
       replicas: options.jetstream_replicas,
     }),
 });

@@ -4,13 +4,14 @@ import { system as machine } from "../../../mod.ts";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
 import { jetStreamHarness } from "../../../tests/support/jetstream_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
+import { startServer } from "../../../tools/servers/server.ts";
 import { sleep } from "../../system/clock.ts";
-import { SILENT } from "../../system/log.ts";
+import { lineLogger, SILENT } from "../../system/log.ts";
 import { text } from "../../util/bytes.ts";
 import { connectNats, type Nats } from "../../engine/nats.ts";
 import type { Delivery } from "../broker.ts";
 import { createJetStreamBroker, type JetStreamBroker } from "./jetstream.ts";
-import { type JetStream, nameOf, openJetStream } from "./streams.ts";
+import { type JetStream, nameOf, openJetStream, textOfName } from "./streams.ts";
 
 const system = await machine();
 const { skip, address } = await serverOrSkip("nats");
@@ -25,6 +26,7 @@ testBroker({
 test("topics and queues with different names have different names on the server", () => {
   const names = ["user.created", "user_created", "user=5Fcreated", "größe", "a b"].map(nameOf);
   assert.deepEqual(names, ["user_created", "user=5Fcreated", "user=3D5Fcreated", "gr=C3=B6=C3=9Fe", "a=20b"]);
+  assert.deepEqual(names.map(textOfName), ["user.created", "user_created", "user=5Fcreated", "größe", "a b"]);
 });
 
 describe("jetstream broker", () => {
@@ -86,6 +88,46 @@ describe("jetstream broker", () => {
       assert.deepEqual(names.toSorted(), ["ORDERS", "muon_dead_letters", "muon_redelivery"]);
     },
   );
+
+  run(
+    "warns when retention has deleted events of a queue, or is not the one that is set",
+    async ({ broker, jetstream }) => {
+      await jetstream.manager.streams.add({
+        name: "t",
+        subjects: ["t"],
+        max_age: 200_000_000,
+        duplicate_window: 100_000_000,
+      });
+      await (await broker.subscribe("t", () => {}, { queue: "q" })).drain();
+      for (const id of ["1", "2", "3"]) await broker.publish("t", messageOf(id));
+      while ((await jetstream.manager.streams.info("t")).state.messages > 0) await sleep(system.clock, 20);
+      const lines = [];
+      const log = lineLogger((line) => lines.push(line), { time: false });
+      const nats = await connectNats({ address, clock: system.clock, log: SILENT });
+      await using next = await createJetStreamBroker({ nats, system, log, retention: 60_000 });
+      await next.subscribe("t", () => {}, { queue: "q" });
+      assert.match(lines[0], /^warn .*applies to new topics only.* stream=t ms=200/);
+      assert.match(
+        lines[1],
+        /^warn +retention has deleted events that the queue had not handled.* queue=q events=3/,
+      );
+    },
+  );
+
+  test("keeps an event for later through a crash of the server", { skip }, async () => {
+    await using own = await startServer("nats");
+    const nats = await connectNats({ address: own.address, clock: system.clock, log: SILENT });
+    await using broker = await createJetStreamBroker({ nats, system });
+    const times = [];
+    await broker.subscribe("t", () => void times.push(Date.now()), { queue: "q" });
+    const at = Date.now() + 1_500;
+    await broker.publish("t", messageOf("1"), { at });
+    await sleep(system.clock, 300);
+    await own.kill();
+    await own.restart();
+    await until(() => times.length === 1);
+    assert.ok(times[0] >= at);
+  });
 
   run(
     "creates a queue again that was deleted on the server, without a gap",

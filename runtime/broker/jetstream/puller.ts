@@ -5,15 +5,13 @@
  */
 
 import type { Msg, Subscription } from "@nats-io/transport-node";
-import type { Clock, Timer } from "../../system/clock.ts";
+import { type Clock, sleep, type Timer } from "../../system/clock.ts";
 import { utf8 } from "../../util/bytes.ts";
 import type { Nats } from "../../engine/nats.ts";
 import { NANOS } from "./streams.ts";
 
-/** How long a request waits on the server, in ms. */
-const EXPIRES = 30_000;
-/** After this time without a response, a request is lost, in ms. */
-const LOST = EXPIRES + 5_000;
+/** A request is lost if the server has not ended it so long after its time, in ms. */
+const LOST = 3_000;
 
 /** Options of {@link Puller}. */
 export interface PullerOptions {
@@ -27,8 +25,10 @@ export interface PullerOptions {
   readonly consumer: string;
   /** Called with each message. */
   readonly receive: (message: Msg) => void;
-  /** Called when messages must be requested again. `problem`: the consumer may not exist any more. */
-  readonly again: (problem?: string) => void;
+  /** How long a request waits on the server, in ms. */
+  readonly expires: number;
+  /** Called when a request has ended. `doubt`: the consumer may not exist any more, or the server is away. */
+  readonly ended: (doubt: boolean) => void;
 }
 
 /**
@@ -40,10 +40,11 @@ export class Puller {
   readonly #inbox: string;
   readonly #subject: string;
   readonly #subscription: Subscription;
-  readonly #forget: () => void;
+  readonly #forget: readonly (() => void)[];
   /** Number of messages that were requested and have not arrived. */
   #requested = 0;
   #timer: Timer | undefined;
+  #stopped = false;
 
   constructor(options: PullerOptions) {
     const { nats, stream, consumer } = options;
@@ -52,11 +53,11 @@ export class Puller {
     this.#inbox = nats.createInbox();
     this.#subscription = nats.connection.subscribe(this.#inbox, {
       callback: (error, message) => {
-        if (error !== null) options.again(error.message);
+        if (error !== null) options.ended(true);
         else this.#receive(message);
       },
     });
-    this.#forget = nats.onReconnect(() => this.#lost());
+    this.#forget = [nats.onReconnect(() => this.#lost()), nats.onDisconnect(() => this.#lost())];
   }
 
   /**
@@ -64,23 +65,28 @@ export class Puller {
    * is cheaper.
    */
   request(count: number): void {
-    if (this.#requested > count / 2) return;
-    const { nats: { connection }, clock } = this.#options;
+    if (this.#requested > count / 2 || this.#stopped) return;
+    const { nats: { connection }, clock, expires } = this.#options;
     const batch = count - this.#requested;
     this.#requested = count;
-    connection.publish(this.#subject, utf8(JSON.stringify({ batch, expires: EXPIRES * NANOS })), {
+    connection.publish(this.#subject, utf8(JSON.stringify({ batch, expires: Math.round(expires) * NANOS })), {
       reply: this.#inbox,
     });
     this.#timer?.cancel();
-    this.#timer = clock.after(LOST, () => this.#lost());
+    this.#timer = clock.after(expires + LOST, () => this.#requested > 0 && this.#lost());
   }
 
   /** Ends the requests. Messages that the server has already sent still arrive. */
   async stop(): Promise<void> {
-    this.#forget();
+    this.#stopped = true;
+    for (const forget of this.#forget) forget();
     this.#timer?.cancel();
-    if (this.#options.nats.connected) await this.#subscription.drain().catch(() => {});
-    else this.#subscription.unsubscribe();
+    const { nats, clock } = this.#options;
+    if (!nats.connected) return this.#subscription.unsubscribe();
+    await Promise.race([
+      this.#subscription.drain().catch(() => {}),
+      sleep(clock, LOST, { background: true }),
+    ]);
   }
 
   #receive(message: Msg): void {
@@ -93,12 +99,11 @@ export class Puller {
     const left = Number(status.get("Nats-Pending-Messages"));
     this.#requested = left > 0 ? Math.max(0, this.#requested - left) : 0;
     // 408: the request has expired. 409 has many reasons, and most of them pass.
-    const gone = status.code === 503 || /deleted/i.test(status.description);
-    this.#options.again(gone ? status.description || "the consumer does not respond" : undefined);
+    this.#options.ended(status.code === 503 || /deleted/i.test(status.description));
   }
 
   #lost(): void {
     this.#requested = 0;
-    this.#options.again();
+    this.#options.ended(true);
   }
 }

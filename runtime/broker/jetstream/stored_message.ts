@@ -12,6 +12,9 @@ import { readMessage } from "../nats/message.ts";
 /** Header with the event's key. */
 const KEY = "Muon-Key";
 
+/** Room for the headers of NATS, which count toward the size of a message, in bytes. */
+export const HEADERS = 512;
+
 /** A stored event. */
 export interface StoredContent {
   /** The message. */

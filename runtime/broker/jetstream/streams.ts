@@ -6,26 +6,57 @@
 
 import type { JetStreamClient, JetStreamManager, StreamConfig } from "@nats-io/jetstream";
 import { isError, messageOf } from "../../model/errors.ts";
+import type { Logger } from "../../system/log.ts";
 import { loadPackage, rethrow } from "../../system/packages.ts";
 import { StartError } from "../../system/start_error.ts";
-import { utf8 } from "../../util/bytes.ts";
+import { text, utf8 } from "../../util/bytes.ts";
 import { type Nats } from "../../engine/nats.ts";
 import { checkFormat, markerIn } from "../../model/stored_format.ts";
+import { DISK_RETENTION } from "../retention.ts";
 
 /** Nanoseconds in a millisecond: JetStream counts in nanoseconds. */
 export const NANOS = 1_000_000;
 
-const DAY = 86_400_000;
+/** How long dead letters and what belongs to them are kept, in ns: 30 days. */
+const MONTH = 30 * 86_400_000 * NANOS;
+
+/** One of muon's own streams. */
+export type OwnStream = Partial<StreamConfig> & { readonly name: string; readonly subjects: [string] };
 
 /** Stores the dead letters of all queues, each with its own subject. */
-export const DEAD_LETTERS = { name: "muon_dead_letters", subjects: ["muon.dead.*.*"] } as const;
+export const DEAD_LETTERS: OwnStream = {
+  name: "muon_dead_letters",
+  subjects: ["muon.dead.*.*"],
+  max_age: MONTH,
+};
 /** Stores dead letters that are to be delivered again, until their queue has handled them. */
-export const REDELIVERY = { name: "muon_redelivery", subjects: ["muon.redelivery.*.*"] } as const;
+export const REDELIVERY: OwnStream = {
+  name: "muon_redelivery",
+  subjects: ["muon.redelivery.*.*"],
+  max_age: MONTH,
+  retention: "workqueue",
+};
+/** Stores the attempts of events that were delivered more than once, and the parts of letters that are too large. */
+export const NOTES: OwnStream = {
+  name: "muon_notes",
+  subjects: ["muon.notes.>"],
+  max_age: MONTH,
+  max_msgs_per_subject: 1,
+};
+/** Stores events until they are due. */
+export const LATER: OwnStream = {
+  name: "muon_later",
+  subjects: ["muon.later.*.*"],
+  retention: "workqueue",
+  max_msgs_per_subject: 1,
+};
 
 /** How new streams store events. */
 export interface Storage {
-  /** How long events are kept, in ms. */
-  readonly retention: number;
+  /** How long events are kept, in ms. `undefined`: 7 days. */
+  readonly retention: number | undefined;
+  /** Logs if a stream has another retention. */
+  readonly log: Logger;
   /** Number of servers that store each event. */
   readonly replicas: number;
 }
@@ -96,13 +127,36 @@ export function nameOf(text: string): string {
   );
 }
 
+/** Returns the text of which {@link nameOf} made a name. */
+export function textOfName(name: string): string {
+  return name.replaceAll("_", ".").replace(
+    /(?:=[0-9A-F]{2})+/g,
+    (bytes) => text(Uint8Array.from(bytes.slice(1).split("="), (byte) => parseInt(byte, 16))),
+  );
+}
+
+/** A message for one of muon's own streams. */
+export interface OwnMessage {
+  /** Its subject. */
+  readonly subject: string;
+  /** Its bytes. */
+  readonly data: Uint8Array;
+  /** The server stores one message for each id. @default {it stores each} */
+  readonly id?: string;
+  /** Store it only if the subject's last message has this position. @default {always} */
+  readonly after?: number;
+}
+
 /** Finds the stream of each topic, and creates those that are missing. */
 export class Streams {
   readonly #manager: JetStreamManager;
+  readonly #client: JetStreamClient;
   readonly #storage: Storage;
+  readonly #compared = new Set<string>();
   readonly #names = new Map<string, Promise<string>>();
 
-  constructor(manager: JetStreamManager, storage: Storage) {
+  constructor({ manager, client }: JetStream, storage: Storage) {
+    this.#client = client;
     this.#manager = manager;
     this.#storage = storage;
   }
@@ -114,25 +168,51 @@ export class Streams {
   of(topic: string): Promise<string> {
     return this.#once(topic, async () => {
       const [existing] = await this.#manager.streams.names(topic).next();
-      return existing ??
-        await this.#add({ name: nameOf(topic), subjects: [topic], max_age: this.#storage.retention * NANOS });
+      const { retention = DISK_RETENTION } = this.#storage;
+      const max_age = Number.isFinite(retention) ? retention * NANOS : 0;
+      if (existing === undefined) return await this.#add({ name: nameOf(topic), subjects: [topic], max_age });
+      if (this.#storage.retention !== undefined) await this.#compare(existing, max_age);
+      return existing;
     });
   }
 
   /** Returns the name of one of muon's own streams. */
-  own({ name, subjects }: typeof DEAD_LETTERS | typeof REDELIVERY): Promise<string> {
-    return this.#once(name, () =>
-      this.#add({
-        name,
-        subjects: [...subjects],
-        max_age: 30 * DAY * NANOS,
-        ...(name === REDELIVERY.name ? { retention: "workqueue" } : {}),
-      }));
+  own(stream: OwnStream): Promise<string> {
+    return this.#once(stream.name, () => this.#add(stream));
   }
 
-  /** Looks the stream up again next time, as it may have been deleted. */
-  forget(topic: string): void {
-    this.#names.delete(topic);
+  /** Stores a message in one of muon's own streams, which it creates if that is missing. Returns its position. */
+  async send(stream: OwnStream, { subject, data, id, after }: OwnMessage): Promise<number> {
+    for (let first = true;; first = false) {
+      await this.own(stream);
+      try {
+        const { seq } = await this.#client.publish(subject, data, {
+          ...(id === undefined ? {} : { msgID: id }),
+          ...(after === undefined ? {} : { expect: { lastSubjectSequence: after } }),
+        });
+        return seq;
+      } catch (error) {
+        if (isRefusal(error)) throw error;
+        this.forget(stream.name);
+        if (!first) throw error;
+      }
+    }
+  }
+
+  /** Looks streams up again next time, as they may have been deleted. `keys`: topics, or names of muon's own streams. */
+  forget(...keys: readonly string[]): void {
+    for (const key of keys) this.#names.delete(key);
+  }
+
+  async #compare(stream: string, wanted: number): Promise<void> {
+    if (this.#compared.has(stream)) return;
+    this.#compared.add(stream);
+    const info = await this.#manager.streams.info(stream).catch((): undefined => undefined);
+    if (info === undefined || info.config.max_age === wanted) return;
+    this.#storage.log.warn(
+      `--broker_retention applies to new topics only: change this one with "nats stream edit ${stream} --max-age"`,
+      { stream, ms: info.config.max_age / NANOS },
+    );
   }
 
   #once(key: string, find: () => Promise<string>): Promise<string> {
@@ -156,8 +236,22 @@ export class Streams {
 }
 
 const IN_USE = 10058;
-/** The stream, consumer or message does not exist. */
-export const NOT_FOUND: readonly number[] = [10059, 10014, 10037];
+/** JetStream has no leader at the moment. */
+const NO_LEADER = 10008;
+
+/** Whether an error says that the stream, consumer or message does not exist. */
+export function isMissing(error: unknown): boolean {
+  // A deleted message is an error of its own on some servers.
+  return isCode(error, 10059, 10014, 10037, 10043, 10057);
+}
+
+/** Whether JetStream has refused a request, such as an event for a full stream. Another attempt would fail, too. */
+export function isRefusal(error: unknown): boolean {
+  if (!isError(error)) return false;
+  return error.name === "JetStreamApiError"
+    ? !isCode(error, NO_LEADER)
+    : /permissions violation/i.test(error.message);
+}
 
 /** Whether an error is JetStream's with one of these codes. */
 export function isCode(error: unknown, ...codes: readonly number[]): boolean {

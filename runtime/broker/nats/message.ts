@@ -5,7 +5,7 @@
  */
 
 import type { Msg, MsgHdrs, NatsConnection } from "@nats-io/transport-node";
-import { MuonError } from "../../model/errors.ts";
+import { RefusedMessage } from "../broker.ts";
 import { decodeMessage, type Delivered } from "../envelope.ts";
 import { NEW } from "../inbox.ts";
 
@@ -24,15 +24,13 @@ export function checkSubject(topic: string): void {
   );
 }
 
-/** @throws {MuonError} `resource_exhausted`, if the server does not accept a message of that size. */
+/** @throws {RefusedMessage} If the server does not accept a message of that size. */
 export function checkSize(topic: string, bytes: number, { info }: NatsConnection): void {
   const limit = info?.max_payload ?? Infinity;
   if (bytes <= limit) return;
-  throw new MuonError(
-    "resource_exhausted",
+  throw new RefusedMessage(
     `the message for "${topic}" has ${bytes} bytes, and the NATS server accepts at most ${limit}: send less, or raise ` +
       "max_payload in its configuration",
-    { id: "muon.broker", notProcessed: true },
   );
 }
 

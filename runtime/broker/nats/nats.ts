@@ -4,28 +4,19 @@
  * @module
  */
 
-import type { Msg, NatsConnection } from "@nats-io/transport-node";
-import { checkTopicName } from "../../model/definition.ts";
-import { isError, MuonError } from "../../model/errors.ts";
+import type { Msg } from "@nats-io/transport-node";
+import { connectNats, type Nats } from "../../engine/nats.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { sleep } from "../../system/clock.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
-import { connectNats, type Nats } from "../../engine/nats.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
-import type {
-  Broker,
-  Delivery,
-  DeliveryResult,
-  Message,
-  Receipt,
-  SubscribeOptions,
-  Subscription,
-} from "../broker.ts";
-import { MemoryDeadLetters } from "../dead_letters.ts";
-import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf } from "../delivery_policy.ts";
+import type { Broker } from "../broker.ts";
+import { createBroker } from "../create_broker.ts";
+import type { MemoryDeadLetters } from "../dead_letters.ts";
+import type { DeliveryPolicy } from "../delivery_policy.ts";
+import type { ListenDriver } from "../driver.ts";
 import { encodeMessage } from "../envelope.ts";
-import { Inbox } from "../inbox.ts";
 import { checkSize, checkSubject, readMessage } from "./message.ts";
 
 /** How long a subscription that ends waits for a server that does not respond, in ms. */
@@ -62,139 +53,69 @@ export interface NatsBroker extends Broker {
  * ```
  */
 export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
-  return new CoreNats(options);
+  return createBroker(natsDriver(options), options) as NatsBroker;
 }
 
-class CoreNats implements NatsBroker {
-  readonly name = "nats";
-  readonly can = BROKER_ABILITIES.nats!;
-  readonly deadLetters: MemoryDeadLetters;
-  readonly #options: NatsBrokerOptions;
-  readonly #policy: DeliveryPolicy;
-  readonly #log: Logger;
-  readonly #subscriptions = new Set<Subscription>();
-  #flushing: Promise<void> | undefined;
-  #open = true;
-
-  constructor(options: NatsBrokerOptions) {
-    this.#options = options;
-    this.#policy = deliveryPolicyOf(options.policy);
-    this.#log = options.log ?? SILENT;
-    this.deadLetters = new MemoryDeadLetters({ clock: options.system.clock, log: this.#log });
-  }
-
-  get #connection(): NatsConnection {
-    return this.#options.nats.connection;
-  }
-
-  async publish(
-    topic: string,
-    message: Message,
-    { signal }: { readonly signal?: AbortSignal | undefined } = {},
-  ): Promise<Receipt> {
-    checkTopicName(topic);
-    checkSubject(topic);
-    signal?.throwIfAborted();
-    this.#mustBeOpen("publish");
-    const payload = encodeMessage(topic, message);
-    checkSize(topic, payload.length, this.#connection);
-    try {
-      this.#connection.publish(topic, payload);
-      await this.#flush();
-    } catch (error) {
-      throw this.#options.nats.error("take the event", error);
-    }
-    return { id: message.id, accepted: 1 };
-  }
-
+function natsDriver({ nats, system: { clock, platform }, log = SILENT }: NatsBrokerOptions): ListenDriver {
+  const { connection } = nats;
+  let flushing: Promise<void> | undefined;
   /** Waits until the server has what was published. All publications of a turn of the event loop share one request. */
-  #flush(): Promise<void> {
-    return this.#flushing ??= new Promise<void>((resolve) => this.#options.system.platform.endOfTurn(resolve))
-      .then(() => {
-        this.#flushing = undefined;
-        return this.#connection.flush();
-      });
-  }
-
-  async subscribe(
-    topic: string,
-    handle: (delivery: Delivery) => Promise<DeliveryResult> | DeliveryResult,
-    options: SubscribeOptions = {},
-  ): Promise<Subscription> {
-    checkSubscribe(this, { ...options, topic });
-    checkSubject(topic);
-    this.#mustBeOpen("subscribe");
-    const { system, nats } = this.#options;
-    // For a pattern, the topic is different for each message.
-    const topics = new WeakMap<Message, string>();
-    const inbox = new Inbox({
-      id: nats.createInbox(),
-      topic,
-      handle: (delivery) => handle({ ...delivery, topic: topics.get(delivery.message)! }),
-      subscribe: options,
-      policy: this.#policy,
-      system,
-      dead: this.deadLetters,
-      log: this.#log,
+  const flush = (): Promise<void> =>
+    flushing ??= new Promise<void>((resolve) => platform.endOfTurn(resolve)).then(() => {
+      flushing = undefined;
+      return connection.flush();
     });
-    let refusal: Error | undefined;
-    const receive = (error: Error | null, { subject, data, headers }: Msg): void => {
-      if (error !== null) return void (refusal = error);
+  return {
+    name: "nats",
+    can: BROKER_ABILITIES.nats!,
+    address: nats.servers,
+    checkTopic: checkSubject,
+
+    async publish(topic, message) {
+      const payload = encodeMessage(topic, message);
+      checkSize(topic, payload.length, connection);
       try {
-        const { message } = readMessage({ subject, data, headers });
-        topics.set(message, subject);
-        if (!inbox.offer(message)) inbox.missed();
+        connection.publish(topic, payload);
+        await flush();
       } catch (error) {
-        this.#log.error("event dropped: it cannot be read", { topic: subject, error });
+        throw nats.error("take the event", error);
       }
-    };
-    const subscribed = this.#connection.subscribe(topic, {
-      callback: receive,
-      ...(options.queue === undefined ? {} : { queue: options.queue }),
-    });
-    // Resolves when the server sends nothing more, and what it sent before is in the inbox.
-    const stop = async () => {
-      if (!nats.connected || subscribed.isClosed()) return subscribed.unsubscribe();
-      const late = sleep(system.clock, STOP, { background: true });
-      await Promise.race([subscribed.drain().catch(() => {}), late]);
-    };
-    const subscription: Subscription = {
-      closed: inbox.closed,
-      drain: async (signal) => {
-        await stop();
-        await inbox.drain(signal);
-        this.#subscriptions.delete(subscription);
-      },
-      [Symbol.asyncDispose]: async () => {
-        await stop();
-        await inbox.close();
-        this.#subscriptions.delete(subscription);
-      },
-    };
-    this.#subscriptions.add(subscription);
-    try {
-      await this.#connection.flush();
-    } catch (error) {
-      refusal ??= isError(error) ? error : new Error(String(error));
-    }
-    if (refusal === undefined && this.#open) return subscription;
-    await subscription[Symbol.asyncDispose]();
-    this.#mustBeOpen("subscribe");
-    throw nats.error(`subscribe to "${topic}"`, refusal);
-  }
+      return 1;
+    },
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#open = false;
-    await Promise.all([...this.#subscriptions].map((subscription) => subscription[Symbol.asyncDispose]()));
-    await this.#options.nats[Symbol.asyncDispose]();
-  }
+    async listen(topic, { queue, deliver }) {
+      let refusal: unknown;
+      const callback = (error: Error | null, received: Msg): void => {
+        if (error !== null) return void (refusal = error);
+        try {
+          deliver(received.subject, readMessage(received).message);
+        } catch (error) {
+          log.error("event dropped: it cannot be read", { topic: received.subject, error });
+        }
+      };
+      const subscribed = connection.subscribe(topic, { callback, ...(queue === undefined ? {} : { queue }) });
+      await connection.flush().catch((error) => refusal ??= error);
+      const problem = (): Error | undefined => {
+        const cause = nats.connected ? refusal : "the connection is lost";
+        return cause === undefined ? undefined : nats.error(`subscribe to "${topic}"`, cause);
+      };
+      if (refusal !== undefined) {
+        subscribed.unsubscribe();
+        throw problem();
+      }
+      return {
+        get problem(): Error | undefined {
+          return problem();
+        },
+        async leave() {
+          if (!nats.connected || subscribed.isClosed()) return subscribed.unsubscribe();
+          await Promise.race([subscribed.drain().catch(() => {}), sleep(clock, STOP, { background: true })]);
+        },
+      };
+    },
 
-  #mustBeOpen(doing: string): void {
-    if (this.#open) return;
-    throw new MuonError("failed_precondition", `The nats broker is closed: ${doing} cannot be done`, {
-      id: "muon.broker",
-    });
-  }
+    [Symbol.asyncDispose]: () => nats[Symbol.asyncDispose](),
+  };
 }
 
 /** The plugin for `--broker nats`. The address is that of the NATS server. */
@@ -202,5 +123,9 @@ export default definePlugin({
   kind: "broker",
   name: "nats",
   create: async ({ address, system, log, tls }) =>
-    createNatsBroker({ nats: await connectNats({ address, clock: system.clock, log, tls }), system, log }),
+    createNatsBroker({
+      nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
+      system,
+      log,
+    }),
 });

@@ -7,11 +7,18 @@
 import type { RedisScript } from "../../engine/redis.ts";
 
 /** Keys of a queue, in the order that the scripts expect. */
-const QUEUE_KEYS = 5;
+const QUEUE_KEYS = 6;
 
-/** What the scripts share. In the keys of a queue, the member `""` holds events that wait for their next delivery. */
-const SHARED = `
-local EVENTS, MEMBERS, DUE, BUSY, BLOCKED = unpack(KEYS)
+/**
+ * Lets a script run although the memory is full, as every step that leads to free memory must. Redis refuses a command
+ * that needs memory only if the script has not written yet, and this write needs none and changes nothing.
+ */
+export const EVEN_IF_FULL = `
+redis.pcall('PERSIST', KEYS[1])`;
+
+/** What the scripts share. In the keys of a queue, the member `waiting` holds events that wait for their next delivery. */
+const SHARED = `${EVEN_IF_FULL}
+local EVENTS, MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED = unpack(KEYS)
 local call = redis.call
 
 local function now()
@@ -49,6 +56,7 @@ end
 -- Acknowledges an event, and makes the next one with the same key due.
 local function finish(group, id, key)
   call('XACK', EVENTS, group, id)
+  call('SREM', INTERRUPTED, id)
   if not key then return 0 end
   local prefix = blockedPrefix(key)
   local found = call('ZRANGEBYLEX', BLOCKED, '[' .. prefix, '(' .. prefix .. '~', 'LIMIT', 0, 1)[1]
@@ -92,6 +100,7 @@ local function free(group, member, at)
   for _, one in ipairs(call('XPENDING', EVENTS, group, '-', '+', 1000, member)) do
     keep(group, one[1], one[4])
     call('ZADD', DUE, at, one[1])
+    call('SADD', INTERRUPTED, one[1])
   end
 end
 `;
@@ -109,9 +118,9 @@ local topic, group, member, start, ttl, named = unpack(ARGV)
 local made = redis.pcall('XGROUP', 'CREATE', EVENTS, group, start, 'MKSTREAM')
 if type(made) == 'table' and made.err and not string.find(made.err, 'BUSYGROUP') then return made end
 local at = now()
-if named == '1' then call('HSET', KEYS[6], group, at) else call('ZADD', KEYS[6], at + ttl, group) end
+if named == '1' then call('HSET', KEYS[7], group, at) else call('ZADD', KEYS[7], at + ttl, group) end
 call('ZADD', MEMBERS, at + ttl, member)
-call('SADD', KEYS[7], topic)
+call('SADD', KEYS[8], topic)
 return at`,
   },
 
@@ -119,7 +128,8 @@ return at`,
    * Reserves events. KEYS: those of the queue, queues or alone, dead. ARGV: group, member, how many, how many at most if
    * there are other members, ms until others take over, ms until an idle member expires, the last position to deliver or
    * "", "1" for a queue with a name. Returns: number of other members, ms until the next event is due or -1, number of
-   * dead letters, then position, attempt and fields of each event.
+   * dead letters, 1 if it has stopped at the limit of one step, then position, attempt and fields of each event. The
+   * attempt is negative if the last delivery was interrupted, and this one is not counted yet.
    */
   muonTake: {
     numberOfKeys: QUEUE_KEYS + 2,
@@ -139,7 +149,7 @@ local others = call('ZCARD', MEMBERS) - 1
 count = tonumber(count)
 if others > 0 then count = math.min(count, tonumber(share)) end
 
-local taken = { others, -1, call('XLEN', KEYS[7]) }
+local taken = { others, -1, call('XLEN', KEYS[8]), 0 }
 local function take(id, attempt, fields)
   taken[#taken + 1] = id
   taken[#taken + 1] = attempt
@@ -149,8 +159,10 @@ end
 for _, id in ipairs(call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, count)) do
   call('ZREM', DUE, id)
   local deliveries = held(group, id, 'waiting')
-  local found = deliveries and call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', deliveries + 1)[1]
-  if found then take(id, deliveries + 1, found[2]) else forget(group, id) end
+  local open = call('SISMEMBER', INTERRUPTED, id)
+  local found = deliveries and call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', deliveries + 1 - open)[1]
+  if found then take(id, (1 - 2 * open) * (deliveries + 1), found[2]) else forget(group, id) end
+  taken[4] = 1
 end
 local scanned = 0
 while count > 0 and scanned < 1024 do
@@ -171,10 +183,17 @@ while count > 0 and scanned < 1024 do
     end
   end
 end
-local due = call('ZRANGE', DUE, 0, 0, 'WITHSCORES')
-if due[1] then taken[2] = math.max(0, due[2] - at) end
-call('ZADD', MEMBERS, at + (#taken > 3 and lease or ttl), member)
-seen(KEYS[6], group, at, ttl, named)
+if scanned >= 1024 then taken[4] = 1 end
+local holds = #taken > 4 or call('XPENDING', EVENTS, group, '-', '+', 1, member)[1]
+call('ZADD', MEMBERS, at + (holds and lease or ttl), member)
+if #taken == 4 then
+  -- The next retry, or the time at which a member that has died loses its events.
+  local due = tonumber(call('ZRANGE', DUE, 0, 0, 'WITHSCORES')[2])
+  local first = call('ZRANGE', MEMBERS, 0, 1, 'WITHSCORES')
+  local other = tonumber(first[first[1] == member and 4 or 2])
+  if due or other then taken[2] = math.max(0, math.min(due or other, other or due) - at) end
+end
+seen(KEYS[7], group, at, ttl, named)
 return taken`,
   },
 
@@ -189,7 +208,7 @@ local known = {}
 for i = 3, #ARGV do known[ARGV[i]] = true end
 for _, one in ipairs(call('XPENDING', EVENTS, ARGV[1], '-', '+', 2000, ARGV[2])) do
   if not known[one[1]] then
-    keep(ARGV[1], one[1], one[4] - 1)
+    keep(ARGV[1], one[1], one[4] - 1 + call('SISMEMBER', INTERRUPTED, one[1]))
     call('ZADD', DUE, now(), one[1])
   end
 end
@@ -205,19 +224,30 @@ return 1`,
     lua: `${SHARED}
 local group, member, lease, ttl, named = unpack(ARGV)
 local at = now()
-seen(KEYS[6], group, at, ttl, named)
-return call('ZADD', MEMBERS, 'XX', at + lease, member)`,
+seen(KEYS[7], group, at, ttl, named)
+return call('ZADD', MEMBERS, at + lease, member)`,
+  },
+
+  /** Counts the delivery of an event that was interrupted. KEYS: those of the queue. ARGV: group, member, position, attempt. */
+  muonBegin: {
+    numberOfKeys: QUEUE_KEYS,
+    lua: `${SHARED}
+local group, member, id, attempt = unpack(ARGV)
+if not held(group, id, member) then return 0 end
+call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', attempt, 'JUSTID')
+return call('SREM', INTERRUPTED, id)`,
   },
 
   /**
-   * Reports that an event with a key was handled. KEYS: those of the queue. ARGV: group, member, position, key. Returns 1
-   * if another event is due now.
+   * Reports that an event with a key was handled, whichever member has it now. KEYS: those of the queue. ARGV: group,
+   * position, key. Returns 1 if another event is due now.
    */
   muonDone: {
     numberOfKeys: QUEUE_KEYS,
     lua: `${SHARED}
-local group, member, id, key = unpack(ARGV)
-if not held(group, id, member) then return 0 end
+local group, id, key = unpack(ARGV)
+if call('HGET', BUSY, key) ~= id then return 0 end
+call('ZREM', DUE, id)
 return finish(group, id, key)`,
   },
 
@@ -257,11 +287,11 @@ if held(group, id, member) then
         letter[#letter + 1] = event[2][i + 1]
       end
     end
-    call('XADD', KEYS[6], '*', unpack(letter))
+    call('XADD', KEYS[7], '*', unpack(letter))
   end
   if finish(group, id, key) == 1 then call('PUBLISH', EVENTS, '') end
 end
-return call('XLEN', KEYS[6])`,
+return call('XLEN', KEYS[7])`,
   },
 
   /**
@@ -285,48 +315,68 @@ for _, event in ipairs(read and read[1][2] or {}) do
   if isFor(group, event[1], event[2], last) then left = left + 1 end
 end
 call('XGROUP', 'DESTROY', EVENTS, group)
-call('DEL', MEMBERS, DUE, BUSY, BLOCKED)
-call('ZREM', KEYS[6], group)
+call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED)
+call('ZREM', KEYS[7], group)
 return left`,
+  },
+
+  /**
+   * KEYS: those of the queue. ARGV: group. Returns the number of its members, of events that it has begun, of others or -1,
+   * the position of the last that it has begun, and of the oldest that waits or "". Nothing if there is no such group.
+   */
+  muonState: {
+    numberOfKeys: QUEUE_KEYS,
+    lua: `${SHARED}
+if call('EXISTS', EVENTS) == 0 then return false end
+for _, group in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
+  if field(group, 'name') == ARGV[1] then
+    local pending, delivered = field(group, 'pending'), field(group, 'last-delivered-id')
+    local after = call('XRANGE', EVENTS, '(' .. delivered, '+', 'COUNT', 1)[1]
+    local oldest = pending > 0 and call('XPENDING', EVENTS, ARGV[1])[2] or after and after[1] or ''
+    local lag = after and (field(group, 'lag') or -1) or 0
+    return { call('ZCOUNT', MEMBERS, now(), '+inf'), pending, lag, delivered, oldest }
+  end
+end
+return false`,
   },
 
   /** Deletes a queue that nobody uses any more. KEYS: those of the queue, queues, alone. ARGV: group. */
   muonDrop: {
     numberOfKeys: QUEUE_KEYS + 2,
     lua: `${SHARED}
-call('XGROUP', 'DESTROY', EVENTS, ARGV[1])
-call('DEL', MEMBERS, DUE, BUSY, BLOCKED)
-call('HDEL', KEYS[6], ARGV[1])
-return call('ZREM', KEYS[7], ARGV[1])`,
+if call('EXISTS', EVENTS) == 1 then call('XGROUP', 'DESTROY', EVENTS, ARGV[1]) end
+call('UNLINK', MEMBERS, DUE, BUSY, BLOCKED, INTERRUPTED)
+call('HDEL', KEYS[7], ARGV[1])
+return call('ZREM', KEYS[8], ARGV[1])`,
   },
 
   /**
    * Deletes old events that all queues have handled. KEYS: events, queues, alone, deleted. ARGV: topic, ms to keep events,
-   * ms to keep queues without members, the same for subscriptions without a queue. Returns the queues with a name, and the
-   * others, that nobody has used for that long.
+   * ms to keep queues without members, the same for subscriptions without a queue, "1" to delete handled events of any
+   * age. Returns the queues with a name, and the others, that nobody has used for that long, and how many events it deleted.
    */
   muonSweep: {
     numberOfKeys: 4,
     lua: `${SHARED}
-local topic, retention, queueTtl, aloneTtl = unpack(ARGV)
+local topic, retention, queueTtl, aloneTtl, early = unpack(ARGV)
 local QUEUES, ALONE, DELETED = KEYS[2], KEYS[3], KEYS[4]
 local at = now()
-local unused = { {}, call('ZRANGEBYSCORE', ALONE, '-inf', at - aloneTtl) }
+local unused = { {}, call('ZRANGEBYSCORE', ALONE, '-inf', at - aloneTtl), 0 }
 local queues = call('HGETALL', QUEUES)
 for i = 1, #queues, 2 do
   if tonumber(queues[i + 1]) < at - queueTtl then table.insert(unused[1], queues[i]) end
 end
 if call('EXISTS', EVENTS) == 0 then return unused end
-local first = string.format('%.0f-0', math.max(0, at - retention))
+local first = string.format('%.0f-0', early == '1' and #queues > 0 and at or math.max(0, at - retention))
 for _, group in ipairs(call('XINFO', 'GROUPS', EVENTS)) do
   local oldest = field(group, 'last-delivered-id')
   if field(group, 'pending') > 0 then oldest = call('XPENDING', EVENTS, field(group, 'name'))[2] end
   if isAfter(first, oldest) then first = oldest end
 end
-local gone = call('XREVRANGE', EVENTS, '(' .. first, '-', 'COUNT', 1)[1]
+local gone = first ~= '0-0' and call('XREVRANGE', EVENTS, '(' .. first, '-', 'COUNT', 1)[1]
 if gone then
   call('HSET', DELETED, topic, gone[1])
-  call('XTRIM', EVENTS, 'MINID', first)
+  unused[3] = call('XTRIM', EVENTS, 'MINID', first)
 end
 return unused`,
   },

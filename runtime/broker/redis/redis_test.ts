@@ -98,6 +98,63 @@ describe("redis broker", { skip }, () => {
     await slow[Symbol.asyncDispose]();
   });
 
+  test("a process deletes the events of another's topic by that topic's retention", async () => {
+    await flush(url);
+    await using ledger = await open(url, { retention: 365 * 86_400_000 });
+    await using script = await open(url);
+    await using blog = await open(url, { retention: 100 });
+    await ledger.publish("ledger", messageOf("1"));
+    await script.publish("usual", messageOf("1"));
+    for (const topic of ["ledger", "usual"]) await (await blog.subscribe(topic, () => {})).drain();
+    await blog.publish("blog", messageOf("1"));
+    const count = async (topic) => (await Array.fromAsync(script.read(topic, {}))).length;
+    await until(async () => await count("blog") === 0);
+    assert.deepEqual([await count("ledger"), await count("usual")], [1, 1]);
+  });
+
+  test("a server that a backlog has filled is worked off, and takes events again", async () => {
+    await using own = await startServer("redis", { args: ["--maxmemory", "4mb"] });
+    const lines = [];
+    await using publisher = await open(own.url, { log: logger(lines) });
+    await (await publisher.subscribe("t", () => {}, { queue: "q" })).drain();
+    let sent = 0;
+    const publish = () =>
+      publisher.publish("t", { ...messageOf(`${sent}`, "x".repeat(20_000)), key: `${sent % 3}` })
+        .then(() => ++sent > 0, (error) => (assert.equal(error.status, "resource_exhausted"), false));
+    while (await publish());
+    const admin = new Redis(own.url);
+    await admin.config("SET", "maxmemory", "3mb");
+    admin.disconnect();
+    await using subscriber = await open(own.url);
+    let handled = 0;
+    await subscriber.subscribe("t", ({ message: { id }, attempt }) => {
+      if (id === "1" && attempt === 1) return { retry: 1 };
+      if (id === "2") return { deadLetter: "no" };
+      handled++;
+    }, { queue: "q" });
+    await until(() => handled === sent - 1 && subscriber.deadLetters.size === 1);
+    await until(publish);
+    assert.match(
+      lines.join("\n"),
+      /^warn {2}Redis is full, so events that all queues have handled are deleted/m,
+    );
+  });
+
+  test("an entry that another program has added to the stream holds up no other", async () => {
+    await flush(url);
+    const admin = new Redis(url);
+    await admin.xadd("muon:events:t", "*", "header", "{");
+    admin.disconnect();
+    await using broker = await open(url);
+    await broker.publish("t", messageOf("1"));
+    const got = [];
+    await broker.subscribe("t", ({ message }) => void got.push(message.header["Content-Type"]), {
+      from: "first",
+    });
+    await until(() => got.length === 2);
+    assert.deepEqual(got, ["application/x-unreadable-header", "application/json"]);
+  });
+
   test("a server that was emptied is reported, and its queues are created again", async () => {
     await flush(url);
     const lines: string[] = [];

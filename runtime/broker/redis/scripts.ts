@@ -13,6 +13,11 @@
  * | `muon:due:TOPIC:QUEUE` | sorted set | events to deliver again, by the time when they are due |
  * | `muon:busy:TOPIC:QUEUE` | hash | keys of which an event is not handled yet → its position |
  * | `muon:blocked:TOPIC:QUEUE` | sorted set | events that wait for an earlier one with the same key |
+ * | `muon:interrupted:TOPIC:QUEUE` | set | events whose last delivery ended without a result |
+ * | `muon:later` | sorted set | topics with events for later, by the time when the first is due |
+ * | `muon:later-times:TOPIC` | sorted set | a number and the id of each of these events, by the time when it is due |
+ * | `muon:later-events:TOPIC` | hash | `=ID` → the event; `count` → the last number |
+ * | `muon:retention` | hash | topic → how long its events are kept, 0 for the default; others are not deleted |
  * | `muon:dead` | stream | dead letters, with a copy of the event |
  * | `muon:topics` | set | all topics |
  * | `muon:deleted` | hash | topic → position of the last event that was deleted |
@@ -21,11 +26,36 @@
  */
 
 import type { RedisScript } from "../../engine/redis.ts";
-import { QUEUE_SCRIPTS } from "./queue_scripts.ts";
+import { LATER_SCRIPTS } from "./later.ts";
+import { EVEN_IF_FULL, QUEUE_SCRIPTS } from "./queue_scripts.ts";
 
 /** The scripts by name. */
 export const SCRIPTS: Readonly<Record<string, RedisScript>> = {
   ...QUEUE_SCRIPTS,
+  ...LATER_SCRIPTS,
+
+  /** KEYS: retention. ARGV: topic, ms. The default replaces nothing. */
+  muonRetain: {
+    numberOfKeys: 1,
+    lua: `${EVEN_IF_FULL}
+return redis.call(ARGV[2] == '0' and 'HSETNX' or 'HSET', KEYS[1], ARGV[1], ARGV[2])`,
+  },
+
+  /** Lets one process go on in a time. KEYS: any. ARGV: ms. Returns nothing to the others. */
+  muonTurn: {
+    numberOfKeys: 1,
+    lua: `
+if redis.call('EXISTS', KEYS[1]) == 1 then return false end${EVEN_IF_FULL}
+return redis.call('SET', KEYS[1], 1, 'PX', ARGV[1])`,
+  },
+
+  /** Counts some events. KEYS: events. ARGV: the position after which to begin. Returns their number and the last. */
+  muonCount: {
+    numberOfKeys: 1,
+    lua: `
+local found = redis.call('XRANGE', KEYS[1], '(' .. ARGV[1], '+', 'COUNT', 512)
+return { #found, found[1] and found[#found][1] or '' }`,
+  },
 
   /** KEYS: events, queues, alone, topics. ARGV: topic, then id, header, body and "=key" or "" of each event. */
   muonPublish: {
@@ -51,7 +81,7 @@ return redis.call('HLEN', KEYS[2]) + redis.call('ZCOUNT', KEYS[3], t[1] * 1000, 
    */
   muonRedrive: {
     numberOfKeys: 4,
-    lua: `
+    lua: `${EVEN_IF_FULL}
 local letter = redis.call('XRANGE', KEYS[4], ARGV[1], ARGV[1])[1]
 if not letter then return -1 end
 local event, group = {}, nil

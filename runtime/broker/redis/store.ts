@@ -4,34 +4,31 @@
  * @module
  */
 
-import type { Redis } from "ioredis";
-import { plainBytes, text } from "../../util/bytes.ts";
 import { argumentOf, type RedisLink } from "../../engine/redis.ts";
+import { plainBytes, text } from "../../util/bytes.ts";
 import type { DeadLetter, Message, StoredMessage } from "../broker.ts";
+import { storedHeader } from "../stored_header.ts";
+import type { LetterStore, StoredLetter } from "../stored_letters.ts";
+import {
+  BRIEF,
+  type Call,
+  callerOf,
+  DEAD,
+  DELETED,
+  groupKeys,
+  keyOf,
+  type Reply,
+  timeOf,
+  TOPICS,
+} from "./keys.ts";
 
-/** How long an event stays reserved for a member that does not renew it, in ms. */
-export const LEASE = 5_000;
 /** How long a member without events is counted, in ms. It asks for events more often than that. */
 export const MEMBER_TTL = 15_000;
 /** Maximum number of events that a member takes at once while its queue has others. */
 const SHARE = 16;
-/** How long a queue without members is kept, in ms. */
-const QUEUE_TTL = 30 * 86_400_000;
-/** How long a subscription without a queue is kept after its process was last seen, in ms. */
-const ALONE_TTL = 600_000;
-
-/** For what is repeated or expires by itself: a service that stops does not wait long for a server that is away. */
-const BRIEF = { patience: 1_000 };
-
-const DEAD = "muon:dead";
-const TOPICS = "muon:topics";
-const DELETED = "muon:deleted";
-
-/** A value in a reply. */
-type Reply = Uint8Array | number | null | readonly Reply[];
 
 /** A member of a queue, or a subscription without a queue. */
-export interface Member {
+export interface Place {
   /** Topic. */
   readonly topic: string;
   /** Name of its queue. */
@@ -46,6 +43,8 @@ export interface Claim {
   readonly position: string;
   /** Number of this delivery, from 1. */
   readonly attempt: number;
+  /** Whether the last delivery ended without a result. This one is not counted yet then. */
+  readonly interrupted: boolean;
   /** The event. */
   readonly message: Message;
 }
@@ -58,6 +57,8 @@ export interface Taken {
   readonly others: boolean;
   /** How long until an event is due for another delivery, in ms; `Infinity`: there is none. */
   readonly due: number;
+  /** Whether it has stopped at the limit of one step, so that more may be there now. */
+  readonly more: boolean;
 }
 
 /** Result of {@link RedisStore.read}. */
@@ -70,22 +71,24 @@ export interface Read {
   readonly next: string;
 }
 
-/** Runs the scripts of the broker. */
-export class RedisStore {
-  /** Number of dead letters when the server last responded. */
-  letters = 0;
-  readonly #link: RedisLink;
+/** Runs the scripts of the broker, and has its dead letters. Their ids are positions. */
+export class RedisStore implements LetterStore {
+  /** Number of dead letters when the server last responded, at most 5 seconds ago if this process subscribes. */
+  size = 0;
   /** How long a member's events stay reserved, in ms. */
-  readonly #lease: number;
+  readonly lease: number;
+  readonly #link: RedisLink;
+  readonly #call: Call;
 
-  constructor(link: RedisLink, lease = LEASE) {
+  constructor(link: RedisLink, lease: number) {
     this.#link = link;
-    this.#lease = lease;
+    this.#call = callerOf(link);
+    this.lease = lease;
   }
 
-  /** The channel that announces changes of a topic. */
-  channel(topic: string): string {
-    return keyOf("events", topic);
+  /** Calls back when a topic has changed. */
+  listen(topic: string, changed: () => void): Promise<Disposable> {
+    return this.#link.listen(keyOf("events", topic), changed);
   }
 
   /** Stores events of a topic. Returns the number of queues and subscriptions that get them. */
@@ -103,11 +106,17 @@ export class RedisStore {
     return await this.#call("muonPublish", args, { signal }) as number;
   }
 
+  /** Whether a topic has a queue of this name. */
+  async hasQueue(topic: string, queue: string | undefined): Promise<boolean> {
+    return queue !== undefined &&
+      await this.#link.run((client) => client.hexists(keyOf("queues", topic), queue)) === 1;
+  }
+
   /**
    * Adds a member. A new queue begins after the position `start`; `$`: with new events. Returns the position after which
    * events are new.
    */
-  async join(member: Member, start: string): Promise<string> {
+  async join(member: Place, start: string): Promise<string> {
     const time = await this.#call("muonJoin", [
       ...queueKeys(member),
       listKey(member),
@@ -124,7 +133,7 @@ export class RedisStore {
 
   /** Reserves up to `count` events, up to the position `last`. */
   async take(
-    member: Member,
+    member: Place,
     { count, last = "", signal }: {
       readonly count: number;
       readonly last?: string | undefined;
@@ -139,20 +148,21 @@ export class RedisStore {
       member.id,
       count,
       SHARE,
-      this.#lease,
+      this.lease,
       MEMBER_TTL,
       last,
       named(member),
-    ], { signal, patience: Infinity }) as Reply[];
-    const [others, due, letters] = reply as number[];
-    this.letters = letters!;
+    ], { signal }) as Reply[];
+    const [others, due, letters, more] = reply as number[];
+    this.size = letters!;
     const claims: Claim[] = [];
-    for (let at = 3; at < reply.length; at += 3) {
+    for (let at = 4; at < reply.length; at += 3) {
       const position = text(reply[at] as Uint8Array);
       const { message } = messageOf(reply[at + 2] as Uint8Array[]);
-      claims.push({ position, attempt: reply[at + 1] as number, message });
+      const attempt = reply[at + 1] as number;
+      claims.push({ position, attempt: Math.abs(attempt), interrupted: attempt < 0, message });
     }
-    return { claims, others: others! > 0, due: due! < 0 ? Infinity : due! };
+    return { claims, others: others! > 0, due: due! < 0 ? Infinity : due!, more: more === 1 };
   }
 
   /** Number of connections so far. Call {@link recover} when it has changed. */
@@ -161,18 +171,27 @@ export class RedisStore {
   }
 
   /** Makes events due that the member has reserved without knowing, because the connection was lost. */
-  async recover(member: Member, known: Iterable<string>): Promise<void> {
+  async recover(member: Place, known: Iterable<string>): Promise<void> {
     await this.#call("muonRecover", [...queueKeys(member), groupOf(member), member.id, ...known]);
   }
 
-  /** Renews a member's events before others take them over. */
-  async renew(member: Member): Promise<void> {
-    const args = [groupOf(member), member.id, this.#lease, MEMBER_TTL, named(member)];
+  /** Counts the delivery of an event that was interrupted. */
+  async count(member: Place, { position, attempt }: Claim): Promise<void> {
+    await this.#call(
+      "muonBegin",
+      [...queueKeys(member), groupOf(member), member.id, position, attempt],
+      BRIEF,
+    );
+  }
+
+  /** Lets others take over a member's events only after so many ms from now. */
+  async renew(member: Place, ms: number): Promise<void> {
+    const args = [groupOf(member), member.id, ms, MEMBER_TTL, named(member)];
     await this.#call("muonRenew", [...queueKeys(member), listKey(member), ...args], BRIEF);
   }
 
   /** Acknowledges events without keys. */
-  async acknowledge(member: Member, positions: readonly string[]): Promise<void> {
+  async acknowledge(member: Place, positions: readonly string[]): Promise<void> {
     const { topic } = member;
     await this.#link.run(
       (client) => client.xack(keyOf("events", topic), groupOf(member), ...positions),
@@ -181,36 +200,36 @@ export class RedisStore {
   }
 
   /** Acknowledges an event with a key. Returns whether another event can be delivered now. */
-  async done(member: Member, { position, message }: Claim): Promise<boolean> {
-    const args = [...queueKeys(member), groupOf(member), member.id, position, message.key];
+  async done(member: Place, { position, message }: Claim): Promise<boolean> {
+    const args = [...queueKeys(member), groupOf(member), position, message.key];
     return await this.#call("muonDone", args, BRIEF) === 1;
   }
 
-  /** Delivers an event again after `delay` ms. `counted`: the last delivery counts as an attempt. */
+  /** Delivers an event again after `delay` ms. `uncounted`: the last delivery does not count as an attempt. */
   async retry(
-    member: Member,
+    member: Place,
     { position }: Claim,
-    { delay, counted }: { readonly delay: number; readonly counted: boolean },
+    { delay, uncounted }: { readonly delay: number; readonly uncounted: boolean },
   ): Promise<void> {
-    const args = [groupOf(member), member.id, position, Math.round(delay), counted ? 1 : 0];
+    const args = [groupOf(member), member.id, position, Math.round(delay), uncounted ? 0 : 1];
     await this.#call("muonRetry", [...queueKeys(member), ...args], BRIEF);
   }
 
   /** Turns an event into a dead letter. */
-  async bury(member: Member, { position, attempt }: Claim, reason: string): Promise<void> {
+  async bury(member: Place, { position, attempt }: Claim, reason: string): Promise<void> {
     const { topic, queue = "", id } = member;
     const args = [groupOf(member), id, position, topic, queue, attempt, reason];
-    this.letters = await this.#call("muonBury", [...queueKeys(member), DEAD, ...args], BRIEF) as number;
+    this.size = await this.#call("muonBury", [...queueKeys(member), DEAD, ...args], BRIEF) as number;
   }
 
   /** Stops counting a subscription without a queue. Returns the position of the last event that it still gets. */
-  async retire(member: Member): Promise<string> {
+  async retire(member: Place): Promise<string> {
     const args = [keyOf("events", member.topic), listKey(member), groupOf(member)];
     return text(await this.#call("muonRetire", args, BRIEF) as Uint8Array);
   }
 
   /** Removes a member. Returns how many events a subscription without a queue had not handled. */
-  async leave(member: Member, last = ""): Promise<number> {
+  async leave(member: Place, last = ""): Promise<number> {
     const args = [...queueKeys(member), listKey(member), groupOf(member), member.id, named(member), last];
     return await this.#call("muonLeave", args, BRIEF) as number;
   }
@@ -237,114 +256,54 @@ export class RedisStore {
     return last?.[0] ?? "0-0";
   }
 
-  /** Returns dead letters after a position, with their positions. */
-  async readLetters(after: string): Promise<{ readonly position: string; readonly letter: DeadLetter }[]> {
-    const [found, letters] = await this.#link.run((client) =>
-      Promise.all([client.xrangeBuffer(DEAD, `(${after}`, "+", "COUNT", 64), client.xlen(DEAD)])
-    );
-    this.letters = letters;
-    return found.map(([id, fields]) => {
-      const position = text(id!);
-      const { message, more } = messageOf(fields as unknown as Uint8Array[]);
-      const { topic = "", queue = "", attempts, reason = "" } = more;
-      return {
-        position,
-        letter: {
-          topic,
-          queue: queue === "" ? undefined : queue,
-          message,
-          attempts: Number(attempts),
-          reason,
-          time: timeOf(position),
-        },
-      };
-    });
+  async *list(): AsyncGenerator<StoredLetter, void> {
+    for (let id = "0-0";;) {
+      const [found, size] = await this.#link.run((client) =>
+        Promise.all([client.xrangeBuffer(DEAD, `(${id}`, "+", "COUNT", 64), client.xlen(DEAD)])
+      );
+      this.size = size;
+      if (found.length === 0) return;
+      for (const [position, fields] of found) {
+        id = text(position!);
+        const { message, more } = messageOf(fields as unknown as Uint8Array[]);
+        const { topic = "", queue, attempts, reason = "" } = more;
+        const letter = { topic, queue: queue || undefined, message, attempts: Number(attempts), reason };
+        yield { id, letter: { ...letter, time: timeOf(id) } };
+      }
+    }
   }
 
-  /** Deletes a dead letter. Returns whether it existed. */
-  async removeLetter(position: string): Promise<boolean> {
+  async remove(id: string): Promise<boolean> {
     const [removed, left] = await this.#link.run((client) =>
-      Promise.all([client.xdel(DEAD, position), client.xlen(DEAD)])
+      Promise.all([client.xdel(DEAD, id), client.xlen(DEAD)])
     );
-    this.letters = left;
+    this.size = left;
     return removed > 0;
   }
 
-  /** Delivers a dead letter again. */
-  async redrive(topic: string, position: string): Promise<"missing" | "closed" | "delivered"> {
+  async redrive(id: string, { topic }: DeadLetter): Promise<"missing" | "closed" | "delivered"> {
     const keys = [keyOf("events", topic), keyOf("queues", topic), keyOf("alone", topic), DEAD];
-    const left = await this.#call("muonRedrive", [...keys, position]) as number;
+    const left = await this.#call("muonRedrive", [...keys, id]) as number;
     if (left < 0) return left === -1 ? "missing" : "closed";
-    this.letters = left;
+    this.size = left;
     return "delivered";
   }
-
-  /**
-   * Deletes old events, and queues that nobody uses. One process does this at a time.
-   *
-   * @returns Deleted queues with a name.
-   */
-  async sweep(
-    { retention, every }: { readonly retention: number; readonly every: number },
-  ): Promise<{ readonly topic: string; readonly queue: string }[]> {
-    const first = await this.#link.run((client) =>
-      client.set("muon:sweep", 1, "PX", Math.ceil(every / 2), "NX")
-    );
-    if (first === null) return [];
-    const deleted: { topic: string; queue: string }[] = [];
-    for (const topic of await this.#link.run((client) => client.smembers(TOPICS))) {
-      const keys = [keyOf("events", topic), keyOf("queues", topic), keyOf("alone", topic), DELETED];
-      const args = [topic, Math.round(retention), QUEUE_TTL, ALONE_TTL];
-      const [queues, alone] = await this.#call("muonSweep", [...keys, ...args]) as Uint8Array[][];
-      for (const group of [...queues!, ...alone!].map(text)) {
-        const of = queueKeys({ topic, queue: group });
-        await this.#call("muonDrop", [...of, keyOf("queues", topic), keyOf("alone", topic), group]);
-      }
-      deleted.push(...queues!.map((queue) => ({ topic, queue: text(queue) })));
-    }
-    return deleted;
-  }
-
-  #call(
-    script: string,
-    args: readonly unknown[],
-    options?: { readonly signal?: AbortSignal | undefined; readonly patience?: number },
-  ): Promise<Reply> {
-    type Scripts = Readonly<Record<string, (...args: readonly unknown[]) => Promise<Reply>>>;
-    return this.#link.run(
-      (client: Redis) => (client as unknown as Scripts)[`${script}Buffer`]!(...args),
-      options,
-    );
-  }
 }
 
-/** Time of publication, in ms since the epoch: the first part of a position. */
-function timeOf(position: string): number {
-  return Number(position.slice(0, position.indexOf("-")));
-}
-
-/** Names may contain the separator. */
-function keyOf(kind: string, ...names: readonly string[]): string {
-  return ["muon", kind, ...names.map((name) => encodeURIComponent(name.toWellFormed()))].join(":");
-}
-
-function queueKeys(member: Omit<Member, "id"> & { readonly id?: string }): string[] {
-  const { topic } = member;
-  const group = groupOf(member);
-  const own = ["members", "due", "busy", "blocked"].map((kind) => keyOf(kind, topic, group));
-  return [keyOf("events", topic), ...own];
+function queueKeys(member: Place): string[] {
+  return groupKeys(member.topic, groupOf(member));
 }
 
 /** The consumer group. No queue has a name that begins with `~` and a UUID. */
-function groupOf({ queue, id }: { readonly queue: string | undefined; readonly id?: string }): string {
+function groupOf({ queue, id }: Place): string {
   return queue ?? `~${id}`;
 }
 
-function listKey({ topic, queue }: Member): string {
+function listKey({ topic, queue }: Place): string {
   return keyOf(queue === undefined ? "alone" : "queues", topic);
 }
 
-function named({ queue }: Member): number {
+function named({ queue }: Place): number {
   return queue === undefined ? 0 : 1;
 }
 
@@ -361,7 +320,7 @@ function messageOf(fields: readonly Uint8Array[]): {
     const value = fields[at + 1]!;
     const name = text(fields[at]!);
     if (name === "id") id = text(value);
-    else if (name === "header") header = JSON.parse(text(value));
+    else if (name === "header") header = storedHeader(text(value));
     else if (name === "body") body = plainBytes(value) as Uint8Array<ArrayBuffer>;
     else if (name === "key") key = text(value);
     else more[name] = text(value);

@@ -10,7 +10,10 @@ import { type SqlDatabase, sqlFailure } from "../../system/database.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { Changes } from "../changes.ts";
-import { prepareTables } from "./schema.ts";
+import { DISK_RETENTION, nextRetention, type Role } from "../retention.ts";
+import { History } from "./history.ts";
+import { prepareTables, type Sql, statementsOf } from "./schema.ts";
+import { shrink } from "./space.ts";
 import { EventStore } from "./store.ts";
 import { fileError, replacedError, Writer } from "./writer.ts";
 
@@ -20,6 +23,8 @@ const LOOK = 1_000;
 const OPENING = 5_000;
 /** Time between two retention runs, in ms. The first one starts within a tenth of it. */
 const SWEEP = 600_000;
+/** Pause between two steps of a run, in which other processes can write, in ms. */
+const SWEEP_PAUSE = 10;
 
 /** Options of {@link EventsFile}. */
 export interface EventsFileOptions {
@@ -27,8 +32,8 @@ export interface EventsFileOptions {
   readonly system: Pick<System, "clock" | "random" | "platform">;
   /** Path of the file. A function is called when the file is opened. */
   readonly path: string | (() => string);
-  /** How long events are kept, in ms. */
-  readonly retention: number;
+  /** How long the events of this process's topics are kept, in ms. `undefined`: as is stored with each topic. */
+  readonly retention: number | undefined;
   /** Logs deletions that users may want to know about. */
   readonly log: Logger;
 }
@@ -37,8 +42,14 @@ export interface EventsFileOptions {
 export interface OpenFile {
   /** Commits changes. */
   readonly writer: Writer;
-  /** Reads events, and changes them inside the writer's transactions. */
+  /** Reads queues, and changes them inside the writer's transactions. */
   readonly store: EventStore;
+  /** Reads and deletes events. */
+  readonly history: History;
+  /** Its statements. */
+  readonly sql: Sql;
+  /** Counts the files that this process has opened. Positions and ids are those of one file. */
+  readonly number: number;
 }
 
 /** The file, and the subscribers that wait for its changes. */
@@ -53,6 +64,9 @@ export class EventsFile implements AsyncDisposable {
   #watch: Disposable | undefined;
   #sweep: Timer | undefined;
   #closed = false;
+  #files = 0;
+  /** The topics whose retention was stored in the open file. */
+  readonly #retained = { publisher: new Set<string>(), subscriber: new Set<string>() };
 
   constructor(options: EventsFileOptions) {
     const { platform } = options.system;
@@ -65,6 +79,12 @@ export class EventsFile implements AsyncDisposable {
     }
     this.#options = options;
     this.changes = new Changes(options.system.clock, LOOK);
+  }
+
+  /** Path of the file. */
+  get path(): string {
+    const { path } = this.#options;
+    return this.#path ??= typeof path === "string" ? path : path();
   }
 
   /** The file, if it is open. */
@@ -91,6 +111,47 @@ export class EventsFile implements AsyncDisposable {
       this.#opening = undefined;
       throw fileError(error, this.#path ?? "events.db");
     });
+  }
+
+  /** Returns the file that is at the path now. */
+  async current(): Promise<OpenFile> {
+    const open = await this.open();
+    return this.isCurrent(open) ? open : await this.open();
+  }
+
+  /** Runs `work` in a transaction, and resolves when that is on the disk. */
+  async writeDurably<T>(
+    work: (open: OpenFile) => T,
+    { signal, topic }: { readonly signal?: AbortSignal | undefined; readonly topic?: string } = {},
+  ): Promise<T> {
+    for (;;) {
+      const open = this.#opened ?? await this.open();
+      if (topic !== undefined) this.retain(open, topic, "publisher");
+      try {
+        return await open.writer.write(() => work(open), { durable: true, signal, notify: true });
+      } catch (error) {
+        // If the file was deleted or replaced, it goes to the new one.
+        if (signal?.aborted || this.#closed || this.isCurrent(open)) throw error;
+      }
+    }
+  }
+
+  /** Stores the retention of a topic with the next transaction, once. */
+  retain({ writer, history }: OpenFile, topic: string, role: Role): void {
+    const { retention: own, log } = this.#options;
+    const retained = this.#retained[role];
+    if (retained.has(topic)) return;
+    retained.add(topic);
+    writer.write(() => {
+      const stored = history.retention(topic);
+      const next = nextRetention(stored, { topic, role, own, usual: DISK_RETENTION, log });
+      if (next !== stored) history.retain(topic, next);
+    }).catch(() => retained.delete(topic));
+  }
+
+  /** Resolves after a turn of the event loop. */
+  turn(): Promise<void> {
+    return new Promise((resolve) => this.#options.system.platform.endOfTurn(resolve));
   }
 
   /** The error for those who use a file that is no longer current. */
@@ -148,9 +209,8 @@ export class EventsFile implements AsyncDisposable {
   }
 
   async #open(): Promise<OpenFile> {
-    const { retention, system, log } = this.#options;
-    const given = this.#options.path;
-    const path = this.#path ??= typeof given === "string" ? given : given();
+    const { system, log } = this.#options;
+    const { path } = this;
     const { clock, random, platform } = system;
     await platform.files!.makeDirectory(path.slice(0, Math.max(0, path.lastIndexOf("/"))) || ".", {
       mode: 0o700,
@@ -166,7 +226,8 @@ export class EventsFile implements AsyncDisposable {
           await sleep(clock, 1 + 10 * random.next());
         }
       }
-      const store = new EventStore(database, retention);
+      const sql = statementsOf(database);
+      const store = new EventStore(sql);
       const writer = new Writer({
         database,
         path,
@@ -183,36 +244,44 @@ export class EventsFile implements AsyncDisposable {
       });
       this.#database = database;
       this.#sweepIn(SWEEP / 10 * random.next());
-      return this.#opened = { store, writer };
+      for (const topics of Object.values(this.#retained)) topics.clear();
+      return this.#opened = { store, writer, history: new History(sql), sql, number: ++this.#files };
     } catch (error) {
       database.close();
       throw error;
     }
   }
 
-  #sweepIn(ms: number): void {
+  #sweepIn(ms: number, run?: Sweep): void {
     const { clock } = this.#options.system;
-    if (!this.#closed) this.#sweep = clock.after(ms, () => void this.#sweepNow());
+    if (!this.#closed) this.#sweep = clock.after(ms, () => void this.#sweepStep(run));
   }
 
-  async #sweepNow(): Promise<void> {
+  async #sweepStep(run: Sweep | undefined): Promise<void> {
     const { system: { clock, random }, log } = this.#options;
     const opened = this.#opened!;
     if (!this.isCurrent(opened)) return;
+    const { deleting, shrinking } = run ??= {
+      deleting: opened.history.sweep(clock.wall(), log),
+      shrinking: shrink(this.#database!),
+    };
     let more = false;
     try {
-      const { writer, store } = opened;
-      const { events, queues } = await writer.write(() => store.sweep(clock.wall()));
-      more = events > 0;
-      for (const gone of queues) {
-        log.warn(
-          "queue deleted with the events it had not handled: nobody had subscribed to it for 30 days",
-          gone,
-        );
-      }
+      more = !(await opened.writer.write(() =>
+        deleting.next().done
+      ) && (this.#closed || shrinking.next().done));
     } catch (error) {
-      log.warn("old events not deleted", { path: this.#path, error });
+      // The file shrinks in the next run if another process is writing now.
+      if (sqlFailure(error) !== "locked") log.warn("old events not deleted", { path: this.#path, error });
     }
-    if (this.#opened === opened) this.#sweepIn(more ? 10 : SWEEP * (1 + random.next()) / 2);
+    if (this.#opened !== opened) return;
+    if (more) this.#sweepIn(SWEEP_PAUSE, run);
+    else this.#sweepIn(SWEEP * (1 + random.next()) / 2);
   }
+}
+
+/** The steps of a retention run. */
+interface Sweep {
+  readonly deleting: Iterator<void, void>;
+  readonly shrinking: Iterator<void, void>;
 }

@@ -4,7 +4,17 @@
  * @module
  */
 
-import { createTables, type SqlDatabase } from "../../system/database.ts";
+import { createTables, type SqlDatabase, type SqlStatement, type SqlValue } from "../../system/database.ts";
+import type { Message } from "../broker.ts";
+import { storedHeader } from "../stored_header.ts";
+
+/** Most rows, and bytes of bodies, that one step of a long task works on before the event loop has a turn. */
+export const STEP = { rows: 1_024, bytes: 16_777_216 } as const;
+/** Most entries of an index that are counted in one step. */
+export const PAGE = 50_000;
+
+/** Returns a statement, which is prepared once. */
+export type Sql = (text: string) => SqlStatement;
 
 /** Version of the tables, stored in the file's `user_version`. */
 const VERSION = 1;
@@ -14,7 +24,7 @@ const VERSION = 1;
  * queue: the queues. One without a name belongs to one subscription without a queue.
  * member: the current subscriptions. Each expires when its process stops renewing it.
  * work: events that a queue has started on but not handled. `due`: when to deliver it (again), or when its reservation
- * ends. NULL: it waits for an earlier event with the same key.
+ * ends. NULL: it waits for an earlier event with the same key. `owner`: the member that has it, 0 after a result.
  * dead: dead letters.
  * deleted: the last event of each topic that retention has deleted.
  */
@@ -36,15 +46,52 @@ CREATE INDEX dead_position ON dead(position);
 CREATE TABLE deleted(topic TEXT PRIMARY KEY, position INTEGER NOT NULL, time INTEGER NOT NULL) WITHOUT ROWID;
 PRAGMA user_version=${VERSION};`;
 
+/*
+ * Tables that a file of this version may lack. Programs that do not know them leave them alone.
+ *
+ * topic: how long the events of a topic are kept. Those of a topic without an entry are not deleted.
+ * later: events that are not due yet.
+ */
+const ADDED = `
+CREATE TABLE IF NOT EXISTS topic(name TEXT PRIMARY KEY, retention INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS later(number INTEGER PRIMARY KEY, topic TEXT NOT NULL, id TEXT NOT NULL, key TEXT,
+  at INTEGER NOT NULL, header TEXT NOT NULL, body BLOB NOT NULL, UNIQUE(topic, id));
+CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
+
 /**
  * Creates the tables if the file is new.
  *
  * @throws {MuonError} `failed_precondition`, if a later version of muon has created them.
  */
 export function prepareTables(database: SqlDatabase, path: string): void {
+  // It can be set only before the first page is written.
+  if (database.prepare("PRAGMA page_count").get()!.page_count === 0) {
+    database.exec("PRAGMA auto_vacuum=INCREMENTAL");
+  }
   createTables(database, {
     create: TABLES,
     version: VERSION,
     what: `the events in "${path}"`,
   });
+  database.exec(ADDED);
+}
+
+/** Returns the statements of a database. */
+export function statementsOf(database: SqlDatabase): Sql {
+  const prepared = new Map<string, SqlStatement>();
+  return (text) => {
+    let statement = prepared.get(text);
+    if (statement === undefined) prepared.set(text, statement = database.prepare(text));
+    return statement;
+  };
+}
+
+/** Reads a row of `event`. */
+export function messageOf({ id, key, header, body }: Readonly<Record<string, SqlValue>>): Message {
+  return {
+    id: String(id),
+    header: storedHeader(String(header)),
+    body: body as Uint8Array,
+    ...(key === null ? {} : { key: String(key) }),
+  };
 }

@@ -4,32 +4,22 @@
  * @module
  */
 
-import { checkTopicName } from "../../model/definition.ts";
-import { MuonError } from "../../model/errors.ts";
-import { type Logger, SILENT } from "../../system/log.ts";
-import type { Platform, System } from "../../system/platform.ts";
-import { BROKER_ABILITIES } from "../abilities.ts";
-import type {
-  Broker,
-  Delivery,
-  DeliveryResult,
-  Message,
-  ReadOptions,
-  Receipt,
-  RetryPolicy,
-  StoredMessage,
-  SubscribeOptions,
-  Subscription,
-} from "../broker.ts";
-import { checkSequence } from "../position.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import type { Registry } from "../../registry/registry.ts";
+import { type Logger, SILENT } from "../../system/log.ts";
+import type { Platform, System } from "../../system/platform.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
-import { checkSubscribe, STORED_RETRY } from "../delivery_policy.ts";
-import { checkRetention, DISK_RETENTION, RETENTION_FLAG } from "../retention.ts";
-import { SqliteDeadLetters } from "./dead_letters.ts";
+import { BROKER_ABILITIES } from "../abilities.ts";
+import type { Broker, DeadLetters, LegacyDeadLetters, RetryPolicy } from "../broker.ts";
+import { createBroker } from "../create_broker.ts";
+import { checkLease, LEASE_FLAG } from "../member.ts";
+import { checkSequence } from "../position.ts";
+import { checkRetention, RETENTION_FLAG } from "../retention.ts";
+import { queuesOf } from "./backlog.ts";
 import { EventsFile } from "./file.ts";
-import { SqliteSubscription } from "./subscription.ts";
+import { sqliteSchedule } from "./later.ts";
+import { SqliteLetters } from "./letters.ts";
+import { joinFile } from "./member.ts";
 
 /** Options of {@link createSqliteBroker}. */
 export interface SqliteBrokerOptions {
@@ -39,8 +29,14 @@ export interface SqliteBrokerOptions {
   readonly path: string | (() => string);
   /** Logs each dead letter, and errors of the file. @default {SILENT} */
   readonly log?: Logger;
-  /** How long published events can be read, in ms. Events that a queue has not handled are kept. @default {7 days} */
-  readonly retention?: number;
+  /**
+   * How long the events of its topics can be read, in ms. Events that a queue has not handled are kept.
+   *
+   * @default {as stored with the topic, or 7 days}
+   */
+  readonly retention?: number | undefined;
+  /** How long the events of a process that stands still stay reserved for it, in ms. @default {5000} */
+  readonly lease?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
   readonly retry?: Partial<RetryPolicy>;
   /** Maximum size of a message, in bytes. @default {no limit} */
@@ -50,7 +46,7 @@ export interface SqliteBrokerOptions {
 /** A broker that stores events in a file. */
 export interface SqliteBroker extends Broker {
   /** The dead letters of all processes that use the file. */
-  readonly deadLetters: SqliteDeadLetters;
+  readonly deadLetters: DeadLetters & LegacyDeadLetters;
 }
 
 /**
@@ -70,127 +66,59 @@ export interface SqliteBroker extends Broker {
  * ```
  */
 export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
-  return new Sqlite(options);
-}
+  const { system, path, log = SILENT, retention, retry, maxMessage } = options;
+  const { clock } = system;
+  const lease = checkLease(options.lease);
+  if (retention !== undefined) checkRetention(retention);
+  const file = new EventsFile({ system, path, log, retention });
+  const letters = new SqliteLetters(file, clock);
+  const broker = createBroker({
+    name: "sqlite",
+    can: BROKER_ABILITIES.sqlite!,
+    get address(): string {
+      return system.platform.files!.absolute?.(file.path) ?? file.path;
+    },
+    letters,
+    schedule: sqliteSchedule(file, clock),
+    publish: (topic, message, { signal }) =>
+      file.writeDurably(({ store }) => store.append(topic, message, clock.wall()), { signal, topic }),
 
-class Sqlite implements SqliteBroker {
-  readonly name = "sqlite";
-  readonly can = BROKER_ABILITIES.sqlite!;
-  readonly deadLetters: SqliteDeadLetters;
-  readonly #options: SqliteBrokerOptions;
-  readonly #file: EventsFile;
-  readonly #subscriptions = new Set<SqliteSubscription>();
-  #closed = false;
+    join(topic, options) {
+      checkSequence(options.from, "sqlite");
+      return joinFile(file, { ...options, topic, lease, system });
+    },
 
-  constructor(options: SqliteBrokerOptions) {
-    const { system, path, log = SILENT, retention = DISK_RETENTION } = options;
-    this.#options = options;
-    this.#file = new EventsFile({ system, path, log, retention: checkRetention(retention) });
-    this.deadLetters = new SqliteDeadLetters(this.#file, system.clock);
-  }
-
-  async publish(
-    topic: string,
-    message: Message,
-    { signal }: { readonly signal?: AbortSignal | undefined } = {},
-  ): Promise<Receipt> {
-    checkTopicName(topic);
-    signal?.throwIfAborted();
-    this.#mustBeOpen("publish");
-    const { system: { clock }, maxMessage = Infinity } = this.#options;
-    if (message.body.length > maxMessage) {
-      throw new MuonError(
-        "resource_exhausted",
-        `the message for "${topic}" has ${message.body.length} bytes: at most ${maxMessage} are taken`,
-        { id: "muon.broker", notProcessed: true },
-      );
-    }
-    for (;;) {
-      const open = this.#file.opened ?? await this.#file.open();
-      const { writer, store } = open;
-      try {
-        const accepted = await writer.write(() => store.append(topic, message, clock.wall()), {
-          durable: true,
-          signal,
-          notify: true,
-        });
-        return { id: message.id, accepted };
-      } catch (error) {
-        // If the file was deleted or replaced, the event goes to the new one.
-        if (signal?.aborted || this.#closed || this.#file.isCurrent(open)) throw error;
+    async *read(topic, { from = "first", follow = false, signal }) {
+      checkSequence(from, "sqlite");
+      const open = await file.open();
+      if (follow) file.listen();
+      for (let after = file.try(() => open.history.start(topic, from)); !signal.aborted;) {
+        const seen = file.changes.count;
+        if (!file.isCurrent(open)) throw file.replaced();
+        const found = file.try(() => open.history.read(topic, after));
+        if (found.length === 0 && !follow) return;
+        after = Number(found.at(-1)?.position ?? after);
+        yield* found;
+        await (found.length > 0 ? file.turn() : file.changes.after(seen, { signal }));
       }
-    }
-  }
+    },
 
-  async *read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
-    const { from = "first", follow = false, signal } = options;
-    checkTopicName(topic);
-    checkSequence(options.from, this.name);
-    this.#mustBeOpen("read");
-    const open = await this.#file.open();
-    const { store } = open;
-    if (follow) this.#file.listen();
-    let after = this.#file.try(() => store.start(topic, from));
-    while (!signal?.aborted && !this.#closed) {
-      const seen = this.#file.changes.count;
-      if (!this.#file.isCurrent(open)) throw this.#file.replaced();
-      const found = this.#file.try(() => store.read(topic, after));
-      for (const stored of found) {
-        if (signal?.aborted) return;
-        yield stored;
-        after = Number(stored.position);
-      }
-      if (found.length > 0) continue;
-      if (!follow) return;
-      await this.#file.changes.after(seen, { signal });
-    }
-  }
+    queues: () => queuesOf(file, clock.wall()),
+    deleteQueue: (topic, queue) => file.writeDurably(({ store }) => store.deleteQueue(topic, queue)),
 
-  async subscribe(
-    topic: string,
-    handle: (delivery: Delivery) => Promise<DeliveryResult> | DeliveryResult,
-    options: SubscribeOptions = {},
-  ): Promise<Subscription> {
-    checkSubscribe(this, { ...options, topic });
-    checkSequence(options.from, this.name);
-    this.#mustBeOpen("subscribe");
-    const { system, log = SILENT, retry } = this.#options;
-    const subscription = await SqliteSubscription.join(this.#file, {
-      topic,
-      handle,
-      options,
-      system,
-      log,
-      retry: { ...STORED_RETRY, ...retry },
-      ended: () => void this.#subscriptions.delete(subscription),
-      deadLetters: this.deadLetters,
-    });
-    this.#subscriptions.add(subscription);
-    if (this.#closed) await subscription[Symbol.asyncDispose]();
-    this.#mustBeOpen("subscribe");
-    return subscription;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    await Promise.all([...this.#subscriptions].map((subscription) => subscription[Symbol.asyncDispose]()));
-    this.deadLetters.keep();
-    await this.#file[Symbol.asyncDispose]();
-  }
-
-  #mustBeOpen(doing: string): void {
-    if (!this.#closed) return;
-    throw new MuonError("failed_precondition", `The sqlite broker is closed: ${doing} cannot be done`, {
-      id: "muon.broker",
-    });
-  }
+    async [Symbol.asyncDispose]() {
+      if (broker.deadLetters.total > 0) letters.keep();
+      await file[Symbol.asyncDispose]();
+    },
+  }, { system, log, retry, limits: { maxMessage } }) as SqliteBroker;
+  return broker;
 }
 
 /** The plugin for `--broker sqlite`. The address is the path of the database file. */
 export default definePlugin({
   kind: "broker",
   name: "sqlite",
-  flags: { broker_retention: RETENTION_FLAG },
+  flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
   create: ({ address, options, system, log, limits, registry }) =>
     createSqliteBroker({
       system,
@@ -198,7 +126,8 @@ export default definePlugin({
       // Looked up with the first event: on Deno, reading the home directory needs a permission.
       path: address ?? (() => eventsFile(system, registry)),
       maxMessage: limits.maxMessage,
-      ...(options.broker_retention === undefined ? {} : { retention: options.broker_retention }),
+      retention: options.broker_retention,
+      lease: options.broker_lease,
     }),
 });
 

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";
@@ -13,6 +13,7 @@ import { directory, fileClock, open, sqliteHarness } from "../../../tests/suppor
 import { createSqliteBroker } from "./sqlite.ts";
 
 const { platform } = await machine();
+const DAY = 86_400_000;
 
 testBroker({ name: "sqlite", bounded: false, create: sqliteHarness });
 
@@ -94,6 +95,87 @@ describe("sqlite broker", () => {
       });
     }
     await slow[Symbol.asyncDispose]();
+  });
+
+  test("retention belongs to the topic: its publishers set it, and others can only lengthen it", async () => {
+    using at = directory();
+    const clock = fileClock();
+    const lines = [];
+    const log = lineLogger((line) => lines.push(line), { time: false });
+    await using ledger = open(at.path, clock, { retention: 365 * DAY });
+    await using script = open(at.path, clock);
+    await using blog = open(at.path, clock, { retention: 1_000, log });
+    for (
+      const [broker, topic] of [[ledger, "ledger"], [script, "ledger"], [script, "usual"], [blog, "blog"]]
+    ) {
+      await broker.publish(topic, messageOf("1"));
+    }
+    for (const topic of ["ledger", "usual"]) await (await blog.subscribe(topic, () => {})).drain();
+    const left = async (days) => {
+      clock.jump(days * DAY);
+      await clock.advance(700_000);
+      const topics = ["ledger", "usual", "blog"];
+      return await Promise.all(
+        topics.map(async (topic) => (await Array.fromAsync(script.read(topic, {}))).length),
+      );
+    };
+    assert.deepEqual(await left(1), [2, 1, 0]);
+    assert.deepEqual([await left(7), lines], [[2, 0, 0], []]);
+    await blog.publish("ledger", messageOf("2"));
+    assert.match(lines[0], /^warn .*shortens the retention.* topic=ledger from="365 days" to="1 s"/);
+  });
+
+  test("an event for later is kept for months, whatever the retention, and through restarts", async () => {
+    using at = directory();
+    const clock = fileClock();
+    {
+      await using first = open(at.path, clock, { retention: 1_000 });
+      await first.publish("t", messageOf("1"), { at: clock.wall() + 200 * DAY });
+    }
+    clock.jump(199 * DAY);
+    await using broker = open(at.path, clock, { retention: 1_000 });
+    const got = [];
+    await broker.subscribe("t", ({ message }) => void got.push(message.id), { queue: "q" });
+    await clock.advance(100_000);
+    assert.deepEqual(got, []);
+    clock.jump(DAY);
+    await turn(clock, () => got.length === 1);
+  });
+
+  for (const vacuum of ["INCREMENTAL", "NONE"]) {
+    test(`a file with auto_vacuum=${vacuum} shrinks when its events are deleted`, async () => {
+      using at = directory();
+      const clock = fileClock();
+      const path = join(at.path, "events.db");
+      if (vacuum === "NONE") {
+        const database = await platform.openDatabase(path);
+        database.exec("PRAGMA journal_mode=WAL");
+        database.close();
+      }
+      await using broker = open(at.path, clock, { retention: 1_000 });
+      const large = { ...messageOf("1"), body: new Uint8Array(10_000) };
+      await Promise.all(Array.from({ length: 2_000 }, () => broker.publish("t", large)));
+      const bytes = () => statSync(path).size + statSync(`${path}-wal`).size;
+      assert.ok(bytes() > 20_000_000);
+      await clock.advance(700_000);
+      assert.ok(bytes() < 1_000_000, `${bytes()} bytes are left`);
+    });
+  }
+
+  test("an event whose header another program has damaged holds up no other", async () => {
+    using at = directory();
+    const clock = fileClock();
+    await using broker = open(at.path, clock);
+    for (const id of ["1", "2"]) await broker.publish("t", messageOf(id));
+    const database = await platform.openDatabase(join(at.path, "events.db"));
+    database.exec("UPDATE event SET header='{' WHERE id='1'");
+    database.close();
+    const got = [];
+    await broker.subscribe("t", ({ message }) => void got.push(message.header["Content-Type"]), {
+      from: "first",
+    });
+    await turn(clock, () => got.length === 2);
+    assert.deepEqual(got, ["application/x-unreadable-header", "application/json"]);
   });
 
   test("a damaged file is an error that says what to do, and is left as it is", async () => {

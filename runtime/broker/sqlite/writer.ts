@@ -44,6 +44,8 @@ export interface WriteOptions {
   readonly signal?: AbortSignal | undefined;
   /** Wake subscribers that wait for events, in all processes. @default {false} */
   readonly notify?: boolean;
+  /** Commit now, as the turn of the event loop may not end soon. @default {false} */
+  readonly urgent?: boolean;
 }
 
 /** Options of {@link Writer}. */
@@ -84,7 +86,8 @@ export class Writer {
    *
    * @throws {MuonError} If the file cannot be written. The message says why. Nothing was written then.
    */
-  write<T>(work: () => T, { signal, durable = false, notify = false }: WriteOptions = {}): Promise<T> {
+  write<T>(work: () => T, options: WriteOptions = {}): Promise<T> {
+    const { signal, durable = false, notify = false, urgent = false } = options;
     const until = this.#options.system.clock.now() + LOCKED;
     return new Promise<T>((resolve, reject) => {
       this.#waiting.push({
@@ -96,7 +99,8 @@ export class Writer {
         resolve: resolve as Write["resolve"],
         reject,
       });
-      this.#schedule();
+      if (urgent) this.#flush();
+      else this.#schedule();
     });
   }
 

@@ -28,6 +28,26 @@ export interface BrokerHarness extends AsyncDisposable {
   readonly counts?: boolean;
   /** The dead letters of the subscribers. */
   deadLetters(): readonly { readonly message: Message; readonly reason: string; readonly attempts: number }[];
+  /** Returns the brokers' time, in ms since the epoch. @default {Date.now} */
+  readonly wall?: () => number;
+  /** A size of the body, in bytes, that the brokers refuse. @default {sizes are not tested} */
+  readonly tooLarge?: number;
+  /** Starts one more broker, with a clock object of its own. For durable brokers. @default {crashes are not tested} */
+  start?(): Promise<BrokerProcess> | BrokerProcess;
+  /** Makes the backend lose all its data. For durable brokers. @default {that is not tested} */
+  empty?(): Promise<void> | void;
+}
+
+/** A broker as in a process that can fail. The harness disposes it. */
+export interface BrokerProcess {
+  /** The broker. */
+  readonly broker: Broker;
+  /** From now on, nothing passes between it and the backend. */
+  freeze(): void;
+  /** Lets pass what was held back. */
+  thaw(): void;
+  /** Cuts it off from the backend for good. */
+  kill(): void;
 }
 
 /** Settings of the brokers under test. */
@@ -73,13 +93,13 @@ export async function collect(
   return got;
 }
 
-/** Lets time pass until the condition is true. */
-export async function until(harness: BrokerHarness, condition: () => boolean): Promise<void> {
-  for (let i = 0; i < 1_000; i++) {
+/** Lets time pass until the condition is true, at most `limit` ms. */
+export async function until(harness: BrokerHarness, condition: () => boolean, limit = 10_000): Promise<void> {
+  for (let i = 0; i < limit / 10; i++) {
     if (condition()) return;
     await harness.advance(10);
   }
-  throw new Error(`It was not so after 10 s: ${condition}`);
+  throw new Error(`It was not so after ${limit / 1_000} s: ${condition}`);
 }
 
 /** Returns what `accepted` must be for that many subscribers. */

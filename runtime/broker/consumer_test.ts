@@ -1,0 +1,175 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { endOfTurn } from "../../adapters/node/event_loop.ts";
+import { messageOf } from "../../testing/conformance/broker.ts";
+import { VirtualClock } from "../../testing/virtual_clock.ts";
+import { lineLogger } from "../system/log.ts";
+import { seeded } from "../system/random.ts";
+import { BROKER_ABILITIES } from "./abilities.ts";
+import { RefusedMessage } from "./broker.ts";
+import { Changes } from "./changes.ts";
+import { createBroker } from "./create_broker.ts";
+
+const turn = () => new Promise((resolve) => setImmediate(resolve));
+
+/** A broker whose server the test plays. `block` lets time pass without timers, as a handler that computes. */
+function scripted() {
+  const timers = new VirtualClock({ settle: turn });
+  let blocked = 0;
+  const clock = {
+    now: () => timers.now() + blocked,
+    wall: () => timers.wall() + blocked,
+    after: (ms, callback) => timers.after(ms, callback),
+  };
+  const changes = new Changes(timers, 1_000);
+  const [waiting, results, renewals, lines] = [[], [], [], []];
+  const server = {
+    results,
+    renewals,
+    lines,
+    clock,
+    failure: undefined,
+    block: (ms) => void (blocked += ms),
+    advance: (ms) => timers.advance(ms),
+    async until(condition) {
+      for (let i = 0; i < 1_000 && !condition(); i++) await turn();
+      assert.ok(condition(), `${condition}`);
+    },
+    deliver(id, more = {}) {
+      const tell = (what) => () => void results.push(`${what} ${id}#${more.attempt ?? 1}`);
+      const [done, retry, giveUp, release] = ["done", "retry", "giveUp", "release"].map(tell);
+      waiting.push({
+        topic: "t",
+        message: messageOf(id),
+        attempt: 1,
+        position: id,
+        done,
+        retry,
+        giveUp,
+        release,
+        ...more,
+      });
+      changes.wake();
+    },
+    broker: createBroker({
+      name: "scripted",
+      can: { ...BROKER_ABILITIES.http, durable: true },
+      publish: () => Promise.resolve(1),
+      join: () =>
+        Promise.resolve({
+          async take(count, signal) {
+            if (waiting.length === 0) await changes.after(changes.count, { signal });
+            if (server.failure) throw server.failure;
+            return waiting.splice(0, count);
+          },
+          renew: () => void renewals.push(clock.now()),
+          leave() {},
+        }),
+      async [Symbol.asyncDispose]() {},
+    }, {
+      system: { clock, random: seeded(1), platform: { endOfTurn } },
+      log: lineLogger((line) => lines.push(line), { time: false }),
+    }),
+    [Symbol.asyncDispose]: () => server.broker[Symbol.asyncDispose](),
+  };
+  return server;
+}
+
+describe("a subscription of a driver", () => {
+  test("renews in time while 64 handlers compute for 150 ms each", async () => {
+    await using server = scripted();
+    const began = server.clock.now();
+    for (let i = 0; i < 64; i++) server.deliver(`${i}`);
+    await server.broker.subscribe("t", async () => {
+      await undefined;
+      server.block(150);
+    }, { queue: "q" });
+    await server.until(() => server.results.length === 64);
+    const times = [began, ...server.renewals, server.clock.now()];
+    assert.ok(times.every((time, i) => i === 0 || time - times[i - 1] < 4_000), `${times}`);
+    assert.deepEqual(server.lines, []);
+  });
+
+  test("logs a reservation that was lost, and does not handle the event again when it comes back", async () => {
+    await using server = scripted();
+    let runs = 0;
+    await server.broker.subscribe("t", () => void (runs++, server.block(7_000)), { queue: "q" });
+    server.deliver("1");
+    await server.until(() => server.results.length === 1);
+    server.deliver("1", { attempt: 2 });
+    await server.until(() => server.results.length === 2);
+    assert.deepEqual([runs, server.results], [1, ["done 1#1", "done 1#2"]]);
+    assert.match(server.lines.join("\n"), /^warn .*stood still.*--broker_lease.* events=1 ms=7000/);
+  });
+
+  test("gives the result of a running handler to an event that comes again meanwhile", async () => {
+    await using server = scripted();
+    const gates = [];
+    await server.broker.subscribe("t", () => new Promise((done) => gates.push(done)), { queue: "q" });
+    server.deliver("1");
+    await server.until(() => gates.length === 1);
+    server.deliver("1", { attempt: 2 });
+    await server.advance(10);
+    gates[0]();
+    await server.advance(10);
+    assert.deepEqual([gates.length, server.results], [1, ["done 1#2"]]);
+  });
+
+  test("has a problem while its server fails, and logs that once", async () => {
+    await using server = scripted();
+    const subscription = await server.broker.subscribe("t", () => {}, { queue: "q" });
+    server.failure = new Error("no leader");
+    await server.advance(30_000);
+    assert.match(subscription.problem.message, /no leader/);
+    server.failure = undefined;
+    await server.advance(5_000);
+    assert.equal(subscription.problem, undefined);
+    assert.deepEqual(server.lines.map((line) => line.split(" topic=")[0].trim()), [
+      "error no events can be taken",
+      "info  events are received again",
+    ]);
+  });
+
+  test("leaves an event that does not fit as a dead letter in its queue, and goes on", async () => {
+    await using server = scripted();
+    await server.broker.subscribe("t", () => ({ deadLetter: "no" }), { queue: "q", concurrency: 1 });
+    server.deliver("large", { giveUp: () => Promise.reject(new RefusedMessage("too large")) });
+    server.deliver("small");
+    await server.until(() => server.results.length === 2);
+    assert.deepEqual(server.results, ["retry large#1", "giveUp small#1"]);
+    assert.match(server.lines[0], /^error event does not fit as a dead letter/);
+  });
+
+  test("runs interrupted events alone at first, those with the fewest attempts first", async () => {
+    await using server = scripted();
+    const [begun, gates] = [[], []];
+    for (const [id, attempt] of [["poison", 5], ["a", 3], ["b", 3], ["c", 3], ["last", 20], ["once", 2]]) {
+      server.deliver(id, { attempt, begin: () => void begun.push(id) });
+    }
+    await server.broker.subscribe("t", () => new Promise((done) => gates.push(done)), { queue: "q" });
+    const rounds = [];
+    while (server.results.length < 6) {
+      await server.advance(10);
+      rounds.push(begun.splice(0).join(" "));
+      for (const done of gates.splice(0)) done();
+    }
+    assert.deepEqual(rounds.filter(Boolean), ["once a", "b c", "poison", "last"]);
+  });
+});
+
+describe("createBroker", () => {
+  test("refuses a driver that lacks what it declares", () => {
+    assert.throws(
+      () => createBroker({ name: "half", can: BROKER_ABILITIES.redis }, {}),
+      /^TypeError: The driver "half" declares can\.replay, but has no "read"/,
+    );
+  });
+
+  test("refuses an event for later if the driver cannot keep it, and names brokers that can", async () => {
+    await using server = scripted();
+    await assert.rejects(server.broker.publish("t", messageOf("1"), { at: Date.now() + 1_000 }), {
+      status: "unimplemented",
+      detail: /cannot keep an event for later; these brokers can: sqlite/,
+    });
+  });
+});

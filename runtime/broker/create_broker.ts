@@ -1,0 +1,308 @@
+/**
+ * The life cycle that all brokers with a driver share.
+ *
+ * @module
+ */
+
+import { checkTopicName } from "../model/definition.ts";
+import { MuonError } from "../model/errors.ts";
+import { type Logger, SILENT } from "../system/log.ts";
+import type { Platform, System } from "../system/platform.ts";
+import { brokersThat } from "./abilities.ts";
+import {
+  type Broker,
+  type BrokerAbilities,
+  type DeadLetters,
+  type Message,
+  type PublishMessageOptions,
+  type QueueState,
+  type ReadOptions,
+  type Receipt,
+  RefusedMessage,
+  type RetryPolicy,
+  type ScheduledState,
+  type StoredMessage,
+  type SubscribeOptions,
+  type Subscription,
+} from "./broker.ts";
+import { CONCURRENCY, Consumer } from "./consumer.ts";
+import { MemoryDeadLetters } from "./dead_letters.ts";
+import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
+import type { BrokerDriver, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
+import { Inbox } from "./inbox.ts";
+import { Scheduler } from "./scheduler.ts";
+import { StoredLetters } from "./stored_letters.ts";
+
+/** The latest time that a `Date` can have, in ms since the epoch. */
+const LATEST = 8.64e15;
+
+/** What {@link createBroker} needs besides the driver. A plugin's context fits. */
+export interface BrokerContext {
+  /** Clock, random numbers, and the end of the turn. */
+  readonly system: Pick<System, "clock" | "random"> & { readonly platform?: Pick<Platform, "endOfTurn"> };
+  /** Logs dead letters and failures. @default {SILENT} */
+  readonly log?: Logger | undefined;
+  /** `maxMessage`: maximum size of a body, in bytes. @default {no limit} */
+  readonly limits?: { readonly maxMessage?: number | undefined };
+  /** Default retry policy of a driver with `join`. @default {STORED_RETRY} */
+  readonly retry?: Partial<RetryPolicy> | undefined;
+  /** Queueing and retries of a driver with `listen`. @default {DELIVERY_POLICY} */
+  readonly policy?: Partial<DeliveryPolicy> | undefined;
+}
+
+/**
+ * Creates a broker from a driver. It checks topics, sizes and options, runs handlers, renews their reservations, retries,
+ * publishes messages for later, reports problems, and shuts down in order. Disposing it disposes the driver.
+ *
+ * @throws {TypeError} If the driver declares an ability and lacks the member for it.
+ *
+ * @example
+ * ```ts
+ * export default definePlugin({
+ *   kind: "broker",
+ *   name: "nsq",
+ *   create: async (context) => createBroker(await connectNsq(context.address), context),
+ * });
+ * ```
+ */
+export function createBroker(driver: BrokerDriver, context: BrokerContext): Broker {
+  for (const [ability, member] of [["replay", "read"], ["schedule", "schedule"]] as const) {
+    if (!driver.can[ability] || driver[member] !== undefined) continue;
+    throw new TypeError(`The driver "${driver.name}" declares can.${ability}, but has no "${member}"`);
+  }
+  return new DriverBroker(driver, context);
+}
+
+/** A subscription that is being added. */
+interface Joining {
+  readonly topic: string;
+  readonly handle: Parameters<Broker["subscribe"]>[1];
+  readonly subscribe: SubscribeOptions;
+  readonly join: JoinOptions;
+}
+
+class DriverBroker implements Broker {
+  readonly name: string;
+  readonly can: BrokerAbilities;
+  // Users of a broker look whether these exist.
+  declare readonly deadLetters?: DeadLetters;
+  declare readonly read?: NonNullable<Broker["read"]>;
+  declare readonly cancel?: NonNullable<Broker["cancel"]>;
+  declare readonly scheduled?: () => Promise<readonly ScheduledState[]>;
+  declare readonly queues?: () => Promise<readonly QueueState[]>;
+  declare readonly deleteQueue?: NonNullable<Broker["deleteQueue"]>;
+  readonly #driver: BrokerDriver;
+  readonly #context: BrokerContext;
+  readonly #log: Logger;
+  readonly #policy: DeliveryPolicy;
+  readonly #scheduler: Scheduler | undefined;
+  readonly #subscriptions = new Set<Subscription>();
+  readonly #closed = new AbortController();
+  #listeners = 0;
+
+  constructor(driver: BrokerDriver, context: BrokerContext) {
+    const { system: { clock }, log = SILENT } = context;
+    const { schedule } = driver;
+    this.name = driver.name;
+    this.can = driver.can;
+    this.#driver = driver;
+    this.#context = context;
+    this.#log = log;
+    this.#policy = deliveryPolicyOf(context.policy);
+    if ("listen" in driver) this.deadLetters = new MemoryDeadLetters({ clock, log });
+    else if (driver.letters !== undefined) this.deadLetters = new StoredLetters(driver.letters);
+    if (driver.read !== undefined) this.read = (topic, options) => this.#read(topic, options);
+    if (driver.queues !== undefined) this.queues = () => this.#use("queues", () => driver.queues!());
+    if (driver.deleteQueue !== undefined) {
+      this.deleteQueue = (topic, queue) => this.#deleteQueue(topic, queue);
+    }
+    if (schedule === undefined) return;
+    this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closed.signal });
+    this.scheduled = () => this.#use("scheduled", () => schedule.list());
+    this.cancel = async (topic, id) => {
+      this.#check("cancel", topic);
+      return await schedule.cancel(topic, id);
+    };
+  }
+
+  get address(): string | undefined {
+    return this.#driver.address;
+  }
+
+  async publish(topic: string, message: Message, options: PublishMessageOptions = {}): Promise<Receipt> {
+    const { signal, at } = options;
+    const { maxMessage = Infinity } = this.#context.limits ?? {};
+    signal?.throwIfAborted();
+    this.#check("publish", topic);
+    if (message.body.length > maxMessage) {
+      throw new RefusedMessage(
+        `the message for "${topic}" has ${message.body.length} bytes: at most ${maxMessage} are taken`,
+      );
+    }
+    const accepted = at === undefined
+      ? this.#driver.publish(topic, message, options)
+      : this.#publishAt(topic, message, { at, signal });
+    return { id: message.id, accepted: await accepted };
+  }
+
+  async #publishAt(
+    topic: string,
+    message: Message,
+    { at, signal }: { readonly at: number; readonly signal: AbortSignal | undefined },
+  ): Promise<number> {
+    const { schedule } = this.#driver;
+    if (schedule === undefined) {
+      const detail = `the ${this.name} broker cannot keep an event for later${brokersThat("schedule")}`;
+      throw new MuonError("unimplemented", detail, { id: "muon.broker", notProcessed: true });
+    }
+    if (typeof at !== "number" || !(Math.abs(at) <= LATEST)) {
+      throw new RangeError(`at must be a time in ms since the epoch: current value is ${at}`);
+    }
+    if (at <= this.#context.system.clock.wall()) {
+      await schedule.cancel(topic, message.id);
+      return await this.#driver.publish(topic, message, { signal });
+    }
+    await schedule.add(topic, message, { at: Math.ceil(at), signal });
+    this.#scheduler!.wake();
+    return 1;
+  }
+
+  async *#read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
+    this.#check("read", topic);
+    if (options.follow) this.#scheduler?.start();
+    const closed = this.#closed.signal;
+    const signal = options.signal === undefined ? closed : AbortSignal.any([options.signal, closed]);
+    for await (const stored of this.#driver.read!(topic, { ...options, signal })) {
+      if (signal.aborted) return;
+      yield stored;
+    }
+  }
+
+  async #deleteQueue(topic: string, queue: string): Promise<boolean> {
+    this.#check("deleteQueue", topic);
+    const found = (await this.#driver.queues!()).find((one) => one.topic === topic && one.queue === queue);
+    if (found === undefined) return false;
+    if (found.members > 0) {
+      throw new MuonError(
+        "failed_precondition",
+        `the queue "${queue}" of "${topic}" is in use: stop its members first (${found.members})`,
+        { id: "muon.broker" },
+      );
+    }
+    await this.#driver.deleteQueue!(topic, queue);
+    return true;
+  }
+
+  async subscribe(
+    topic: string,
+    handle: Joining["handle"],
+    options: SubscribeOptions = {},
+  ): Promise<Subscription> {
+    checkSubscribe(this, { ...options, topic });
+    this.#check("subscribe", topic);
+    const { queue, from = "new", concurrency = CONCURRENCY } = options;
+    const joining = { topic, handle, subscribe: options, join: { queue, from, concurrency } };
+    const driver = this.#driver;
+    const subscription =
+      await ("listen" in driver ? this.#listen(driver, joining) : this.#join(driver, joining));
+    this.#subscriptions.add(subscription);
+    void subscription.closed.then(() => this.#subscriptions.delete(subscription));
+    if (this.#closed.signal.aborted) await subscription[Symbol.asyncDispose]();
+    this.#mustBeOpen("subscribe");
+    this.#scheduler?.start();
+    return subscription;
+  }
+
+  async #join(driver: QueueDriver, { topic, handle, subscribe, join }: Joining): Promise<Subscription> {
+    const { system, retry } = this.#context;
+    const log = this.#log;
+    const member = await driver.join(topic, join);
+    const ended = async (): Promise<void> => {
+      try {
+        const events = await member.leave();
+        if (!events) return;
+        log.warn(
+          "events were not handled before their subscription ended; it has no queue that could keep them",
+          {
+            topic,
+            events,
+          },
+        );
+      } catch (error) {
+        log.warn("subscription not removed, it expires by itself", { topic, queue: join.queue, error });
+      }
+    };
+    return new Consumer({
+      topic,
+      handle,
+      subscribe,
+      system,
+      log,
+      retry: { ...STORED_RETRY, ...retry },
+      lease: member.lease,
+      take: (count, signal) => member.take(count, signal),
+      ...(member.renew && { renew: member.renew.bind(member) }),
+      ...(member.retire && { retire: member.retire.bind(member) }),
+      buried: () => void (this.deadLetters instanceof StoredLetters && this.deadLetters.total++),
+      ended,
+    });
+  }
+
+  async #listen(driver: ListenDriver, { topic, handle, subscribe, join }: Joining): Promise<Subscription> {
+    // For a pattern, the topic is different for each message.
+    const topics = new WeakMap<Message, string>();
+    const inbox = new Inbox({
+      id: `${++this.#listeners}`,
+      topic,
+      handle: (delivery) => handle({ ...delivery, topic: topics.get(delivery.message)! }),
+      subscribe,
+      policy: this.#policy,
+      system: this.#context.system,
+      dead: this.deadLetters as MemoryDeadLetters,
+      log: this.#log,
+    });
+    const listener = await driver.listen(topic, {
+      ...join,
+      deliver: (topic, message) => {
+        topics.set(message, topic);
+        if (!inbox.offer(message)) inbox.missed();
+      },
+    });
+    let leaving: Promise<void> | undefined;
+    return {
+      closed: inbox.closed,
+      get problem(): Error | undefined {
+        return listener.problem;
+      },
+      get backlog(): Inbox["backlog"] {
+        return inbox.backlog;
+      },
+      drain: (signal) => (leaving ??= listener.leave()).finally(() => inbox.drain(signal)),
+      [Symbol.asyncDispose]: () => (leaving ??= listener.leave()).finally(() => inbox.close()),
+    };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closed.abort();
+    await Promise.all([...this.#subscriptions].map((subscription) => subscription[Symbol.asyncDispose]()));
+    await this.#driver[Symbol.asyncDispose]();
+  }
+
+  async #use<T>(doing: string, work: () => Promise<T>): Promise<T> {
+    this.#mustBeOpen(doing);
+    return await work();
+  }
+
+  #check(doing: string, topic: string): void {
+    checkTopicName(topic);
+    this.#driver.checkTopic?.(topic);
+    this.#mustBeOpen(doing);
+  }
+
+  #mustBeOpen(doing: string): void {
+    if (!this.#closed.signal.aborted) return;
+    throw new MuonError("failed_precondition", `The ${this.name} broker is closed: ${doing} cannot be done`, {
+      id: "muon.broker",
+    });
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * Events for later in JetStream.
+ *
+ * @module
+ */
+
+import type { JsMsg } from "@nats-io/jetstream";
+import type { Nats } from "../../engine/nats.ts";
+import type { Clock } from "../../system/clock.ts";
+import { text, utf8 } from "../../util/bytes.ts";
+import { RefusedMessage } from "../broker.ts";
+import { checkSize } from "../nats/message.ts";
+import type { ScheduleStore } from "../scheduler.ts";
+import { encodeStored, HEADERS } from "./stored_message.ts";
+import {
+  isCode,
+  isMissing,
+  type JetStream,
+  LATER,
+  nameOf,
+  NANOS,
+  type Streams,
+  textOfName,
+} from "./streams.ts";
+
+/** In place of a time: the event is being published, and cannot be canceled any more. */
+const DUE = 0;
+/** The consumer that all processes share. */
+const CONSUMER = "muon";
+/** How long a request waits for events, and how often to look whether the stream exists, in ms. */
+const LOOK = 5_000;
+/** Longest time for which the server holds an event back at once, in ms. */
+const DAY = 86_400_000;
+/** Maximum length of an id in a subject. */
+const MAX_ID = 1_024;
+/** The subject's last message is not the expected one. */
+const CONFLICT = 10071;
+
+/** Options of {@link jetStreamSchedule}. */
+export interface JetStreamScheduleOptions {
+  /** The connection. */
+  readonly nats: Nats;
+  /** JetStream on it. */
+  readonly jetstream: JetStream;
+  /** Creates the stream. */
+  readonly streams: Streams;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Stores an encoded event in its topic. The server stores it once for each `id`. */
+  readonly publish: (
+    topic: string,
+    event: { readonly data: Uint8Array; readonly id: string },
+  ) => Promise<void>;
+}
+
+/**
+ * Keeps each event under a subject of its own in the stream `muon_later`. A process that receives one too early gives it
+ * back with a delay, so the server is the timer.
+ */
+export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleStore {
+  const { nats, jetstream: { client, manager }, streams, clock, publish } = options;
+  const subjectOf = (topic: string, id: string): string => `muon.later.${nameOf(topic)}.${nameOf(id) || "="}`;
+
+  async function receive(message: JsMsg): Promise<void> {
+    const { subject, seq } = message;
+    const { at, data } = readTimed(message.data);
+    const wait = at - clock.wall();
+    if (wait > 0) return message.nak(Math.ceil(Math.min(wait, DAY)));
+    if (at === DUE) {
+      await publish(textOfName(subject.split(".")[2]!), {
+        data,
+        id: `later.${seq}.${message.timestampNanos}`,
+      });
+    } else {
+      // Either this or `cancel` succeeds.
+      await streams.send(LATER, { subject, data: timed(DUE, data), after: seq }).catch((error) => {
+        if (!isCode(error, CONFLICT)) throw error;
+      });
+    }
+    message.ack();
+  }
+
+  async function addConsumer(): Promise<void> {
+    await manager.consumers.add(LATER.name, {
+      durable_name: CONSUMER,
+      ack_policy: "explicit",
+      ack_wait: LOOK * NANOS,
+      max_deliver: -1,
+      max_ack_pending: -1,
+    });
+  }
+
+  return {
+    async add(topic, message, { at }) {
+      if (nameOf(message.id).length > MAX_ID) {
+        throw new RefusedMessage(
+          `the id of an event for later is too long: use at most ${MAX_ID} letters and digits`,
+        );
+      }
+      const data = encodeStored(topic, { message, before: 0 });
+      checkSize(topic, data.length + HEADERS, nats.connection);
+      try {
+        // The topic gets the retention of its publisher.
+        await streams.of(topic);
+        await streams.send(LATER, { subject: subjectOf(topic, message.id), data: timed(at, data) });
+      } catch (error) {
+        throw nats.error("store the event", error);
+      }
+    },
+
+    async cancel(topic, id) {
+      if (nameOf(id).length > MAX_ID) return false;
+      try {
+        const found = await manager.streams.getMessage(LATER.name, { last_by_subj: subjectOf(topic, id) });
+        return found !== null && readTimed(found.data).at !== DUE &&
+          await manager.streams.deleteMessage(LATER.name, found.seq, false);
+      } catch (error) {
+        if (isMissing(error)) return false;
+        throw nats.error("cancel the event", error);
+      }
+    },
+
+    async release(signal) {
+      // Anyone who may publish may list names.
+      if ((await manager.streams.names(LATER.subjects[0]).next()).every((name) => name !== LATER.name)) {
+        return LOOK;
+      }
+      const consumer = await client.consumers.get(LATER.name, CONSUMER).catch(async (error) => {
+        if (!isMissing(error)) throw error;
+        await addConsumer();
+        return await client.consumers.get(LATER.name, CONSUMER);
+      });
+      const messages = await consumer.fetch({ max_messages: 256, expires: LOOK });
+      const stop = (): void => void messages.close();
+      if (signal.aborted) stop();
+      signal.addEventListener("abort", stop, { once: true });
+      const received: Promise<void>[] = [];
+      const failures: unknown[] = [];
+      try {
+        for await (const message of messages) {
+          received.push(receive(message).catch((error) => void failures.push(error)));
+        }
+      } finally {
+        signal.removeEventListener("abort", stop);
+      }
+      await Promise.all(received);
+      if (failures.length > 0) throw failures[0];
+      return 0;
+    },
+
+    async list() {
+      const counts = new Map<string, number>();
+      try {
+        const { state } = await manager.streams.info(LATER.name, { subjects_filter: LATER.subjects[0] });
+        for (const subject of Object.keys(state.subjects ?? {})) {
+          const name = subject.split(".")[2]!;
+          counts.set(name, (counts.get(name) ?? 0) + 1);
+        }
+      } catch (error) {
+        if (!isMissing(error)) throw nats.error("list the events for later", error);
+      }
+      return Array.from(counts, ([name, count]) => ({ topic: textOfName(name), count, next: undefined }));
+    },
+  };
+}
+
+/** Puts a line with its time, in ms since the epoch, before an encoded event. */
+function timed(at: number, event: Uint8Array): Uint8Array {
+  const line = utf8(`${at}\n`);
+  const bytes = new Uint8Array(line.length + event.length);
+  bytes.set(line);
+  bytes.set(event, line.length);
+  return bytes;
+}
+
+function readTimed(bytes: Uint8Array): { readonly at: number; readonly data: Uint8Array } {
+  const end = bytes.indexOf(10);
+  return { at: Number(text(bytes.subarray(0, end))), data: bytes.subarray(end + 1) };
+}

@@ -1,0 +1,132 @@
+/**
+ * The dead letters on the server.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../system/clock.ts";
+import type { DeadLetter } from "../broker.ts";
+import type { LetterStore, StoredLetter } from "../stored_letters.ts";
+import type { Notes, NotesOptions } from "./notes.ts";
+import { readStream } from "./read.ts";
+import { readStored } from "./stored_message.ts";
+import { DEAD_LETTERS, isMissing, REDELIVERY } from "./streams.ts";
+
+/** Header with the letter as JSON, without its message. */
+const LETTER = "Muon-Dead-Letter";
+
+/** Where a dead letter comes from. */
+export interface LetterSource {
+  /** Name of the stream. */
+  readonly stream: string;
+  /** Name of the consumer. */
+  readonly consumer: string;
+  /** Prevents that the letter is stored twice. */
+  readonly id: string;
+}
+
+/** Options of {@link JetStreamLetters}. */
+export interface JetStreamLettersOptions extends Omit<NotesOptions, "log"> {
+  /** Stores letters that are too large. */
+  readonly notes: Notes;
+  /** Clock. */
+  readonly clock: Clock;
+}
+
+/** What the id of a letter says. */
+interface Place {
+  readonly position: number;
+  /** The last parts of its subject, which name the stream and the consumer. */
+  readonly queue: string;
+  /** Positions of its parts, if it is too large. */
+  readonly notes: readonly number[];
+}
+
+/** Dead letters that the server stores. All processes that use it see all of them. */
+export class JetStreamLetters implements LetterStore {
+  /** Number of letters when this process last read or changed them. */
+  size = 0;
+  readonly #options: JetStreamLettersOptions;
+
+  constructor(options: JetStreamLettersOptions) {
+    this.#options = options;
+  }
+
+  /** Stores a letter. */
+  async add(
+    { message, ...letter }: Omit<DeadLetter, "time">,
+    { stream, consumer, id }: LetterSource,
+  ): Promise<void> {
+    const { streams, notes, clock } = this.#options;
+    const header = { [LETTER]: JSON.stringify({ ...letter, time: clock.wall() }) };
+    const data = await notes.pack(letter.topic, message, { header });
+    await streams.send(DEAD_LETTERS, { subject: `muon.dead.${stream}.${consumer}`, data, id });
+    await this.count();
+  }
+
+  /** Counts the letters on the server. */
+  async count(): Promise<void> {
+    const { streams } = this.#options.jetstream.manager;
+    this.size =
+      (await this.#ifThere("count the dead letters", streams.info(DEAD_LETTERS.name)))?.state.messages ?? 0;
+  }
+
+  async remove(id: string): Promise<boolean> {
+    const { jetstream: { manager }, notes } = this.#options;
+    const place: Place = JSON.parse(id);
+    const deleting = manager.streams.deleteMessage(DEAD_LETTERS.name, place.position);
+    if (await this.#ifThere("delete the dead letter", deleting) === null) return false;
+    for (const note of place.notes) notes.forget(note);
+    await this.count();
+    return true;
+  }
+
+  async redrive(
+    id: string,
+    { topic, message, time }: DeadLetter,
+  ): Promise<"delivered" | "missing" | "closed"> {
+    const { nats, jetstream: { manager }, streams, notes } = this.#options;
+    const { position, queue }: Place = JSON.parse(id);
+    const doing = "deliver the dead letter";
+    if (!await this.#ifThere(doing, manager.streams.getMessage(DEAD_LETTERS.name, { seq: position }))) {
+      return "missing";
+    }
+    if (!await this.#ifThere(doing, manager.consumers.info(REDELIVERY.name, queue.replace(".", "+")))) {
+      return "closed";
+    }
+    try {
+      // Two operators may do this at the same time.
+      const again = { subject: `muon.redelivery.${queue}`, id: `${position}.${time}` };
+      await streams.send(REDELIVERY, { ...again, data: await notes.pack(topic, message) });
+    } catch (error) {
+      throw nats.error(doing, error);
+    }
+    await this.remove(id);
+    return "delivered";
+  }
+
+  async *list(): AsyncGenerator<StoredLetter, void> {
+    const { jetstream, notes } = this.#options;
+    await this.count();
+    if (this.size === 0) return;
+    for await (const stored of readStream(jetstream, DEAD_LETTERS.name, { from: "first" })) {
+      const { header: { [LETTER]: about = "{}", ...header }, ...rest } = readStored(stored, "").message;
+      const whole = await notes.unpack({ ...rest, header });
+      const place: Place = {
+        position: stored.seq,
+        queue: stored.subject.slice("muon.dead.".length),
+        notes: whole.notes,
+      };
+      yield { id: JSON.stringify(place), letter: { ...JSON.parse(about), message: whole.message } };
+    }
+  }
+
+  async #ifThere<T>(doing: string, request: Promise<T>): Promise<T | null> {
+    try {
+      return await request;
+    } catch (error) {
+      if (isMissing(error)) return null;
+      throw this.#options.nats.error(doing, error);
+    }
+  }
+}

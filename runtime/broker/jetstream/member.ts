@@ -1,0 +1,260 @@
+/**
+ * A subscription of the `jetstream` broker.
+ *
+ * @module
+ */
+
+import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
+import type { Msg } from "@nats-io/transport-node";
+import type { Clock } from "../../system/clock.ts";
+import type { Logger } from "../../system/log.ts";
+import type { ReadFrom } from "../broker.ts";
+import { Changes } from "../changes.ts";
+import { LEASE, type Member } from "../member.ts";
+import { Puller } from "./puller.ts";
+import { addConsumers, deleteConsumers, oldestOf, placeOf } from "./queues.ts";
+import { Reservation, type Source } from "./reservation.ts";
+import { type JetStream, nameOf, NANOS, REDELIVERY } from "./streams.ts";
+
+/** How often a member checks that its queue exists, and that retention deletes none of its events, in ms. */
+const CHECK = 60_000;
+/** How long a request for events that are delivered again waits on the server, in ms. */
+const RARE = 30_000;
+
+/** Options of {@link JetStreamMember.join}. */
+export interface JetStreamMemberOptions
+  extends Pick<Source, "topic" | "queue" | "nats" | "streams" | "notes" | "letters"> {
+  /** JetStream on the connection. */
+  readonly jetstream: JetStream;
+  /** Where a new queue begins. */
+  readonly from: ReadFrom;
+  /** How long an event stays with a process that does not respond, in ms. `undefined`: as the queue has it. */
+  readonly lease: number | undefined;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Logs lost events. */
+  readonly log: Logger;
+}
+
+/** The consumers that a member pulls from. */
+interface Joined {
+  readonly source: Source;
+  /** When the stream and the consumer were created. If that changes, they are others. */
+  readonly created: { readonly stream: string | undefined; readonly consumer: string };
+  readonly events: Puller;
+  readonly copies: Puller;
+}
+
+/** Pulls events from the server, and creates its queue again if that is gone. */
+export class JetStreamMember implements Member<Reservation> {
+  lease = LEASE;
+  readonly #options: JetStreamMemberOptions;
+  /** Name of its queue, or one of its own. */
+  readonly #group: string;
+  readonly #changes: Changes;
+  /** Events that were not taken yet. */
+  readonly #arrived: Reservation[] = [];
+  /** Events whose notes are being read. */
+  readonly #arriving = new Set<Promise<void>>();
+  #joined: Joined | undefined;
+  /** When to ask the server whether the consumers exist. */
+  #checkAt = 0;
+  #watched: AbortSignal | undefined;
+  #stopping: Promise<unknown> | undefined;
+  /** Position of the latest event. */
+  #last = 0;
+  /** While draining, events after this position are not delivered. */
+  #end = Infinity;
+
+  private constructor(options: JetStreamMemberOptions) {
+    this.#options = options;
+    this.#group = options.queue ?? options.nats.createInbox();
+    this.#changes = new Changes(options.clock, CHECK);
+  }
+
+  /** Adds a subscription on the server. */
+  static async join(options: JetStreamMemberOptions): Promise<JetStreamMember> {
+    const member = new JetStreamMember(options);
+    await member.#check();
+    member.#joined!.copies.request(1);
+    return member;
+  }
+
+  async take(count: number, signal: AbortSignal): Promise<readonly Reservation[]> {
+    if (this.#watched !== signal) {
+      (this.#watched = signal).addEventListener("abort", () => void this.#stop(), { once: true });
+    }
+    if (this.#options.clock.now() >= this.#checkAt) {
+      await this.#check();
+      if (this.#end === Infinity) return [];
+    }
+    if (this.#arrived.length === 0 && !signal.aborted) {
+      const seen = this.#changes.count;
+      this.#joined!.events.request(count);
+      this.#joined!.copies.request(1);
+      await (this.#end === Infinity ? this.#changes.after(seen, { signal }) : this.#rest(count, signal));
+    }
+    return signal.aborted ? [] : this.#arrived.splice(0, count);
+  }
+
+  renew(held: readonly Reservation[]): void {
+    for (const reservation of [...held, ...this.#arrived]) reservation.renew();
+  }
+
+  async retire(): Promise<void> {
+    const { jetstream: { manager } } = this.#options;
+    this.#end = (await manager.streams.info(this.#joined!.source.stream)).state.last_seq;
+    this.#changes.wake();
+  }
+
+  async leave(): Promise<void> {
+    const { jetstream, queue, nats } = this.#options;
+    await this.#stop();
+    // Without a connection, the server deletes them after a while.
+    if (queue === undefined && nats.connected) await deleteConsumers(jetstream, this.#joined!.source);
+  }
+
+  /** Waits for the next event that was published before the drain began, unless there is none. */
+  async #rest(count: number, signal: AbortSignal): Promise<void> {
+    const { jetstream: { manager }, nats } = this.#options;
+    const { source: { stream, name }, events } = this.#joined!;
+    while (this.#arrived.length === 0 && !signal.aborted) {
+      const seen = this.#changes.count;
+      const { num_pending, delivered } = await manager.consumers.info(stream, name);
+      if (num_pending === 0 || delivered.stream_seq >= this.#end) {
+        // What the server has sent arrives before the response of `flush`.
+        await nats.connection.flush();
+        return void await Promise.all(this.#arriving);
+      }
+      events.request(count);
+      await this.#changes.after(seen, { within: 20, signal });
+    }
+  }
+
+  /** Ends the requests. What has arrived since goes to other members. */
+  #stop(): Promise<unknown> {
+    const { events, copies } = this.#joined!;
+    return this.#stopping ??= Promise.all([events.stop(), copies.stop()]).then(async () => {
+      await Promise.all(this.#arriving);
+      // If this fails, the server delivers them again after a while.
+      await Promise.allSettled(this.#arrived.splice(0).map((reserved) => reserved.release({ begun: false })));
+    });
+  }
+
+  /** Creates the streams and consumers that are missing. */
+  async #check(): Promise<void> {
+    const { jetstream, streams, nats, topic, queue, lease, clock, log } = this.#options;
+    const before = this.#joined;
+    try {
+      if (!nats.connected) throw new Error("the connection is lost");
+      this.#checkAt = clock.now() + CHECK;
+      if (before !== undefined) streams.forget(topic, REDELIVERY.name);
+      const [name] = await Promise.all([streams.of(topic), streams.own(REDELIVERY)]);
+      const place = placeOf(name, { topic, queue: this.#group });
+      // An account may lack the right to this.
+      const stream = await jetstream.manager.streams.info(name).catch((): undefined => undefined);
+      const { info, added } = await addConsumers(jetstream, {
+        ...place,
+        topic,
+        durable: queue !== undefined,
+        from: this.#start(stream),
+        lease: { ms: lease ?? LEASE, set: lease !== undefined && before === undefined },
+      });
+      if (stream !== undefined && !added) await this.#warnOfRetention(stream, info);
+      const created = { stream: stream?.created, consumer: info.created };
+      if (before?.created.consumer === created.consumer || this.#stopping !== undefined) return;
+      this.lease = info.config.ack_wait! / NANOS;
+      this.#last = info.ack_floor.stream_seq;
+      this.#joined = this.#pull({ ...this.#options, ...place, gone: false }, created);
+    } catch (error) {
+      this.#checkAt = 0;
+      throw nats.error(`subscribe to "${topic}"`, error);
+    }
+    if (before === undefined) return;
+    log.error("the queue was gone from NATS, and is created again: events that were only there are lost", {
+      topic,
+      queue,
+    });
+    before.source.gone = true;
+    this.#arrived.length = 0;
+    await Promise.all([before.events.stop(), before.copies.stop()]);
+  }
+
+  /** Where the queue begins if it is missing. Everything in a new stream was published since the old one was lost. */
+  #start(stream: StreamInfo | undefined): ReadFrom {
+    if (this.#joined === undefined) return this.#options.from;
+    const same = stream?.created === this.#joined.created.stream &&
+      (stream?.state.last_seq ?? Infinity) >= this.#last;
+    return same ? { after: `${this.#last}` } : "first";
+  }
+
+  #pull(source: Source, created: Joined["created"]): Joined {
+    const { nats, clock } = this.#options;
+    const { stream, name } = source;
+    const puller = (
+      at: { stream: string; consumer: string; expires: number },
+      expired?: () => void,
+    ): Puller =>
+      new Puller({
+        ...at,
+        nats,
+        clock,
+        receive: (message) => this.#receive(message, source),
+        ended: (doubt) => {
+          if (doubt) this.#checkAt = 0;
+          else expired?.();
+          this.#changes.wake();
+        },
+      });
+    // The server would send an event to the open request of a frozen process again and again, so it ends with the lease.
+    const events = puller({ stream, consumer: name, expires: Math.min(this.lease, LEASE) });
+    // This request is also open while all handlers are busy: it counts the member.
+    const copies: Puller = puller(
+      { stream: REDELIVERY.name, consumer: `${stream}+${name}`, expires: RARE },
+      () => copies.request(1),
+    );
+    return { source, created, events, copies };
+  }
+
+  #receive(raw: Msg, source: Source): void {
+    if (source.gone) return;
+    const reservation = new Reservation(raw, source);
+    const { sequence = 0 } = reservation;
+    if (sequence > this.#end) return reservation.done();
+    this.#last = Math.max(this.#last, sequence);
+    if (reservation.isComplete) return this.#arrive(reservation);
+    // If this fails, the server delivers it again after the lease.
+    const arriving: Promise<void> = reservation.complete().then(() => this.#arrive(reservation), () => {})
+      .finally(() => this.#arriving.delete(arriving));
+    this.#arriving.add(arriving);
+  }
+
+  #arrive(reservation: Reservation): void {
+    if (this.#arrived.push(reservation) === 1) this.#changes.wake();
+  }
+
+  /** JetStream deletes old events although a queue has not handled them. */
+  async #warnOfRetention({ config, state }: StreamInfo, info: ConsumerInfo): Promise<void> {
+    const { jetstream, topic, queue, clock, log } = this.#options;
+    const advice =
+      `keep them longer with "nats stream edit ${config.name} --max-age", and --broker_retention for new topics`;
+    // In a stream of several topics, the deleted events may be of others.
+    const events = config.name === nameOf(topic) ? state.first_seq - 1 - info.delivered.stream_seq : 0;
+    if (events > 0 && this.#joined === undefined) {
+      return log.warn(`retention has deleted events that the queue had not handled: ${advice}`, {
+        topic,
+        queue,
+        events,
+      });
+    }
+    const oldest = await oldestOf(jetstream, info).catch((): undefined => undefined);
+    if (
+      oldest === undefined || config.max_age === 0 || clock.wall() - oldest < 0.9 * config.max_age / NANOS
+    ) return;
+    log.warn(`the queue is so far behind that retention deletes events that it has not handled: ${advice}`, {
+      topic,
+      queue,
+      waiting: info.num_pending + info.num_ack_pending,
+    });
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * Events for later in Redis.
+ *
+ * @module
+ */
+
+import { argumentOf, type RedisLink, type RedisScript } from "../../engine/redis.ts";
+import { text } from "../../util/bytes.ts";
+import type { ScheduleStore } from "../scheduler.ts";
+import { BRIEF, callerOf, keyOf, TOPICS } from "./keys.ts";
+import { EVEN_IF_FULL } from "./queue_scripts.ts";
+
+/** How often to look for events that other processes have added, in ms. */
+const LOOK = 1_000;
+
+/** The topics that have events for later. */
+const LATER = "muon:later";
+
+/** KEYS of all scripts but `muonLaterNext`: later, later-times, later-events, events, topics. ARGV begins with the topic. */
+const SHARED = `
+local LATER, TIMES, STORED, EVENTS, TOPICS = unpack(KEYS)
+local call, topic = redis.call, ARGV[1]
+
+local function remove(id)
+  local packed = call('HGET', STORED, '=' .. id)
+  if not packed then return nil end
+  local event = cmsgpack.unpack(packed)
+  call('ZREM', TIMES, event[1] .. id)
+  call('HDEL', STORED, '=' .. id)
+  return event
+end
+
+-- Notes when the topic's next event is due.
+local function index()
+  local first = call('ZRANGE', TIMES, 0, 0, 'WITHSCORES')[2]
+  if first then return call('ZADD', LATER, first, topic) end
+  call('ZREM', LATER, topic)
+  call('DEL', STORED)
+end
+`;
+
+/** The scripts by name. */
+export const LATER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
+  /** ARGV: topic, id, time, header, body, "=key" or "". Events with the same time keep their order by a number. */
+  muonLaterAdd: {
+    numberOfKeys: 5,
+    lua: `${SHARED}
+local number = string.format('%016.0f', call('HINCRBY', STORED, 'count', 1))
+remove(ARGV[2])
+call('HSET', STORED, '=' .. ARGV[2], cmsgpack.pack({ number, ARGV[4], ARGV[5], ARGV[6] }))
+call('ZADD', TIMES, ARGV[3], number .. ARGV[2])
+return index()`,
+  },
+
+  /** ARGV: topic, id. Returns 1 if the event was there. */
+  muonLaterCancel: {
+    numberOfKeys: 5,
+    lua: `${SHARED}${EVEN_IF_FULL}
+local found = remove(ARGV[2])
+index()
+return found and 1 or 0`,
+  },
+
+  /** Publishes some events of a topic that are due. ARGV: topic. */
+  muonLaterRelease: {
+    numberOfKeys: 5,
+    lua: `${SHARED}${EVEN_IF_FULL}
+local t, bytes = call('TIME'), 0
+for _, one in ipairs(call('ZRANGEBYSCORE', TIMES, '-inf', t[1] * 1000 + math.floor(t[2] / 1000), 'LIMIT', 0, 256)) do
+  local id = string.sub(one, 17)
+  local packed = call('HGET', STORED, '=' .. id)
+  if packed then
+    local _, header, body, key = unpack(cmsgpack.unpack(packed))
+    local fields = { 'id', id, 'header', header, 'body', body }
+    if key ~= '' then fields[7], fields[8] = 'key', string.sub(key, 2) end
+    -- Redis undoes nothing if a command fails, so the event is deleted last.
+    call('XADD', EVENTS, '*', unpack(fields))
+    call('HDEL', STORED, '=' .. id)
+    bytes = bytes + #body
+  end
+  call('ZREM', TIMES, one)
+  if bytes > 4194304 then break end
+end
+index()
+call('SADD', TOPICS, topic)
+return call('PUBLISH', EVENTS, '')`,
+  },
+
+  /** KEYS: later. Returns the topic whose event is next, and the ms until then; or nothing. */
+  muonLaterNext: {
+    numberOfKeys: 1,
+    lua: `
+local first, t = redis.call('ZRANGE', KEYS[1], 0, 0, 'WITHSCORES'), redis.call('TIME')
+if not first[1] then return {} end
+return { first[1], first[2] - (t[1] * 1000 + math.floor(t[2] / 1000)) }`,
+  },
+};
+
+/** Keeps events in a hash for each topic, and adds them to its stream when they are due by the server's clock. */
+export function redisSchedule(link: RedisLink): ScheduleStore {
+  const call = callerOf(link);
+  const about = (topic: string): string[] => [
+    LATER,
+    ...["later-times", "later-events", "events"].map((kind) => keyOf(kind, topic)),
+    TOPICS,
+    topic,
+  ];
+  return {
+    async add(topic, { id, header, body, key }, { at, signal }) {
+      const event = [JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`];
+      await call("muonLaterAdd", [...about(topic), id, at, ...event], { signal });
+    },
+
+    cancel: async (topic, id) => await call("muonLaterCancel", [...about(topic), id]) === 1,
+
+    async release(signal) {
+      const how = { ...BRIEF, signal };
+      const [topic, ms = Infinity] = await call("muonLaterNext", [LATER], how) as [Uint8Array?, number?];
+      if (ms > 0) return Math.min(LOOK, ms);
+      await call("muonLaterRelease", about(text(topic!)), how);
+      return 0;
+    },
+
+    list: () =>
+      link.run(async (client) => {
+        const found = await client.zrange(LATER, 0, -1);
+        return await Promise.all(
+          found.toSorted().map(async (topic) => ({
+            topic,
+            count: await client.zcard(keyOf("later-times", topic)),
+            next: Number(await client.zscore(LATER, topic)) || undefined,
+          })),
+        );
+      }),
+  };
+}

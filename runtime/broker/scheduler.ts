@@ -1,0 +1,79 @@
+/**
+ * Publishes stored messages when they are due.
+ *
+ * @module
+ */
+
+import { type Clock, sleep } from "../system/clock.ts";
+import type { Logger } from "../system/log.ts";
+import type { Message, ScheduledState } from "./broker.ts";
+import { Changes } from "./changes.ts";
+
+/** Pause after a failure, in ms. */
+const PAUSE = 2_000;
+/** Longest pause between two calls of {@link ScheduleStore.release}, in ms. */
+const LONGEST = 60_000;
+
+/** Where a driver keeps messages for later: apart from their topics, so that retention and subscribers do not see them. */
+export interface ScheduleStore {
+  /** Stores a message until `at`, in ms since the epoch. It replaces one of the topic with the same id. */
+  add(
+    topic: string,
+    message: Message,
+    options: { readonly at: number; readonly signal: AbortSignal | undefined },
+  ): Promise<void>;
+  /** Deletes a message. Returns `true` only if it will not be published. */
+  cancel(topic: string, id: string): Promise<boolean>;
+  /**
+   * Publishes messages that are due, of all topics. Several processes call it at the same time. Returns the time until
+   * the next call, in ms.
+   */
+  release(signal: AbortSignal): Promise<number>;
+  /** Returns the topics that have messages. */
+  list(): Promise<readonly ScheduledState[]>;
+}
+
+/** Calls {@link ScheduleStore.release} again and again, from the first `start` on. */
+export class Scheduler {
+  readonly #store: ScheduleStore;
+  readonly #options: { readonly clock: Clock; readonly log: Logger; readonly signal: AbortSignal };
+  readonly #changes: Changes;
+  #running: Promise<void> | undefined;
+
+  constructor(
+    store: ScheduleStore,
+    options: { readonly clock: Clock; readonly log: Logger; readonly signal: AbortSignal },
+  ) {
+    this.#store = store;
+    this.#options = options;
+    this.#changes = new Changes(options.clock, LONGEST);
+  }
+
+  /** Starts, unless it runs. */
+  start(): void {
+    this.#running ??= this.#run();
+  }
+
+  /** Looks again now, as this process has added a message. */
+  wake(): void {
+    this.#changes.wake();
+    this.start();
+  }
+
+  async #run(): Promise<void> {
+    const { clock, log, signal } = this.#options;
+    for (let failing = false; !signal.aborted;) {
+      const seen = this.#changes.count;
+      try {
+        const within = await this.#store.release(signal);
+        failing = false;
+        await this.#changes.after(seen, { within, signal });
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!failing) log.warn("events for later cannot be looked for: those that are due wait", { error });
+        failing = true;
+        await sleep(clock, PAUSE, { signal, background: true }).catch(() => {});
+      }
+    }
+  }
+}

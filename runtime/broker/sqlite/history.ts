@@ -1,0 +1,150 @@
+/**
+ * The published events in the events file: reading them, and deleting them after their retention.
+ *
+ * @module
+ */
+
+import type { MuonError } from "../../model/errors.ts";
+import type { Logger } from "../../system/log.ts";
+import type { ReadFrom, StoredMessage } from "../broker.ts";
+import { DEFAULT_RETENTION, deletedError, DISK_RETENTION } from "../retention.ts";
+import { messageOf, type Sql, STEP } from "./schema.ts";
+
+/** How long the queue of a subscription without a name is kept after its process was last seen, in ms. */
+const NAMELESS_TTL = 7 * 86_400_000;
+/** How long a queue without subscribers, or a dead letter, is kept, in ms. */
+const ABANDONED_TTL = 30 * 86_400_000;
+
+/** Reads and deletes events. Call methods that change something inside a transaction. */
+export class History {
+  readonly #sql: Sql;
+
+  constructor(sql: Sql) {
+    this.#sql = sql;
+  }
+
+  /** Position of the newest event. */
+  get head(): number {
+    return Number(this.#sql("SELECT seq FROM sqlite_sequence WHERE name='event'").get()?.seq ?? 0);
+  }
+
+  /** Returns the next events of a topic after a position. */
+  read(topic: string, after: number): StoredMessage[] {
+    if (this.#deleted(topic).position > after) throw this.#gone(topic, `after position ${after}`);
+    const sizes = this.#sql(
+      "SELECT length(body) AS bytes FROM event WHERE topic=? AND position>? ORDER BY position LIMIT 256",
+    ).all(topic, after);
+    let total = 0;
+    const count = sizes.findIndex(({ bytes }) => (total += Number(bytes)) > STEP.bytes) + 1 || 256;
+    return this.#sql("SELECT * FROM event WHERE topic=? AND position>? ORDER BY position LIMIT ?")
+      .all(topic, after, count)
+      .map((row) => ({ position: String(row.position), time: Number(row.time), message: messageOf(row) }));
+  }
+
+  /**
+   * Returns the position after which to start reading.
+   *
+   * @throws {MuonError} `out_of_range`, if requested events were already deleted.
+   */
+  start(topic: string, from: ReadFrom): number {
+    if (from === "new") return this.head;
+    const deleted = this.#deleted(topic);
+    if (from === "first") return deleted.position;
+    if ("after" in from) {
+      const after = Number(from.after);
+      if (after < deleted.position) throw this.#gone(topic, `after position ${after}`);
+      return after;
+    }
+    const time = Number(from.time);
+    if (time <= deleted.time) throw this.#gone(topic, `since ${new Date(time).toISOString()}`);
+    // Binary search: positions and times grow together.
+    let [low, high] = [deleted.position, this.head];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      const next = this.#next(topic, middle);
+      if (next === undefined || Number(next.time) >= time) high = middle;
+      else low = Number(next.position);
+    }
+    return low;
+  }
+
+  /** Returns the stored retention of a topic, in ms. */
+  retention(topic: string): number | undefined {
+    const row = this.#sql("SELECT retention FROM topic WHERE name=?").get(topic);
+    return row === undefined ? undefined : Number(row.retention);
+  }
+
+  /** Stores the retention of a topic. */
+  retain(topic: string, retention: number): void {
+    this.#sql("INSERT OR REPLACE INTO topic(name, retention) VALUES(?, ?)").run(topic, retention);
+  }
+
+  /** Deletes expired queues, subscriptions, dead letters and events. Run each step in a transaction of its own. */
+  *sweep(now: number, log: Logger): Generator<void, void> {
+    const sql = this.#sql;
+    const abandoned = sql(
+      "DELETE FROM queue WHERE seen<=? AND (name IS NULL OR seen<=?) RETURNING topic, name",
+    );
+    for (const { topic, name: queue } of abandoned.all(now - NAMELESS_TTL, now - ABANDONED_TTL)) {
+      if (queue === null) continue;
+      log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
+        topic,
+        queue,
+      });
+    }
+    sql("DELETE FROM member WHERE until<=? OR queue NOT IN (SELECT id FROM queue)").run(now - NAMELESS_TTL);
+    const nextQueue = sql("SELECT min(queue) AS id FROM work WHERE queue>?");
+    const work = sql(`DELETE FROM work WHERE queue=?1 AND NOT EXISTS(SELECT 1 FROM queue WHERE id=?1) AND
+      position IN (SELECT position FROM work WHERE queue=?1 LIMIT ?2)`);
+    for (let id = nextQueue.get(0)!.id!; id !== null; id = nextQueue.get(id)!.id!) {
+      while (work.run(id, STEP.rows).changes > 0) yield;
+    }
+    const dead = sql("DELETE FROM dead WHERE time<=? AND id IN (SELECT id FROM dead ORDER BY id LIMIT ?)");
+    while (dead.run(now - ABANDONED_TTL, STEP.rows).changes > 0) yield;
+    for (const { name } of sql("SELECT name FROM topic").all()) yield* this.#expire(String(name), now);
+  }
+
+  /** Deletes the old events of a topic, except those that a queue still has to handle, and those of dead letters. */
+  *#expire(topic: string, now: number): Generator<void, void> {
+    const sql = this.#sql;
+    for (let after = 0;; yield) {
+      const before = now - this.#retentionOf(topic);
+      const begun = sql("SELECT min(next) AS next FROM queue WHERE topic=?").get(topic)!.next ?? this.head;
+      for (let rows = 0, bytes = 0; rows < STEP.rows && bytes < STEP.bytes; rows++) {
+        const next = this.#next(topic, after);
+        if (next === undefined || Number(next.time) > before || Number(next.position) > Number(begun)) return;
+        after = Number(next.position);
+        bytes += Number(next.bytes);
+        const { changes } = sql(`DELETE FROM event WHERE position=?1 AND
+          NOT EXISTS(SELECT 1 FROM dead WHERE position=?1) AND
+          NOT EXISTS(SELECT 1 FROM queue q JOIN work w ON w.queue=q.id WHERE q.topic=?2 AND w.position=?1)`)
+          .run(after, topic);
+        if (changes === 0) continue;
+        sql(`INSERT INTO deleted(topic, position, time) VALUES(?, ?, ?) ON CONFLICT DO
+          UPDATE SET position=excluded.position, time=excluded.time WHERE excluded.position>position`)
+          .run(topic, after, next.time!);
+      }
+    }
+  }
+
+  #retentionOf(topic: string): number {
+    const stored = this.retention(topic) ?? DEFAULT_RETENTION;
+    return stored === DEFAULT_RETENTION ? DISK_RETENTION : stored;
+  }
+
+  #next(topic: string, after: number): ReturnType<ReturnType<Sql>["get"]> {
+    return this.#sql(
+      "SELECT position, time, length(body) AS bytes FROM event WHERE topic=? AND position>? ORDER BY position LIMIT 1",
+    ).get(topic, after);
+  }
+
+  #deleted(topic: string): { readonly position: number; readonly time: number } {
+    const row = this.#sql("SELECT * FROM deleted WHERE topic=?").get(topic);
+    return { position: Number(row?.position ?? 0), time: Number(row?.time ?? -Infinity) };
+  }
+
+  #gone(topic: string, where: string): MuonError {
+    const oldest = this.#next(topic, 0)?.position?.toString();
+    return deletedError(topic, where, { retention: this.#retentionOf(topic), oldest });
+  }
+}

@@ -1,0 +1,66 @@
+/**
+ * Events for later in the events file.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../system/clock.ts";
+import type { ScheduledState } from "../broker.ts";
+import type { ScheduleStore } from "../scheduler.ts";
+import type { EventsFile } from "./file.ts";
+import { PAGE, STEP } from "./schema.ts";
+
+/** How often to look for events that other processes have added, in ms. */
+const LOOK = 1_000;
+
+/** Keeps events in the table `later`, and moves them to `event` when they are due. */
+export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
+  return {
+    add: (topic, { id, key, header, body }, { at, signal }) =>
+      file.writeDurably(({ sql }) => {
+        sql("INSERT OR REPLACE INTO later(topic, id, key, at, header, body) VALUES(?, ?, ?, ?, ?, ?)")
+          .run(topic, id, key ?? null, at, JSON.stringify(header), body);
+      }, { signal, topic }),
+
+    cancel: (topic, id) =>
+      file.writeDurably(({ sql }) =>
+        sql("DELETE FROM later WHERE topic=? AND id=?").run(topic, id).changes > 0
+      ),
+
+    async release() {
+      const { sql, writer } = await file.current();
+      const next = file.try(() => Number(sql("SELECT min(at) AS at FROM later").get()!.at ?? Infinity));
+      if (next > clock.wall()) return Math.min(LOOK, next - clock.wall());
+      await writer.write(() => {
+        const now = clock.wall();
+        const due = sql(
+          "SELECT number, length(body) AS bytes FROM later WHERE at<=? ORDER BY at, number LIMIT ?",
+        );
+        let moved = 0;
+        for (const { number, bytes } of due.all(now, STEP.rows)) {
+          sql(`INSERT INTO event(topic, id, key, header, body, time)
+            SELECT topic, id, key, header, body, ? FROM later WHERE number=?`).run(now, number!);
+          sql("DELETE FROM later WHERE number=?").run(number!);
+          if ((moved += Number(bytes)) > STEP.bytes) return;
+        }
+      }, { notify: true });
+      return 0;
+    },
+
+    async list() {
+      const { sql } = await file.current();
+      const topics = new Map<string, ScheduledState>();
+      const page = sql("SELECT topic, id, at FROM later WHERE (topic, id)>(?, ?) ORDER BY topic, id LIMIT ?");
+      for (let after = ["", ""];; await file.turn()) {
+        const rows = file.try(() => page.all(...after, PAGE / 10));
+        if (rows.length === 0) return [...topics.values()];
+        for (const row of rows) {
+          const topic = String(row.topic);
+          const { count = 0, next = Infinity } = topics.get(topic) ?? {};
+          topics.set(topic, { topic, count: count + 1, next: Math.min(next, Number(row.at)) });
+        }
+        after = [String(rows.at(-1)!.topic), String(rows.at(-1)!.id)];
+      }
+    },
+  };
+}

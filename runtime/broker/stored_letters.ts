@@ -1,0 +1,80 @@
+/**
+ * Dead letters that a broker's file or server keeps.
+ *
+ * @module
+ */
+
+import { MuonError } from "../model/errors.ts";
+import type { DeadLetter, DeadLetters } from "./broker.ts";
+
+/** A dead letter, and its id in the store. */
+export interface StoredLetter {
+  /** Identifies it for {@link LetterStore.remove} and {@link LetterStore.redrive}. */
+  readonly id: string;
+  /** The dead letter. */
+  readonly letter: DeadLetter;
+}
+
+/** Where a driver keeps the dead letters of all processes. */
+export interface LetterStore {
+  /** Number of letters, as far as this process knows. */
+  readonly size: number;
+  /** Returns the letters, oldest first. */
+  list(): AsyncIterable<StoredLetter>;
+  /** @deprecated Returns the letters without `await`, for programs that iterate so. */
+  listNow?(): Iterable<StoredLetter>;
+  /** Deletes a letter. Returns whether it existed. */
+  remove(id: string): Promise<boolean>;
+  /**
+   * Moves a letter back to the queue that gave it up, with no attempts. `missing`: there is no such letter. `closed`:
+   * its queue is gone, and the letter is kept.
+   */
+  redrive(id: string, letter: DeadLetter): Promise<"delivered" | "missing" | "closed">;
+}
+
+/** {@link DeadLetters} over a driver's store. */
+export class StoredLetters implements DeadLetters {
+  total = 0;
+  readonly #store: LetterStore;
+  readonly #ids = new WeakMap<DeadLetter, string>();
+
+  constructor(store: LetterStore) {
+    this.#store = store;
+    if (store.listNow === undefined) return;
+    const iterate = (): Iterator<DeadLetter> =>
+      Iterator.from(store.listNow!()).map((stored) => this.#note(stored));
+    Object.assign(this, { [Symbol.iterator]: iterate });
+  }
+
+  get size(): number {
+    return this.#store.size;
+  }
+
+  async remove(letter: DeadLetter): Promise<boolean> {
+    const id = this.#ids.get(letter);
+    return id !== undefined && await this.#store.remove(id);
+  }
+
+  async redrive(letter: DeadLetter): Promise<void> {
+    const id = this.#ids.get(letter);
+    const result = id === undefined ? "missing" : await this.#store.redrive(id, letter);
+    if (result === "delivered") return;
+    const { topic, queue, message } = letter;
+    const gone = queue === undefined
+      ? `the subscription to "${topic}" that gave it up is closed`
+      : `the queue "${queue}" of "${topic}" that gave it up was deleted`;
+    const [status, detail] = result === "missing"
+      ? ["not_found", `the dead letter "${message.id}" is not kept (any more)`] as const
+      : ["failed_precondition", `event "${message.id}" cannot be delivered again: ${gone}`] as const;
+    throw new MuonError(status, detail, { id: "muon.broker" });
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<DeadLetter, void> {
+    for await (const stored of this.#store.list()) yield this.#note(stored);
+  }
+
+  #note({ id, letter }: StoredLetter): DeadLetter {
+    this.#ids.set(letter, id);
+    return letter;
+  }
+}

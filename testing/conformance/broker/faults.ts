@@ -1,0 +1,166 @@
+/**
+ * Tests of processes that stand still or crash, of bad events, and of servers that fail. Each runs only if the harness can
+ * cause its fault.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { type Delivery, type DeliveryResult, RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { type BrokerHarness, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+
+const queue = "mail";
+
+/** Defines the tests of this file that take seconds. */
+export function testFaults(run: Run): void {
+  run("a success counts although the process stood still and lost its reservation", async (harness) => {
+    if (harness.start === undefined) return;
+    const slow = await harness.start();
+    const finished = Promise.withResolvers<void>();
+    let started = 0;
+    await slow.broker.subscribe(TOPIC, () => (started++, finished.promise), { queue, concurrency: 2 });
+    await harness.here.publish(TOPIC, messageOf("plain"));
+    await harness.here.publish(TOPIC, { ...messageOf("keyed"), key: "k" });
+    await until(harness, () => started === 2);
+    slow.freeze();
+    const again: string[] = [];
+    await harness.other.subscribe(TOPIC, ({ message }) => (again.push(message.id), { retry: 1_500 }), {
+      queue,
+    });
+    await until(harness, () => again.length === 2, 30_000);
+    await harness.advance(100);
+    finished.resolve();
+    slow.thaw();
+    for (let i = 0; i < 25; i++) await harness.advance(100);
+    assert.deepEqual([started, sorted(again)], [2, ["keyed", "plain"]]);
+    assert.deepEqual(harness.deadLetters(), []);
+  });
+
+  run("an event that crashes the process takes no other along, also of another topic", async (harness) => {
+    if (harness.start === undefined) return;
+    const topics = [TOPIC, "other"];
+    for (const topic of topics) {
+      await (await harness.there.subscribe(topic, () => {}, { queue })).drain();
+      for (let i = 0; i < 6; i++) await harness.here.publish(topic, messageOf(`${topic} ${i}`));
+    }
+    const poison = `${TOPIC} 2`;
+    const handled: string[] = [];
+    let crashes = 0;
+    while (handled.length + harness.deadLetters().length < 12) {
+      const process = await harness.start();
+      const running = new Map<string, () => void>();
+      const handle = ({ message }: Delivery): Promise<void> =>
+        new Promise((done) => running.set(message.id, done));
+      for (const topic of topics) await process.broker.subscribe(topic, handle, { queue });
+      // The first two crashes hit all events.
+      if (crashes < 2) await until(harness, () => running.size === 12, 30_000);
+      await until(harness, () => {
+        if (running.has(poison)) return true;
+        for (const [id, done] of running) {
+          handled.push(id);
+          done();
+        }
+        running.clear();
+        return handled.length + harness.deadLetters().length === 12;
+      }, 30_000);
+      if (!running.has(poison)) break;
+      process.kill();
+      crashes++;
+    }
+    assert.deepEqual(harness.deadLetters().map(({ message }) => message.id), [poison]);
+    assert.deepEqual([new Set(handled).size, crashes], [11, 3]);
+  });
+
+  run("thousands of events that wait for their key delay no other key", async (harness) => {
+    const { here, there } = harness;
+    if (!there.can.ordered) return;
+    await (await there.subscribe(TOPIC, () => {}, { queue })).drain();
+    await Promise.all(
+      Array.from({ length: 5_000 }, (_, i) => here.publish(TOPIC, { ...messageOf(`${i}`), key: "hot" })),
+    );
+    await here.publish(TOPIC, { ...messageOf("cold"), key: "cold" });
+    const got: string[] = [];
+    await there.subscribe(TOPIC, ({ message }) => (got.push(message.id), { retry: 60_000 }), { queue });
+    await until(harness, () => got.length === 2, 3_000);
+    assert.deepEqual(got, ["0", "cold"]);
+  });
+
+  run(
+    "a message that is too large is refused for good, and the largest one can be a dead letter",
+    async (harness) => {
+      const { here, there, tooLarge } = harness;
+      if (tooLarge === undefined) return;
+      const publish = (topic: string, bytes: number): Promise<boolean> =>
+        here.publish(topic, messageOf("large", "x".repeat(bytes))).then(() => true, (error) => {
+          assert.ok(error instanceof RefusedMessage, error);
+          return false;
+        });
+      assert.equal(await publish(TOPIC, tooLarge), false);
+      let [fits, refused] = [0, tooLarge];
+      while (refused - fits > 8) {
+        const bytes = Math.floor((fits + refused) / 2);
+        if (await publish("x".repeat(TOPIC.length), bytes)) fits = bytes;
+        else refused = bytes;
+      }
+      const sizes: number[] = [];
+      await there.subscribe(TOPIC, ({ message }): DeliveryResult => {
+        if (sizes.push(message.body.length) === 1) return { deadLetter: "why ".repeat(tooLarge) };
+      }, { queue });
+      assert.equal(await publish(TOPIC, fits), true);
+      await until(harness, () => harness.deadLetters().length === 1);
+      const [letter] = await Array.fromAsync(there.deadLetters!);
+      assert.deepEqual([letter!.message.id, letter!.message.body.length], ["large", fits]);
+      await there.deadLetters!.redrive(letter!);
+      await until(harness, () => sizes.length === 2);
+      assert.deepEqual(sizes, [fits, fits]);
+    },
+  );
+
+  run("subscriptions go on after the server has lost all its data", async (harness) => {
+    const { here, there, other } = harness;
+    if (harness.empty === undefined) return;
+    const all = await collect(other, TOPIC);
+    const got: string[] = [];
+    await there.subscribe(TOPIC, ({ message: { id } }): DeliveryResult => {
+      got.push(id);
+      if (id.startsWith("bad")) return { deadLetter: "no" };
+    }, { queue });
+    for (const id of ["1", "2", "3", "bad 1"]) await here.publish(TOPIC, messageOf(id));
+    await until(harness, () => all.length === 4 && got.length === 4 && harness.deadLetters().length === 1);
+    await harness.empty();
+    for (const id of ["4", "bad 2"]) await here.publish(TOPIC, messageOf(id));
+    await until(harness, () => all.length === 6 && got.length === 6, 30_000);
+    await until(harness, () => there.deadLetters!.total === 2);
+    assert.deepEqual([sorted(got.slice(4)), sorted(ids(all.slice(4)))], [["4", "bad 2"], ["4", "bad 2"]]);
+  });
+}
+
+/** Defines the tests that take a minute in real time. */
+export function testOutages(run: Run): void {
+  for (const busy of [false, true]) {
+    run(
+      `a${busy ? " busy" : "n idle"} subscription reports a silent server, and recovers`,
+      (harness) => testSilence(harness, busy),
+    );
+  }
+}
+
+async function testSilence(harness: BrokerHarness, busy: boolean): Promise<void> {
+  if (harness.start === undefined) return;
+  const process = await harness.start();
+  const finished = Promise.withResolvers<void>();
+  const got = new Set<string>();
+  const subscription = await process.broker.subscribe(TOPIC, ({ message }) => {
+    got.add(message.id);
+    return busy ? finished.promise : undefined;
+  }, { queue, concurrency: 1 });
+  await harness.here.publish(TOPIC, messageOf("1"));
+  await until(harness, () => got.size === 1);
+  assert.equal(subscription.problem, undefined);
+  process.freeze();
+  await until(harness, () => subscription.problem !== undefined, 45_000);
+  await harness.here.publish(TOPIC, messageOf("2"));
+  process.thaw();
+  finished.resolve();
+  await until(harness, () => subscription.problem === undefined && got.size === 2, 45_000);
+}

@@ -1,0 +1,74 @@
+/**
+ * Tests of messages for later.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+
+const MONTH = 30 * 86_400_000;
+
+/** Defines the tests of this file. */
+export function testLater(run: Run): void {
+  run("a message for later is delivered whole at its time, once, and not before", async (harness) => {
+    const { here, there, other, wall = Date.now } = harness;
+    if (!here.can.schedule) return;
+    const times: number[] = [];
+    await other.subscribe(TOPIC, () => void times.push(wall()));
+    const got = await collect(there, TOPIC, "mail");
+    const message = { ...messageOf("1"), key: "k", body: Uint8Array.of(0, 10, 255) };
+    const at = wall() + 400;
+    assert.deepEqual(await here.publish(TOPIC, message, { at }), { id: "1", accepted: 1 });
+    await until(harness, () => got.length === 1 && times.length === 1);
+    await harness.advance(200);
+    assert.ok(times[0]! >= at, `it came ${at - times[0]!} ms early`);
+    assert.equal(times.length + got.length, 2);
+    const { id, key, header, body } = got[0]!.message;
+    assert.deepEqual({ id, key, header: { ...header }, body: Uint8Array.from(body) }, message);
+    assert.deepEqual([await here.cancel!(TOPIC, "1"), await here.scheduled!()], [false, []]);
+  });
+
+  run("a message for later can be canceled or moved by its id, in any process", async (harness) => {
+    const { here, there, other, wall = Date.now } = harness;
+    if (!here.can.schedule) return;
+    const got = await collect(there, TOPIC);
+    const far = wall() + 6 * MONTH;
+    for (const id of ["canceled", "sooner", "now", "a. *ö"]) {
+      await here.publish(TOPIC, messageOf(id), { at: far });
+    }
+    await here.publish("an_other", messageOf("canceled"), { at: far });
+    assert.deepEqual([await other.cancel!(TOPIC, "canceled"), await other.cancel!(TOPIC, "canceled")], [
+      true,
+      false,
+    ]);
+    await other.publish(TOPIC, messageOf("sooner"), { at: wall() + 200 });
+    await other.publish(TOPIC, messageOf("now"), { at: wall() - 1 });
+    await until(harness, () => got.length === 2);
+    await harness.advance(200);
+    assert.deepEqual(sorted(ids(got)), ["now", "sooner"]);
+    const left = await there.scheduled!();
+    assert.deepEqual(sorted(left.map(({ topic, count }) => `${topic} ${count}`)), [
+      "an_other 1",
+      `${TOPIC} 1`,
+    ]);
+    assert.ok(left.every(({ next = far }) => Math.abs(next - far) <= 1));
+    assert.equal(await there.cancel!(TOPIC, "a. *ö"), true);
+    assert.equal(await there.cancel!("an_other", "canceled"), true);
+  });
+
+  run("messages for later outlive their publisher, and wait for a subscriber", async (harness) => {
+    const { here, there, other, wall = Date.now } = harness;
+    if (!here.can.schedule || !here.can.durable) return;
+    await (await other.subscribe(TOPIC, () => {}, { queue: "mail" })).drain();
+    const all = Array.from({ length: 300 }, (_, i) => `${i}`);
+    const at = wall() + 1_000;
+    await Promise.all(all.map((id) => other.publish(TOPIC, { ...messageOf(id), key: "k" }, { at })));
+    await other[Symbol.asyncDispose]();
+    await harness.advance(at - wall());
+    const got = await collect(there, TOPIC, "mail");
+    await until(harness, () => got.length >= all.length, 30_000);
+    await harness.advance(50);
+    assert.deepEqual(here.can.ordered ? ids(got) : ids(got).toSorted((a, b) => Number(a) - Number(b)), all);
+  });
+}

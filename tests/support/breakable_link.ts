@@ -1,0 +1,48 @@
+/**
+ * A TCP proxy on loopback that can fall silent or fail, for the way from one client to a server.
+ *
+ * @module
+ */
+
+import { once } from "node:events";
+import { connect, createServer, type Socket } from "node:net";
+
+/** The proxy. */
+export interface BreakableLink {
+  /** Its `host:port`. */
+  readonly address: string;
+  /** Holds back all bytes. */
+  freeze(): void;
+  /** Passes them on again. */
+  thaw(): void;
+  /** Closes all connections, and accepts no more. */
+  kill(): void;
+}
+
+/** Starts a proxy for the server at a port of this host. */
+export async function breakableLink(port: number): Promise<BreakableLink> {
+  const sockets = new Set<Socket>();
+  let held: (() => void)[] | undefined;
+  const pass = (work: () => void): void => held === undefined ? work() : void held.push(work);
+  const server = createServer((client) => {
+    const upstream = connect(port, "127.0.0.1");
+    for (const [from, to] of [[client, upstream], [upstream, client]] as const) {
+      sockets.add(from.setNoDelay());
+      from.on("data", (data) => pass(() => to.write(data))).on("error", () => {});
+      from.on("close", () => pass(() => (sockets.delete(from), to.end())));
+    }
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return {
+    address: `127.0.0.1:${(server.address() as { port: number }).port}`,
+    freeze: () => void (held ??= []),
+    thaw() {
+      for (const work of held ?? []) work();
+      held = undefined;
+    },
+    kill() {
+      if (server.listening) server.close();
+      for (const socket of sockets) socket.destroy();
+    },
+  };
+}
