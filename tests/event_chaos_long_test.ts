@@ -1,0 +1,5 @@
+// test: once
+import { testChaos } from "./support/event_chaos.ts";
+
+testChaos({ events: 100_000, rounds: 5, pause: 50 });
+testChaos({ events: 100_000, rounds: 0, pause: 0 });

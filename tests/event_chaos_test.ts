@@ -1,0 +1,4 @@
+// test: once
+import { testChaos } from "./support/event_chaos.ts";
+
+testChaos({ events: 6_000, rounds: 1, pause: 120 });
