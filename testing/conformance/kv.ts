@@ -65,6 +65,14 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.equal(text((await here.get("a"))!.value), "2");
     });
 
+    run("of several deletes with the same revision, one succeeds", async ({ here, there }) => {
+      const revision = await here.commit([{ key: "a", value: utf8("1") }]);
+      const deletes = [here, there, here, there].map((kv) =>
+        kv.commit([{ key: "a", value: null, revision: revision! }])
+      );
+      assert.equal((await Promise.all(deletes)).filter((result) => result !== undefined).length, 1);
+    });
+
     run("a commit performs all steps or none", async ({ here, there }) => {
       if (here.can.steps === 1) {
         await assert.rejects(here.commit(["x", "y"].map((key) => ({ key, value: utf8("") }))), {

@@ -37,8 +37,8 @@ interface Transaction {
 
 class ConsulBackend implements Backend {
   readonly name = "consul";
-  // Consul's own limits: 64 operations, and 512 KiB for all of them in base64.
-  readonly can = { steps: 64, durable: true, minTtl: 1, maxValue: 256 * 1_024 };
+  // Consul's own limits: 64 operations, of which a step may need two, and 512 KiB for all of them in base64.
+  readonly can = { steps: 32, durable: true, minTtl: 1, maxValue: 256 * 1_024 };
   readonly keepsAlive = true;
   readonly #client: ConsulClient;
   readonly #prefix: string;
@@ -69,16 +69,19 @@ class ConsulBackend implements Backend {
   async swap(steps: readonly Swap[], { signal }: KvOptions = {}): Promise<number | undefined> {
     // Consul keeps the index of an entry if neither its value nor its flags change.
     const Flags = Math.floor(this.#system.random.next() * Number.MAX_SAFE_INTEGER);
-    const operations = steps.map((step) => ({
-      KV: {
-        Verb: verbOf(step),
-        Key: this.#pathOf(step.key),
-        Index: step.version,
-        Flags,
-        Value: step.data && toBase64(step.data),
-      },
-    }));
-    const { body } = await this.#client.put<Transaction>("txn", operations, signal);
+    const operations = steps.flatMap((step) =>
+      verbsOf(step).map((Verb) => ({
+        KV: {
+          Verb,
+          Key: this.#pathOf(step.key),
+          Index: step.version,
+          Flags,
+          Value: step.data && toBase64(step.data),
+        },
+      }))
+    );
+    // Without "consistent", a former leader may respond to a transaction that only checks.
+    const { body } = await this.#client.put<Transaction>("txn?consistent", operations, signal);
     if (body === undefined) throw this.#client.error("refused", "it has no /v1/txn. Is it a Consul agent?");
     const { Results, Errors } = body;
     if (!Errors?.length) return Math.max(0, ...Results?.map(({ KV }) => KV.ModifyIndex) ?? []);
@@ -138,10 +141,12 @@ class ConsulBackend implements Backend {
   }
 }
 
-function verbOf({ data, version }: Swap): string {
-  if (version === undefined) return data === null ? "delete" : "set";
-  if (data) return "cas";
-  return version === 0 ? "check-not-exists" : data === null ? "delete-cas" : "check-index";
+function verbsOf({ data, version }: Swap): string[] {
+  if (version === undefined) return [data === null ? "delete" : "set"];
+  if (data) return ["cas"];
+  if (version === 0) return ["check-not-exists"];
+  // "delete-cas" also succeeds if another process has deleted the entry.
+  return data === null ? ["check-index", "delete"] : ["check-index"];
 }
 
 export default definePlugin({
