@@ -5,13 +5,15 @@
  */
 
 import type { Redis, RedisOptions } from "ioredis";
-import { messageOf, MuonError } from "../model/errors.ts";
+import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import { loadPackage, PackageError, rethrow } from "../system/packages.ts";
-import { type Address, type AddressForm, BOOLEAN, parseAddress, TEXT } from "./address.ts";
+import { hostAndPort } from "./address.ts";
 import { EngineError, type Failure } from "./errors.ts";
+import { RedisAddress } from "./redis_address.ts";
+import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./redis_primary.ts";
 
 /** How long a command waits for a connection, if it does not say, in ms. */
 const PATIENCE = 5_000;
@@ -19,15 +21,8 @@ const PATIENCE = 5_000;
 const RETRY = 100;
 /** How long the server may take to respond, in ms, before the connection counts as lost. */
 const SILENCE = 10_000;
-
-const FORM: AddressForm = {
-  engine: "Redis",
-  usage: "host:port, or redis://user:password@host:port/database, with rediss: for TLS",
-  port: 6379,
-  schemes: { redis: { secure: false }, rediss: { secure: true } },
-  path: /^\d+$/,
-  options: { db: /^\d+$/, family: /^[046]$/, username: TEXT, password: TEXT, tls: BOOLEAN },
-};
+/** How long a server that is only asked for the primary may take, and a replica to confirm, in ms. */
+const BRIEF = 2_000;
 
 /** A script that runs on the server, and how many of its arguments are keys. */
 export interface RedisScript {
@@ -40,13 +35,16 @@ export interface RedisScript {
 /** Options of {@link RedisLink}. */
 export interface RedisLinkOptions {
   /**
-   * The server: `host:port`, or `redis://user:password@host:port/database`; `rediss://` for TLS.
+   * The server: `host:port`, or `redis://user:password@host:port/database`; `rediss://` for TLS. With `?master_name=`,
+   * the servers are Sentinels. With `?wait=1`, each operation waits until so many replicas have it.
    *
    * @default {"127.0.0.1:6379"}
    */
   readonly address?: string | undefined;
   /** Certificates for `rediss://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
+  /** A key in the slot of all keys. With it, the address may name nodes of a cluster. @default {no cluster} */
+  readonly slot?: string;
   /** Scripts by name. */
   readonly scripts?: Readonly<Record<string, RedisScript>>;
   /** Checks the server after each connection. If it throws, the command that needed the connection fails. */
@@ -71,7 +69,7 @@ interface Library {
 }
 
 /**
- * One connection to a Redis server. It is opened when it is first needed, and opened again after it was lost.
+ * One connection to a Redis server, or to the primary of several. It is opened when it is first needed, and opened again after it was lost.
  *
  * @example
  * ```ts
@@ -86,33 +84,27 @@ export class RedisLink implements AsyncDisposable {
   connections = 0;
   readonly #library: Library;
   readonly #options: RedisLinkOptions;
-  readonly #settings: RedisOptions;
+  readonly #address: RedisAddress;
   readonly #channels = new Map<string, Channel>();
   #client: Redis | undefined;
+  /** The newest connection, even while it is opened, and where it leads. */
+  #latest: { readonly client: Redis; readonly node: string } | undefined;
+  #primary: Primary | undefined;
+  #warned = false;
   #opening: Promise<Redis> | undefined;
   #running = 0;
   #lost = false;
   #closed = false;
 
   private constructor(library: Library, options: RedisLinkOptions) {
-    const address = parseAddress(options.address ?? "127.0.0.1:6379", FORM);
-    this.server = address.text;
+    this.#address = new RedisAddress(options.address ?? "127.0.0.1:6379", options.tls);
+    this.server = this.#address.text;
     this.#library = library;
     this.#options = options;
-    this.#settings = {
-      ...settingsOf(address, options.tls),
-      scripts: { ...options.scripts },
-      connectionName: "muon",
-      disableClientInfo: true,
-      connectTimeout: PATIENCE,
-      socketTimeout: SILENCE,
-      lazyConnect: true,
-      enableAutoPipelining: options.batch ?? false,
-      // This class opens the next connection.
-      retryStrategy: null,
-      // With RESP3, notifications and commands share a connection.
-      protocol: 3,
-    };
+    const { nodes, masterName } = this.#address;
+    if (nodes.length > 1 && masterName === undefined && options.slot === undefined) {
+      throw new TypeError("Address of Redis names several servers: add ?master_name= if they are Sentinels");
+    }
   }
 
   /**
@@ -141,33 +133,43 @@ export class RedisLink implements AsyncDisposable {
    * the server may see them twice.
    *
    * @param work Must not keep the client.
-   * @param options `patience`: how long to wait, in ms. `signal`: ends the wait. @default {patience: 5000}
+   * @param options `patience`: how long to wait, in ms. `signal`: ends the wait. `once`: `work` is one command, and runs
+   * again only if the server has refused it. @default {patience: 5000}
    * @throws {MuonError} `unavailable`, if there is no connection. Errors of the server with a status that fits.
    */
   async run<T>(
     work: (client: Redis) => Promise<T>,
-    options: { readonly signal?: AbortSignal | undefined; readonly patience?: number } = {},
+    options: {
+      readonly signal?: AbortSignal | undefined;
+      readonly patience?: number;
+      readonly once?: boolean;
+    } = {},
   ): Promise<T> {
-    const { signal, patience = PATIENCE } = options;
+    const { signal, patience = PATIENCE, once = false } = options;
     const { clock } = this.#options;
     const until = clock.now() + patience;
     for (;;) {
       signal?.throwIfAborted();
       let client: Redis | undefined;
+      let sent = false;
       try {
-        client = this.#client ?? await (this.#opening ??= this.#open());
+        client = this.#client ??
+          await (this.#opening ??= this.#open(patience).finally(() => this.#opening = undefined));
         // The caller may have given up meanwhile, and must not find later that it was done.
         signal?.throwIfAborted();
         if (clock.now() > until) throw new Error("connected too late");
+        sent = true;
         return await this.#busy(client, work(client));
       } catch (error) {
         signal?.throwIfAborted();
-        const broken = client === undefined || client.status !== "ready" || isTemporary(error);
+        if (once && sent && !isReply(error)) throw this.#error("unknown", messageOf(error), error);
+        const broken = client === undefined || client !== this.#client || client.status !== "ready" ||
+          isTemporary(error);
         if (!broken || isFinal(error) || this.#closed || clock.now() + RETRY >= until) {
           throw this.#explain(error);
         }
         // After a failover, the address leads to the new primary, but this connection does not.
-        if (messageOf(error).startsWith("READONLY ")) client?.disconnect();
+        if (/(^|-)(READONLY|MOVED) /.test(messageOf(error))) this.#drop(client);
         await sleep(clock, RETRY, { signal, background: patience === Infinity });
       }
     }
@@ -203,33 +205,33 @@ export class RedisLink implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;
+    this.#primary?.[Symbol.dispose]();
     const client = await this.#opening?.catch((): undefined => undefined) ?? this.#client;
     client?.disconnect();
   }
 
-  async #open(): Promise<Redis> {
-    const { log, check } = this.#options;
+  async #open(patience: number): Promise<Redis> {
+    const { log, check, clock } = this.#options;
     const { server } = this;
-    const client = new this.#library.Redis(this.#settings);
+    // The connections that ask for the primary do not keep the process alive.
+    const waiting = clock.after(SILENCE, () => {}, { background: patience === Infinity });
+    const client = await this.#connectPrimary().finally(() => waiting.cancel());
     let problem: unknown;
     client.on("error", (error) => problem = error);
     client.on("message", (channel: string) => {
       for (const notified of [...this.#channels.get(channel)?.listeners ?? []]) notified();
     });
     try {
-      // The error of `connect` only says that the connection was closed.
-      await client.connect().catch((error) => {
-        throw problem ?? error;
-      });
+      // `ioredis` would go on with database 0 after an error.
+      if (this.#address.database !== 0) await client.select(this.#address.database);
       await check?.(client);
+      await this.#checkReplicas(client);
       const channels = [...this.#channels.keys()];
       if (channels.length > 0) await client.subscribe(...channels);
       if (this.#closed) throw new Error("the connection was closed");
     } catch (error) {
       client.disconnect();
       throw error;
-    } finally {
-      this.#opening = undefined;
     }
     client.on("end", () => {
       if (this.#client === client) this.#client = undefined;
@@ -248,66 +250,179 @@ export class RedisLink implements AsyncDisposable {
     return client;
   }
 
+  async #connectPrimary(): Promise<Redis> {
+    if (this.#closed) throw new Error("the connection was closed");
+    const { nodes, masterName } = this.#address;
+    const { scripts, batch = false, slot } = this.#options;
+    if (masterName !== undefined) this.#primary ??= this.#follow(askSentinel(masterName));
+    else if (nodes.length > 1) this.#primary ??= this.#follow(askCluster(slot!));
+    const node = await this.#primary?.find() ?? nodes[0]!;
+    const client = new this.#library.Redis({
+      ...this.#address.settingsFor(node, "data"),
+      scripts: { ...scripts },
+      connectTimeout: PATIENCE,
+      socketTimeout: SILENCE,
+      enableAutoPipelining: batch,
+      // With RESP3, notifications and commands share a connection.
+      protocol: 3,
+    });
+    this.#latest = { client, node: hostAndPort(node) };
+    try {
+      const { mode, role } = fieldsOf(await (await connected(client)).call("HELLO", "3"));
+      if (mode === "sentinel") {
+        throw this.#error("refused", "it is a Sentinel. Add ?master_name=NAME to the address");
+      }
+      if (this.#primary !== undefined && role !== "master") {
+        throw new Error(`${hostAndPort(node)} is no primary yet`);
+      }
+      if (mode !== "cluster" || slot === undefined || this.#primary !== undefined || this.#closed) {
+        return client;
+      }
+    } catch (error) {
+      client.disconnect();
+      throw error;
+    }
+    client.disconnect();
+    this.#primary = this.#follow(askCluster(slot));
+    return await this.#connectPrimary();
+  }
+
+  #follow(question: Question): Primary {
+    const { nodes, masterName } = this.#address;
+    const role = masterName === undefined ? "data" : "sentinel";
+    const limits = {
+      connectTimeout: BRIEF,
+      socketTimeout: BRIEF,
+      disconnectTimeout: 0,
+      enableReadyCheck: false,
+    };
+    return new Primary({
+      nodes,
+      question,
+      connect: (node) =>
+        connected(new this.#library.Redis({ ...this.#address.settingsFor(node, role), ...limits })),
+      found: (node) => void (node === this.#latest?.node || this.#drop(this.#latest?.client)),
+      clock: this.#options.clock,
+    });
+  }
+
+  /** Nothing runs on a server whose replicas are missing: it may have been replaced. */
+  async #checkReplicas(client: Redis): Promise<void> {
+    if (this.#address.wait) return await this.#confirm(client);
+    if (this.#address.wait === 0 || this.#warned) return;
+    if (!/^connected_slaves:[1-9]/m.test(await infoOf(client, "replication"))) return;
+    this.#warned = true;
+    this.#options.log.warn(
+      "a failover of Redis can lose acknowledged writes, and grant a lock twice: add ?wait=1 to the address, or " +
+        "?wait=0 to accept that",
+      { server: this.server },
+    );
+  }
+
+  /** Waits until the replicas have all that this connection has written. */
+  async #confirm(client: Redis): Promise<void> {
+    const wanted = this.#address.wait!;
+    const count = await client.wait(wanted, BRIEF).catch((error) =>
+      isFinal(error) ? Promise.reject(error) : 0
+    );
+    if (count >= wanted) return;
+    this.#drop(client);
+    throw new Error(`${count} of the ${wanted} replicas that ?wait= asks for have confirmed`);
+  }
+
+  /** Unlike `disconnect`, it does not wait for the server. */
+  #drop(client: Redis | undefined): void {
+    if (this.#client === client) this.#client = undefined;
+    client?.stream?.destroy();
+  }
+
   /** The connection keeps the process alive only while a command runs. */
   async #busy<T>(client: Redis, work: Promise<T>): Promise<T> {
     if (this.#running++ === 0) client.stream.ref();
     try {
-      return await work;
+      const result = await work;
+      // As a reply of the server, a failure would count as a refusal of `work`.
+      if (this.#address.wait) {
+        await this.#confirm(client).catch((error) => Promise.reject(new Error(messageOf(error))));
+      }
+      return result;
     } finally {
-      if (--this.#running === 0) client.stream.unref();
+      if (--this.#running === 0) { for (const one of [client, this.#client]) one?.stream.unref(); }
     }
   }
 
   #explain(error: unknown): MuonError {
     if (error instanceof MuonError) return error;
-    const message = messageOf(error);
-    const [, failure = "unreachable", advice = ""] = ADVICE.find(([pattern]) => pattern.test(message)) ?? [];
-    return new EngineError(failure, message + advice, {
-      engine: "Redis",
-      servers: this.server,
-      cause: error,
-    });
+    const [, failure = "unreachable", advice = ""] = adviceFor(error) ?? [];
+    return this.#error(failure, messageOf(error) + advice, error);
+  }
+
+  #error(failure: Failure, reason: string, cause?: unknown): EngineError {
+    return new EngineError(failure, reason, { engine: "Redis", servers: this.server, cause });
   }
 }
 
+/** Returns a section of `INFO`, or `""` if this user may not ask. */
+export function infoOf(client: Redis, section: string): Promise<string> {
+  return client.info(section).catch((error) => isReply(error) ? "" : Promise.reject(error));
+}
+
+async function connected(client: Redis): Promise<Redis> {
+  let problem: unknown;
+  client.on("error", (error) => problem = error);
+  try {
+    await client.connect();
+    return client;
+  } catch (error) {
+    client.disconnect();
+    // The error of `connect` only says that the connection was closed.
+    throw problem ?? error;
+  }
+}
+
+/** Before version 7, Redis puts a text and a dash before the error of a script. */
 const ADVICE: readonly (readonly [RegExp, Failure, string])[] = [
-  [/^OOM /, "full", ". Give it more memory, or keep less"],
-  [/^MISCONF /, "full", ". Its disk may be full"],
-  [/^(WRONGPASS|NOAUTH) /, "login", ". Write the password into the address: redis://user:password@host:port"],
-  [/^NOPERM /, "denied", ""],
+  [/(^|-)OOM /, "full", ". Give it more memory, or keep less"],
+  [/(^|-)MISCONF /, "full", ". Its disk may be full"],
+  [
+    /^(WRONGPASS|NOAUTH) /,
+    "login",
+    ". Write the password into the address: redis://user:password@host:port, and that of Sentinels into ?sentinel_password=",
+  ],
+  [/^NOPERM |user executing the script|ACL failure in script/, "denied", ""],
+  [/DB index is out of range|SELECT is not allowed/, "refused", ". Choose another database in the address"],
+  [
+    /No such master|unknown command .SENTINEL/i,
+    "refused",
+    ". Check ?master_name=, and that these are Sentinels",
+  ],
+  [
+    /cluster support disabled|unknown command .CLUSTER/i,
+    "refused",
+    ". Name one server, or Sentinels and ?master_name=",
+  ],
   [/ECONNREFUSED/, "unreachable", ". Is it running there?"],
 ];
 
-/** Whether a new connection may help: the server starts, or is a replica since a moment ago. */
+function adviceFor(error: unknown): typeof ADVICE[number] | undefined {
+  return ADVICE.find(([pattern]) => pattern.test(messageOf(error)));
+}
+
+function isReply(error: unknown): boolean {
+  return isError(error) && error.name === "ReplyError";
+}
+
+/** Whether a later attempt may help: the server starts, is a replica since a moment ago, or hands its slot over. */
 function isTemporary(error: unknown): boolean {
-  return /^(LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN) /.test(messageOf(error));
+  return /(^|-)(LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|MOVED|ASK) |non local key/.test(
+    messageOf(error),
+  );
 }
 
 /** Whether another attempt would fail, too. */
 function isFinal(error: unknown): boolean {
-  return error instanceof MuonError || /^(WRONGPASS|NOAUTH|NOPERM) |certificate/i.test(messageOf(error));
-}
-
-function settingsOf(address: Address, { ca, cert, key }: DialTlsOptions = {}): RedisOptions {
-  const { servers, options } = address;
-  if (servers.length > 1) throw new TypeError("Address of Redis must name one server");
-  if (address.path !== "" && Number(options.get("db") ?? address.path) !== Number(address.path)) {
-    throw new TypeError("Address of Redis names two databases: leave out ?db=");
-  }
-  const { host, port } = servers[0]!;
-  const username = address.user || options.get("username");
-  const password = address.password || options.get("password");
-  // Node sends no name by itself, and refuses an IP address as one.
-  const name = /^[\d.]+$|:/.test(host) ? {} : { servername: host };
-  return {
-    host,
-    port,
-    db: Number(address.path || (options.get("db") ?? 0)),
-    ...(options.has("family") ? { family: Number(options.get("family")) } : {}),
-    ...(username ? { username } : {}),
-    ...(password ? { password } : {}),
-    ...(address.secure || options.get("tls") === "true" ? { tls: { ...name, ca, cert, key } } : {}),
-  };
+  return error instanceof MuonError || /certificate/i.test(messageOf(error)) ||
+    ["login", "denied", "refused"].includes(adviceFor(error)?.[1] ?? "");
 }
 
 /** `ioredis` writes only a `Buffer` as bytes. */

@@ -41,6 +41,12 @@ for try in 1 2 3 4 5 6 7 8 9; do rm -rf "$1" && exit; sleep 0.1; done`;
 export interface StartOptions {
   /** More arguments for the server, such as `["--requirepass", "secret"]`. @default {[]} */
   readonly args?: readonly string[];
+  /** Path of another build of the server. @default {the one that is installed} */
+  readonly program?: string;
+  /** Its ports, if others must know them before it starts. @default {free ones} */
+  readonly ports?: readonly number[];
+  /** Replaces parts of how such a server is started. @default {none} */
+  readonly kind?: Partial<ServerKind>;
 }
 
 /**
@@ -49,14 +55,14 @@ export interface StartOptions {
  * @throws {Error} If it is not installed, or does not start. The message has the server's output.
  */
 export async function startServer(name: ServerName, options: StartOptions = {}): Promise<Server> {
-  const kind: ServerKind = SERVERS[name];
-  const program = pathOf(name);
+  const kind: ServerKind = { ...SERVERS[name], ...options.kind };
+  const program = options.program ?? pathOf(name);
   for (let tries = 1;; tries++) {
     const folder = await mkdtemp(join(tmpdir(), `muon-${name}-`));
     const server = new Server(
       name,
-      { program, folder, ports: await freePorts(kind.ports) },
-      options.args ?? [],
+      { program, folder, ports: options.ports ?? await freePorts(kind.ports) },
+      { kind, args: options.args ?? [] },
     );
     try {
       kind.prepare?.(server.setup);
@@ -80,10 +86,14 @@ export class Server implements AsyncDisposable {
   readonly #watcher: ChildProcess;
   #child: ChildProcess | undefined;
 
-  constructor(name: ServerName, setup: Setup, args: readonly string[]) {
+  constructor(
+    name: ServerName,
+    setup: Setup,
+    { kind, args }: { readonly kind: ServerKind; readonly args: readonly string[] },
+  ) {
     this.setup = setup;
     this.#name = name;
-    this.#kind = SERVERS[name];
+    this.#kind = kind;
     this.#args = args;
     // In a process group of its own: who ends the group of the test does not end the watcher.
     this.#watcher = spawn("sh", ["-c", WATCHER, "sh", setup.folder], {
@@ -125,6 +135,13 @@ export class Server implements AsyncDisposable {
   /** Kills the server with `SIGKILL` and waits until it is gone. Its data stay. */
   async kill(): Promise<void> {
     await this.#end("SIGKILL");
+  }
+
+  /** Freezes the server until the result is disposed: its connections stay open, and it responds to nothing. */
+  freeze(): Disposable {
+    const child = this.#child;
+    child?.kill("SIGSTOP");
+    return { [Symbol.dispose]: () => void child?.kill("SIGCONT") };
   }
 
   /** Stops the server in an orderly way. Its data stay. */
@@ -184,7 +201,7 @@ function hasEnded(child: ChildProcess): boolean {
 }
 
 /** Ports of 127.0.0.1 that no process uses. */
-async function freePorts(count = 1): Promise<number[]> {
+export async function freePorts(count = 1): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
   await Promise.all(servers.map((server) => once(server, "listening")));
   const ports = servers.map((server) => (server.address() as { port: number }).port);

@@ -154,7 +154,8 @@ function asPostgres(command: readonly string[]): readonly string[] {
   return ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", ...command];
 }
 
-async function httpAnswers(url: string, expected: RegExp): Promise<boolean> {
+/** Whether a `GET` succeeds with what is expected, within a second. */
+export async function httpAnswers(url: string, expected: RegExp): Promise<boolean> {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(1_000) });
     return expected.test(await response.text()) && response.ok;
@@ -164,7 +165,7 @@ async function httpAnswers(url: string, expected: RegExp): Promise<boolean> {
 }
 
 /** Whether a server on 127.0.0.1 responds to `request` with what is expected, within a second. */
-function tcpAnswers(port: number, request: string, expected: RegExp): Promise<boolean> {
+export function tcpAnswers(port: number, request: string, expected: RegExp): Promise<boolean> {
   const socket = createConnection({ host: "127.0.0.1", port });
   return new Promise<boolean>((resolve) => {
     let response = "";

@@ -1,0 +1,50 @@
+/**
+ * The source of a released commit, taken from git.
+ *
+ * @module
+ */
+
+import { execFileSync, spawnSync } from "node:child_process";
+import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after } from "node:test";
+import { pathToFileURL } from "node:url";
+import type { Kv } from "../../os/kv/kv.ts";
+import { without } from "../../tools/programs.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+
+/** Unpacks a commit until the file's last test has run. `openStore` opens a store with its code, in this process. */
+export function release(commit: string): {
+  readonly skip: string | false;
+  openStore(url: string): Promise<{ readonly kv: Kv } & AsyncDisposable>;
+} {
+  const skip = without("git") ||
+    spawnSync("git", ["cat-file", "-e", commit], { cwd: ROOT }).status !== 0 && "the git history is missing";
+  const folder = mkdtempSync(join(tmpdir(), `muon-${commit}-`));
+  after(() => rmSync(folder, { recursive: true }));
+  if (!skip) {
+    execFileSync("git", ["archive", "-o", join(folder, "source.tar"), commit], { cwd: ROOT });
+    execFileSync("tar", ["-xf", "source.tar"], { cwd: folder });
+    symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
+  }
+  const load = (path: string) => import(pathToFileURL(join(folder, path)).href);
+  return {
+    skip,
+    async openStore(kv) {
+      const { connect, SILENT } = await load("mod.ts");
+      const { stores } = await load("os/kv/stores.ts");
+      const mesh = await connect({
+        registry: "memory",
+        transport: "memory",
+        broker: "memory",
+        log: SILENT,
+        settings: { kv },
+      });
+      return {
+        kv: await mesh.use(stores).of("").open(),
+        [Symbol.asyncDispose]: () => mesh[Symbol.asyncDispose](),
+      };
+    },
+  };
+}
