@@ -6,7 +6,7 @@
 
 import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import type { Msg } from "@nats-io/transport-node";
-import type { Clock } from "../../system/clock.ts";
+import { type Clock, sleep } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { ReadFrom } from "../broker.ts";
 import { Changes } from "../changes.ts";
@@ -18,6 +18,8 @@ import { type JetStream, nameOf, NANOS, REDELIVERY } from "./streams.ts";
 
 /** How often a member checks that its queue exists, and that retention deletes none of its events, in ms. */
 const CHECK = 60_000;
+/** Pause before a check after a failure, in ms. A stream that is created while its name is being deleted can get lost. */
+const SETTLE = 250;
 /** How long a request for events that are delivered again waits on the server, in ms. */
 const RARE = 30_000;
 
@@ -84,7 +86,9 @@ export class JetStreamMember implements Member<Reservation> {
     if (this.#watched !== signal) {
       (this.#watched = signal).addEventListener("abort", () => void this.#stop(), { once: true });
     }
-    if (this.#options.clock.now() >= this.#checkAt) {
+    const { clock } = this.#options;
+    if (clock.now() >= this.#checkAt) {
+      if (this.#checkAt === 0) await sleep(clock, SETTLE, { signal, background: true });
       await this.#check();
       if (this.#end === Infinity) return [];
     }

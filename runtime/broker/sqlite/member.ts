@@ -66,7 +66,7 @@ export async function joinFile(file: EventsFile, options: SqliteMemberOptions): 
       // Otherwise the event was in a file that is gone.
       if (file.opened === at) await writer.write(work, { notify });
     };
-    /** Looks again afterwards, as the event or the next one with its key may be due. */
+    /** Looks again afterwards, as the next event with its key may be due. */
     const settle = (work: () => unknown): Promise<void> => write(work).then(() => file.changes.wake());
     let counted = !interrupted;
     return {
@@ -83,7 +83,7 @@ export async function joinFile(file: EventsFile, options: SqliteMemberOptions): 
         }
         : undefined,
       done: () => (message.key === undefined ? write : settle)(() => store.done(of, position, clock.wall())),
-      retry: (delay) => settle(() => store.again(of, position, { due: clock.wall() + delay })),
+      retry: (delay) => write(() => store.again(of, position, { due: clock.wall() + delay }), true),
       giveUp: (reason) => settle(() => store.bury(of, claim, { reason, now: clock.wall() })),
       release: ({ begun }) => {
         const how = { due: clock.wall(), uncounted: counted && !begun, interrupted: !counted };
