@@ -235,6 +235,17 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     );
   });
 
+  test("has its tables in the first schema of the search path", async () => {
+    await using production = await connect({ ...inMemory(), log: SILENT, settings: { sql: server.url } });
+    const pool = production.use(sql);
+    await pool`CREATE SCHEMA staging`;
+    await inPostgres(production, ({ first }) => first("paid"));
+    const settings = { sql: `${server.url}?search_path=staging,public` };
+    await using staging = await connect({ ...inMemory(), log: SILENT, settings });
+    await inPostgres(staging, async ({ first }) => assert.equal(await first("paid"), true));
+    assert.equal((await pool`SELECT * FROM staging.muon_handled`).length, 1);
+  });
+
   test("continues after the server was killed and started again", async () => {
     const memory = { ...inMemory(), log: SILENT, settings: { sql: server.url } };
     await using mesh = await connect(memory);

@@ -47,10 +47,18 @@ const CHANNEL = "muon_outbox";
 /** First keys of the advisory locks. Any numbers that nobody else uses. */
 const LOCKS = { tables: 1_836_412_001, relay: 1_836_412_002, key: 1_836_412_003 };
 
+/**
+ * `shared`: the tables are in a later schema of the search path, which may belong to another environment. That does not
+ * hold for a role's own schema, which is first by default, or for one that the program chose for a transaction.
+ */
 const EXIST =
   `SELECT to_regclass('muon_outbox') IS NOT NULL AND to_regclass('muon_handled') IS NOT NULL AS exist,
   obj_description(to_regclass('muon_outbox'), 'pg_class') AS comment,
-  to_regclass('muon_outbox_marks') IS NOT NULL AS indexed`;
+  to_regclass('muon_outbox_marks') IS NOT NULL AS indexed,
+  (SELECT relnamespace::regnamespace::text FROM pg_class, pg_settings
+    WHERE oid = to_regclass('muon_outbox') AND relnamespace <> quote_ident(current_schema())::regnamespace
+      AND name = 'search_path' AND source <> 'session' AND setting NOT LIKE '"$user"%'
+      AND has_schema_privilege(current_schema(), 'CREATE')) AS shared`;
 const INDEXES = `
   CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (${MARK}, position);
   CREATE INDEX IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED};`;
@@ -113,7 +121,7 @@ export class PostgresOutbox extends SqlOutbox {
   async prepare(): Promise<void> {
     if (this.#prepared) return;
     const pool = await this.#pool;
-    const { exist, indexed } = await tablesIn(pool);
+    const { exist, indexed } = await tablesIn(pool, this.#log);
     if (!exist) await inTransaction(pool, TABLES);
     else if (!indexed) {
       // Only the table's owner may add them, and writers must not wait long for that.
@@ -211,7 +219,7 @@ export class PostgresOutbox extends SqlOutbox {
 
   /** The tables may be missing if the outbox was opened by this call. Then they belong to its transaction. */
   async #prepareIn(transaction: PostgresTransaction): Promise<void> {
-    if (!this.#prepared && !(await tablesIn(transaction)).exist) await transaction.unsafe(TABLES);
+    if (!this.#prepared && !(await tablesIn(transaction, this.#log)).exist) await transaction.unsafe(TABLES);
   }
 }
 
@@ -223,8 +231,17 @@ async function inTransaction(pool: PostgresPool, statements: string): Promise<vo
   await pool.begin((async (transaction: Queries) => void await transaction.unsafe(statements)) as never);
 }
 
-async function tablesIn(on: Queries): Promise<{ readonly exist: boolean; readonly indexed: boolean }> {
+async function tablesIn(
+  on: Queries,
+  log: Logger,
+): Promise<{ readonly exist: boolean; readonly indexed: boolean }> {
   const [row] = await query(on, [EXIST]);
+  if (row!.shared !== null) {
+    log.warn("the first schema of the search path gets an outbox of its own", {
+      unused: `${row!.shared}.muon_outbox`,
+    });
+    return { exist: false, indexed: false };
+  }
   // The marker is a comment, which every role may read.
   checkFormat("the table muon_outbox", markerIn(String(row!.comment)));
   return { exist: row!.exist === true, indexed: row!.indexed === true };

@@ -108,22 +108,20 @@ export abstract class SqlOutbox implements OutboxStore {
   async look(broker: string): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
     const [mark, lane] = [this.#mark, markOf(broker)];
     const after = `${lane} until `;
-    const has = (condition: string) =>
-      `(SELECT 1 FROM muon_outbox WHERE ${condition} ORDER BY ${mark} LIMIT 1)`;
+    // With `=`, PostgreSQL would scan the table for a mark that it expects to be common.
+    const from = (parameter: string) =>
+      `(SELECT min(${mark}) FROM muon_outbox WHERE ${mark} >= ${parameter})`;
     const look = async () => {
-      const [row] = await this.read([
-        `SELECT ${has("refused IS NULL")} AS unmarked, ${has(`${mark} = $1`)} AS shared, ${
-          has(`${mark} = $2`)
-        } AS own,
-          (SELECT min(${mark}) FROM muon_outbox WHERE ${mark} > $3 AND ${mark} < $4) AS next`,
-        ...[markOf(ANY_BROKER), lane, after, `${after}~`],
+      const [{ unmarked, shared, own, next } = {}] = await this.read([
+        `SELECT (SELECT 1 FROM muon_outbox WHERE refused IS NULL LIMIT 1) AS unmarked,
+          ${from("$1")} AS shared, ${from("$2")} AS own, ${from("$3")} AS next`,
+        ...[markOf(ANY_BROKER), lane, after],
       ]);
       return {
-        unmarked: row!.unmarked !== null,
-        lanes: [...row!.shared === null ? [] : [ANY_BROKER], ...row!.own === null ? [] : [broker]],
-        next: row!.next === null
-          ? Infinity
-          : new Date(String(row!.next).slice(after.length)).getTime() || Infinity,
+        unmarked: unmarked !== null,
+        lanes: [...shared === markOf(ANY_BROKER) ? [ANY_BROKER] : [], ...own === lane ? [broker] : []],
+        next: String(next).startsWith(after) && new Date(String(next).slice(after.length)).getTime() ||
+          Infinity,
       };
     };
     const found = await look();

@@ -283,7 +283,7 @@ class Memory implements MemoryBroker {
       this.#bus.remove(at);
       this.#subscriptions.delete(subscription);
     };
-    const subscription: Subscription & Pick<Inbox, "backlog"> = {
+    const subscription: Subscription = {
       closed: inbox.closed,
       get backlog() {
         return inbox.backlog;

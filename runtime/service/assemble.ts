@@ -82,7 +82,7 @@ export async function assemble(
           ? `http+${
             placeName(registry.name, registry.name === "gossip" ? undefined : addressOf(options.registry))
           }`
-          : placeName(made.name, (made as { address?: string }).address ?? addressOf(broker)),
+          : placeName(made.name, made.address ?? addressOf(broker)),
       codecs: createCodecs(codecs, limits),
       within: {
         neighbours: sharedBy(system.clock, "neighbours", () => new Neighbours()),

@@ -5,7 +5,7 @@
  */
 
 import { captureContext } from "../system/async_context.ts";
-import type { DeliveryResult, QueueState, SubscribeOptions, Subscription } from "../broker/broker.ts";
+import type { DeliveryResult, SubscribeOptions, Subscription } from "../broker/broker.ts";
 import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type ListedQueue, sumOfQueues } from "../model/event.ts";
@@ -30,7 +30,7 @@ type Method = Handled & { readonly subscription: SubscriptionDefinition };
 
 /** A subscription at the broker. */
 interface Open {
-  readonly made: Subscription & { readonly backlog?: Pick<QueueState, "waiting" | "oldest"> };
+  readonly made: Subscription;
   readonly stats: SubscriptionStats;
   /** Why it has ended by itself. */
   ended?: Error | undefined;

@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
@@ -19,11 +20,15 @@ export type Release =
   & typeof import("../../os/mod.ts")
   & typeof import("../../os/auth/accounts.ts")
   & typeof import("../../os/kv/stores.ts")
-  & typeof import("../../os/sync/lock_store.ts");
+  & typeof import("../../os/sync/lock_store.ts")
+  & Partial<typeof import("../../runtime/service/outboxes.ts")>;
 
 /** Loads the release in a checkout. */
 export async function releaseIn(root: string): Promise<Release> {
   const paths = ["mod.ts", "os/mod.ts", "os/auth/accounts.ts", "os/kv/stores.ts", "os/sync/lock_store.ts"];
+  // d510b07 lacks it.
+  const outboxes = "runtime/service/outboxes.ts";
+  if (existsSync(resolve(root, outboxes))) paths.push(outboxes);
   return Object.assign(
     {},
     ...await Array.fromAsync(paths, (path) => import(pathToFileURL(resolve(root, path)).href)),
@@ -230,6 +235,8 @@ function outbox(engine: Sample["engine"]): Sample {
         Promise.reject(new muon.MuonError("unavailable", "The broker is down"));
       await using mesh = await muon.connect({ ...options, callInterceptors: [() => down] });
       assert.equal(await handlePaid(muon, mesh, options.settings!.sql!), true);
+      // As before a rollback: d510b07 publishes only the events that name no broker.
+      if (muon.outboxes !== undefined) await mesh.use(muon.outboxes).reassign("memory", "any");
       return {};
     },
     async check(muon, options) {

@@ -44,7 +44,7 @@ export function startMuon(line: string, { code = {}, env = {}, stdin = "" }: Muo
   let output = "";
   let ended = false;
   const write = (text: string) => void (output += text);
-  const exited = system().then((real) => {
+  const exited = Promise.resolve(code.system ?? system()).then((real) => {
     const platform = new Proxy(real.platform, {
       get(target, key) {
         const value = key === "env"

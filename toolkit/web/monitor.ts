@@ -72,6 +72,8 @@ export class Monitor implements AsyncDisposable {
     view: NO_BACKLOG,
     stale: 0,
   };
+  /** Nodes that do not show their backlog. They would log each request. */
+  readonly #denying = new Set<string>();
   #records: readonly ServiceRecord[] = [];
   #services: readonly ServiceView[] = [];
   #series = new Series();
@@ -156,6 +158,7 @@ export class Monitor implements AsyncDisposable {
   /** Begins anew: nobody has looked for a while, and the next difference would be of all that time. */
   #forget(): void {
     this.#looked = 0;
+    this.#denying.clear();
     this.#sent = new Map();
     this.#history = [];
     this.#lines = [];
@@ -248,11 +251,16 @@ export class Monitor implements AsyncDisposable {
     const { clock } = this.#line.system;
     const began = clock.now();
     this.#backlog = { ...this.#backlog, stale: Infinity };
-    const records = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
-    const view = await readBacklog(this.#line, { records, signal }).then(
-      ({ unread: _, ...view }) => view,
-      () => null,
-    );
+    const records = places.filter(({ node }) => !this.#denying.has(node.id)).map(({ record, node }) => ({
+      ...record,
+      nodes: [node],
+    }));
+    const view = await readBacklog(this.#line, { records, signal }).then(({ unread, ...view }) => {
+      for (const { node, error } of unread) {
+        if (error.status === "permission_denied") this.#denying.add(node.id);
+      }
+      return view;
+    }, () => null);
     const pause = view === null ? 0 : (clock.now() - began) / BACKLOG.share;
     this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG.every, pause) };
   }

@@ -146,6 +146,9 @@ describe("the page of muon web", { skip }, () => {
 
   test("delivers a dead letter again, and shows it if it fails again", async () => {
     await open("/events");
+    await page.waitForFunction(() =>
+      /Oldest\s+order\.placed\s+mailer\s+1\s+\d/i.test(document.body.innerText)
+    );
     await shows("there is no template for 9 items");
     const button = await page.waitForSelector("td button");
     await button!.click();

@@ -191,7 +191,7 @@ class Http implements HttpBroker {
       this.#publisher.inboxes.delete(subscriber.id);
       this.#subscriptions.delete(subscription);
     };
-    const subscription: Subscription & Pick<Inbox, "backlog"> = {
+    const subscription: Subscription = {
       closed: inbox.closed,
       get backlog() {
         return inbox.backlog;

@@ -4,7 +4,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { createService } from "../../../mod.ts";
+import { connect, createService } from "../../../mod.ts";
+import { system } from "../../../preset.ts";
 import { eventually, runMuon } from "../../../tests/support/command.ts";
 
 for (const broker of ["sqlite", "http"]) {
@@ -48,3 +49,29 @@ for (const broker of ["sqlite", "http"]) {
     assert.deepEqual(JSON.parse(await muon("events --json")).deadLetters, []);
   });
 }
+
+test("muon events shows a queue without members, also after a move to another broker, and deletes it", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const real = await system();
+  const code = {
+    registry: "memory",
+    system: { ...real, platform: { ...real.platform, stateDirectory: folder } },
+  };
+  const muon = (line: string) => runMuon(`${line} --timeout 30s`, { code });
+  const old = createService({ ...code, broker: "sqlite", name: "mailer", logLevel: "error" })
+    .subscribe("placed", () => {}, { queue: "old-mailer" });
+  await old.start();
+  await old.stop();
+  await using shop = await connect({ ...code, broker: "sqlite" });
+  for (const delay of [0, 0, 3_600_000]) await shop.publish("placed", 1, { delay });
+
+  assert.match(
+    await muon("events --broker sqlite"),
+    /placed +old-mailer +0 +2 +\d+s\n\n.*FOR LATER.*\nplaced +1 +59m/,
+  );
+  assert.match(await muon("events --broker http"), /Left in .*events\.db.*\n.*\nplaced +old-mailer +0 +2 /);
+  assert.match(await muon("doctor --broker http"), /events\.db still has 2 events for old-mailer/);
+  assert.match(await muon("events --broker sqlite --delete_queue old-mailer"), /with 2 events/);
+  assert.doesNotMatch(await muon("events --broker http"), /old-mailer/);
+});
