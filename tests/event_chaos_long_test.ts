@@ -3,3 +3,8 @@ import { testChaos } from "./support/event_chaos.ts";
 
 testChaos({ events: 100_000, rounds: 5, pause: 50 });
 testChaos({ events: 100_000, rounds: 0, pause: 0 });
+testChaos({ events: 20_000, rounds: 1, pause: 200 }, [{
+  broker: "jetstream",
+  cluster: "nats-cluster",
+  ordered: false,
+}]);

@@ -6,7 +6,7 @@
  */
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -14,10 +14,13 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { seeded } from "../../runtime/system/random.ts";
 import { without } from "../../tools/programs.ts";
-import { RUNTIMES } from "../../tools/runtimes.ts";
+import { ROOT, RUNTIMES } from "../../tools/runtimes.ts";
+import { type ClusterName, CLUSTERS, startCluster } from "../../tools/servers/clusters.ts";
 import { startServer } from "../../tools/servers/server.ts";
+import type { ServerName } from "../../tools/servers/servers.ts";
 import { type Spawned, spawnOn } from "../processes.ts";
 
+const FIXTURES = "tests/fixtures/chaos";
 /** Lanes of each of the two publishers. */
 const LANES = 50;
 /** How long a process that stands still keeps its events in a run with faults, in ms. A freeze lasts longer. */
@@ -25,11 +28,24 @@ const LEASE = 1_000;
 /** How long nothing may happen, in ms. */
 const PATIENCE = 90_000;
 
-const BROKERS = [
-  { broker: "sqlite", server: undefined, ordered: true },
+/** A broker under test. */
+export interface Setup {
+  /** As in `--broker`. */
+  readonly broker: string;
+  /** Its server. @default {it has a file} */
+  readonly server?: ServerName;
+  /** Its servers, of which one at a time fails. @default {one} */
+  readonly cluster?: ClusterName;
+  /** Whether it promises the order of a key. */
+  readonly ordered: boolean;
+}
+
+/** The durable brokers. */
+export const DURABLE: readonly Setup[] = [
+  { broker: "sqlite", ordered: true },
   { broker: "redis", server: "redis", ordered: true },
   { broker: "jetstream", server: "nats", ordered: false },
-] as const;
+];
 
 /** The size of a run. */
 export interface Chaos {
@@ -39,39 +55,45 @@ export interface Chaos {
   readonly rounds: number;
   /** Pause of a lane after each event, in ms, so that the faults fall into the run. */
   readonly pause: number;
+  /** A released commit, with which one member and one publisher run. @default {all run the present code} */
+  readonly old?: { readonly folder: string; readonly skip: string | false };
 }
 
-/** Defines a test for each durable broker. */
-export function testChaos(chaos: Chaos): void {
+/** Defines a test for each broker. */
+export function testChaos(chaos: Chaos, setups: readonly Setup[] = DURABLE): void {
+  const { events, rounds, old } = chaos;
   const seed = Number(process.env.MUON_SEED ?? 1);
-  const how = chaos.rounds === 0
-    ? "once without faults"
-    : `while processes are killed and frozen, seed ${seed}`;
-  for (const kind of BROKERS) {
-    const skip = kind.server !== undefined && without(kind.server);
-    test(`${kind.broker}: ${chaos.events} events are handled ${how}`, { skip }, () => run(kind, chaos, seed));
+  const how = rounds === 0 ? "once without faults" : `while processes are killed and frozen, seed ${seed}`;
+  for (const setup of setups) {
+    const { broker, server, cluster } = setup;
+    const skip = old?.skip || without(...cluster ? CLUSTERS[cluster].needs : server ? [server] : []);
+    const name = `${broker}${cluster ? ` on ${cluster}` : ""}${old ? ", old and new processes" : ""}`;
+    test(
+      `${name}: ${events} events are handled ${how}`,
+      { skip, timeout: 600_000 },
+      () => run(setup, chaos, seed),
+    );
   }
 }
 
-async function run(
-  kind: typeof BROKERS[number],
-  { events, rounds, pause }: Chaos,
-  seed: number,
-): Promise<void> {
+async function run(kind: Setup, { events, rounds, pause, old }: Chaos, seed: number): Promise<void> {
   const random = seeded(seed);
   await using stack = new AsyncDisposableStack();
   const folder = stack.adopt(
     mkdtempSync(join(tmpdir(), "muon-chaos-")),
     (path) => rmSync(path, { recursive: true }),
   );
-  const server = kind.server && stack.use(await startServer(kind.server));
+  const cluster = kind.cluster && stack.use(await startCluster(kind.cluster));
+  const servers = cluster?.members ?? (kind.server ? [stack.use(await startServer(kind.server))] : []);
+  if (old !== undefined) cpSync(join(ROOT, FIXTURES), join(old.folder, FIXTURES), { recursive: true });
   const [acknowledged, handled] = [join(folder, "acknowledged"), join(folder, "handled")];
   for (const file of [acknowledged, handled]) writeFileSync(file, "");
   const linesOf = (file: string): string[] => readFileSync(file, "utf8").split("\n").slice(0, -1);
   const env = {
     MICRO_REGISTRY: "memory",
     MICRO_BROKER: kind.broker,
-    MICRO_BROKER_ADDRESS: server?.address ?? join(folder, "events.db"),
+    MICRO_BROKER_ADDRESS: cluster?.url ?? servers[0]?.address ?? join(folder, "events.db"),
+    ...(cluster && { MICRO_JETSTREAM_REPLICAS: "3" }),
     ...(rounds > 0 && { MICRO_BROKER_LEASE: `${LEASE}ms`, FAILING: "1" }),
   };
 
@@ -81,9 +103,11 @@ async function run(
     const [script, ...args] = i < 2
       ? ["member", handled]
       : ["publisher", acknowledged, (i - 2) * LANES, LANES, events / 2 / LANES, pause].map(String);
-    const program = spawnOn(RUNTIMES[i % RUNTIMES.length]!, `tests/fixtures/chaos/${script}.ts`, {
+    const cwd = i % 2 === 0 ? ROOT : old?.folder ?? ROOT;
+    const program = spawnOn(RUNTIMES[i % RUNTIMES.length]!, join(cwd, FIXTURES, `${script}.ts`), {
       args,
       env,
+      cwd,
     });
     stack.defer(async () => void await program.stop("SIGKILL"));
     return programs[i] = program;
@@ -109,8 +133,14 @@ async function run(
       (i = pick()) => freeze((name) => programs[i]!.signal(name)),
     ];
   });
-  if (server !== undefined) {
-    faults.push(() => server.kill().then(() => server.restart()));
+  // Each server in turn, so that the leader is among them.
+  for (const server of servers) {
+    faults.push(async () => {
+      await server.kill();
+      if (cluster) await sleep(5_000 * random.next());
+      await server.restart();
+      await cluster?.healthy();
+    });
     faults.push(() => freeze((name) => process.kill(server.pid!, name)));
   }
 

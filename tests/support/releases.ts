@@ -17,6 +17,7 @@ import { ROOT } from "../../tools/runtimes.ts";
 /** Unpacks a commit until the file's last test has run. `openStore` opens a store with its code, in this process. */
 export function release(commit: string): {
   readonly skip: string | false;
+  readonly folder: string;
   openStore(url: string): Promise<{ readonly kv: Kv } & AsyncDisposable>;
 } {
   const skip = without("git") ||
@@ -31,6 +32,7 @@ export function release(commit: string): {
   const load = (path: string) => import(pathToFileURL(join(folder, path)).href);
   return {
     skip,
+    folder,
     async openStore(kv) {
       const { connect, SILENT } = await load("mod.ts");
       const { stores } = await load("os/kv/stores.ts");

@@ -123,7 +123,7 @@ export function redisSchedule(link: RedisLink): ScheduleStore {
 
     list: () =>
       link.run(async (client) => {
-        const found = await client.zrange(LATER, 0, -1);
+        const found = await client.zrange(LATER, 0, "-1");
         return await Promise.all(
           found.toSorted().map(async (topic) => ({
             topic,
