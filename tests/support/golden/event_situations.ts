@@ -29,6 +29,16 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
       }),
     });
   },
+  async "a subscription is deaf"({ shop }) {
+    const broker = createMemoryBroker({ system: shop.options({ seed: 61 }).system });
+    const subscribe = broker.subscribe.bind(broker);
+    const problem = new Error("connection refused");
+    broker.subscribe = async (...what) => Object.assign(await subscribe(...what), { problem });
+    await shop.start((service) => service.subscribe("order.placed", () => {}), {
+      name: "shop.mailer",
+      broker,
+    });
+  },
   "queues are behind"(run) {
     const now = run.shop.clock.wall();
     useStoringBroker(run, {
