@@ -52,8 +52,11 @@ export async function warnOfMesh(
   }
 }
 
-/** Returns all services with their nodes, from the first event of a watch. */
+/** Returns all services with their nodes, from the first event of a watch. A registry of a plugin may return anything. */
 async function servicesOf(registry: Registry, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-  for await (const event of registry.watch({ signal })) return event.type === "sync" ? event.services : [];
+  for await (const event of registry.watch({ signal })) {
+    const services = event.type === "sync" ? event.services : [];
+    return services.filter((record) => Array.isArray(record?.nodes) && record.nodes.every(Boolean));
+  }
   return [];
 }

@@ -67,8 +67,7 @@ export default defineCommand({
 function statusOf(answer: NodeAnswer<Health>): string {
   if (answer.error !== undefined) return isAlive(answer) ? "ok" : answer.error.status;
   const status: unknown = answer.value?.status;
-  const [deaf] = Object.keys(Object(answer.value?.deaf));
-  if (status === "ok" && deaf !== undefined) return `its ${deaf} receives no events`;
+  if (status === "ok" && answer.value?.deaf !== undefined) return "receives no events";
   // A node of another kind may say anything: it answers.
   return typeof status === "string" ? status : "ok";
 }
