@@ -1,0 +1,70 @@
+/**
+ * Writers with a client and a key each, who write one value after another.
+ *
+ *   load.ts <engine> limit|muon
+ */
+import { Kvm } from "@nats-io/kv";
+import { connect as connectNats } from "@nats-io/transport-node";
+import { Redis } from "ioredis";
+import process from "node:process";
+import { z } from "zod";
+import { connect, SILENT, system } from "../../mod.ts";
+import { kv } from "../../os/mod.ts";
+import { inMemory } from "../../testing/in_memory.ts";
+import { measure, settings } from "../load.ts";
+
+type Write = (value: number) => Promise<unknown>;
+
+const [engine, how] = process.argv.slice(2);
+const { address, calls, inflight } = settings();
+
+/** Each engine's library alone. */
+const BARE: Readonly<Record<string, (key: string) => Write | Promise<Write>>> = {
+  redis(key) {
+    const redis = new Redis(`redis://${address}`);
+    return (value) => redis.set(key, value);
+  },
+  etcd: (key) => (value) => send("POST", "v3/kv/put", { key: btoa(key), value: btoa(String(value)) }),
+  consul: (key) => (value) => send("PUT", `v1/kv/${key}`, value),
+  async nats(key) {
+    const bucket = await new Kvm(await connectNats({ servers: address })).create("bare");
+    return (value) => bucket.put(key, String(value));
+  },
+};
+
+const writers: Write[] = [];
+for (let n = 0; n < inflight; n++) {
+  writers.push(await (how === "muon" ? bucket : BARE[engine!]!)(`service${n}`));
+}
+const each = Math.ceil(calls / inflight);
+await run(Math.ceil(each / 4));
+await measure(async () => {
+  await run(each);
+  return { calls: each * inflight };
+});
+
+async function run(times: number): Promise<void> {
+  await Promise.all(writers.map(async (write) => {
+    for (let n = 0; n < times; n++) await write(n);
+  }));
+}
+
+async function bucket(name: string): Promise<Write> {
+  const machine = await system();
+  // With a clock of its own, a mesh shares no connection.
+  const own = { ...machine, clock: { ...machine.clock } };
+  const mesh = await connect({
+    ...inMemory(),
+    system: own,
+    log: SILENT,
+    settings: { kv: `${engine}://${address}` },
+  });
+  const numbers = mesh.use(kv(name, z.number()));
+  return (value) => numbers.set("key", value);
+}
+
+async function send(method: string, path: string, body: unknown): Promise<void> {
+  const response = await fetch(`http://${address}/${path}`, { method, body: JSON.stringify(body) });
+  const text = await response.text();
+  if (!response.ok) throw new Error(text);
+}

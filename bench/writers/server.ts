@@ -1,0 +1,22 @@
+/**
+ * Starts a server, behind a proxy if requests are to be delayed.
+ *
+ *   server.ts <engine> <delay in ms>
+ */
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
+import process from "node:process";
+import { startServer } from "../../tools/servers/server.ts";
+import type { ServerName } from "../../tools/servers/servers.ts";
+import { serve } from "../load.ts";
+
+const server = await startServer(process.argv[2] as ServerName);
+const delay = Number(process.argv[3]);
+const proxy = createServer({ noDelay: true }, (client) => {
+  const upstream = connect({ host: "127.0.0.1", port: server.port, noDelay: true });
+  upstream.on("error", () => client.destroy()).pipe(client);
+  client.on("data", (data) => setTimeout(() => upstream.write(data), delay));
+  client.on("error", () => {}).on("close", () => upstream.destroy());
+});
+await once(proxy.listen(0, "127.0.0.1"), "listening");
+serve(delay === 0 ? server.address : `127.0.0.1:${(proxy.address() as AddressInfo).port}`);
