@@ -30,6 +30,8 @@ const DEFAULT_SERVER = "127.0.0.1:4222";
 const START = 15_000;
 /** Pause before the next attempt to connect, in ms. */
 const RETRY = 250;
+/** Number of refused subjects that are remembered. */
+const MAX_DENIED = 1_000;
 /**
  * In ms: how often to check that the server is still there, and how long it may take to accept a connection. After two
  * checks without a response, it is gone. That is decided sooner if there are others to turn to.
@@ -112,6 +114,8 @@ interface Opened {
   readonly servers: string;
   readonly reconnected: Set<() => void>;
   readonly disconnected: Set<() => void>;
+  /** The server's refusals on this connection, by subject. */
+  readonly denied: Map<string, Error>;
   connected: boolean;
 }
 
@@ -156,6 +160,22 @@ export class Nats implements AsyncDisposable {
   onDisconnect(listener: () => void): () => void {
     this.#opened.disconnected.add(listener);
     return () => void this.#opened.disconnected.delete(listener);
+  }
+
+  /**
+   * Checks that the server has not refused to publish or subscribe to these subjects. It says so only after the fact.
+   *
+   * @throws {MuonError} `failed_precondition`, if it has.
+   */
+  checkAllowed(doing: string, subjects: readonly string[]): void {
+    const { denied } = this.#opened;
+    const refusal = subjects.map((subject) => denied.get(subject)).find(Boolean);
+    if (refusal === undefined) return;
+    // The right to publish may be granted later. A refused subscription stays closed.
+    for (const subject of subjects) {
+      if (Object(denied.get(subject)).operation === "publish") denied.delete(subject);
+    }
+    throw this.error(doing, refusal, true);
   }
 
   /** Returns an error for a failed operation. `doing` completes the sentence "NATS at … cannot …". */
@@ -220,6 +240,7 @@ async function open(address: Address, { clock, log, tls, platform }: NatsOptions
         connection,
         servers: address.text,
         reconnected: new Set(),
+        denied: new Map(),
         disconnected: new Set([login.reload]),
         connected: true,
       };
@@ -266,9 +287,12 @@ async function watch(opened: Opened, log: Logger): Promise<void> {
       for (const listener of [...disconnected]) listener();
     } else if (status.type === "reconnect") {
       opened.connected = true;
+      opened.denied.clear();
       log.info("connected to NATS again", { servers });
       for (const listener of [...reconnected]) listener();
     } else if (status.type === "error") {
+      const { subject } = status.error as { readonly subject?: string };
+      if (subject !== undefined && opened.denied.size < MAX_DENIED) opened.denied.set(subject, status.error);
       log.warn("NATS reports an error", { servers, error: status.error });
     }
   }

@@ -22,6 +22,8 @@ const old = release("d510b07");
 const SETUPS = [
   { name: "etcd-cluster", survives: true },
   { name: "consul-cluster", survives: true },
+  { name: "nats-cluster", survives: true },
+  { name: "nats-current", survives: false },
   // While a primary lacks its one replica, nothing is confirmed. The faults last long enough for a failover.
   {
     name: "redis-sentinel",

@@ -18,11 +18,7 @@ import {
   type Versioned,
   VersionedKv,
 } from "../versioned.ts";
-import { WatchSession } from "../watches.ts";
 import { Feeds } from "./feeds.ts";
-
-/** The longest wait of a watch for its feed, in ms. Any time would do. */
-const IDLE = 600_000;
 
 interface Pair {
   readonly Key: string;
@@ -92,16 +88,8 @@ class ConsulBackend implements Backend {
     throw this.#client.error(/Permission denied/.test(other.What) ? "denied" : "refused", other.What);
   }
 
-  async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<string | undefined, void> {
-    const session = new WatchSession(this.#system.clock, signal);
-    const share = await this.#feeds.join(prefix, session);
-    yield undefined;
-    for (;;) {
-      await session.wait(IDLE);
-      const changes = share.take();
-      if (changes === undefined) throw this.#client.error("unreachable", "a watch was interrupted");
-      for (const { key } of changes) yield key;
-    }
+  changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined> {
+    return this.#feeds.keys(prefix, { signal, clock: this.#system.clock });
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -5,11 +5,16 @@
  */
 
 import { failureOf } from "../../../runtime/engine/errors.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { bucketOf } from "../kv.ts";
+import { WatchSession } from "../watches.ts";
 
 /** With so many feeds, the next one is for a whole bucket, and then for the whole store. */
 const WIDER = { bucket: 8, store: 32 } as const;
+/** The longest wait for a change, in ms. Any time would do. */
+const IDLE = 600_000;
 
 /** A change of a key. */
 interface Keyed {
@@ -74,6 +79,24 @@ export class Feeds<T extends Keyed> {
         // An account may be limited to some keys.
         if (failureOf(error) !== "denied" || ranges.length === 0) throw error;
       }
+    }
+  }
+
+  /** Yields the keys that change, as `Backend.changes` does. */
+  async *keys(
+    prefix: string,
+    { signal, clock }: { readonly signal: AbortSignal; readonly clock: Clock },
+  ): AsyncGenerator<string | undefined, void> {
+    const session = new WatchSession(clock, signal);
+    const share = await this.join(prefix, session);
+    yield undefined;
+    for (;;) {
+      await session.wait(IDLE);
+      const changes = share.take();
+      if (changes === undefined) {
+        throw new MuonError("unavailable", "The watch was interrupted", { id: "muon.kv" });
+      }
+      for (const { key } of changes) yield key;
     }
   }
 

@@ -15,7 +15,7 @@ function backend(): (beforeSwap?: () => unknown) => Kv {
     new VersionedKv(
       new Journal({
         name: "single",
-        can: { steps: 1, durable: false, minTtl: 1, maxValue: 3_000 },
+        can: { steps: 64, durable: false, minTtl: 1, maxValue: 3_000 },
         read: (key) => Promise.resolve(entries.get(key) ?? { key, data: undefined, version: 0 }),
         scan: () => Promise.resolve([...entries.values()]),
         async swap([step]) {
@@ -27,7 +27,7 @@ function backend(): (beforeSwap?: () => unknown) => Kv {
         },
         changes: () => assert.fail("nothing watches"),
         [Symbol.asyncDispose]: () => Promise.resolve(),
-      }),
+      }, { isNew: false, retired: false }),
       new VirtualClock(),
     );
 }

@@ -200,6 +200,8 @@ class NatsBackend implements PolledBackend {
       await sleep(this.#clock, QUIET);
       quiet = this.#heard.size === count;
     }
+    // Otherwise a missing right would look like a mesh without services.
+    this.#nats.checkAllowed("be used as a registry", [QUERY, this.#inbox]);
     for (const [key, record] of this.#nodes) {
       if (asked(record) ? !this.#heard.has(key) : !watching) this.#nodes.delete(key);
     }
