@@ -257,6 +257,7 @@ function relayTests(create) {
     await shop.write("a", "replaced", { delay: DAY, id: "twice" });
     await shop.write("b", "first", { at: new Date(now + 2 * DAY), id: "twice" });
     await shop.write("a", "canceled", { delay: DAY, id: "one" });
+    await shop.write("a", "replaced", { delay: DAY, id: "past" });
     await shop.write("a", "past", { at: new Date(0), id: "past" });
     await world.until(() => shop.heard.length === 1, 1);
     await shop.write("a", "second", { delay: 3 * DAY, id: "twice" });

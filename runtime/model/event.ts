@@ -86,7 +86,8 @@ export interface LetterList {
 const FURTHEST = 3_155_760_000_000;
 
 /**
- * Returns when an event is due, in ms since the epoch; `undefined` if it has no time, or that time has come.
+ * Returns when an event is due, in ms since the epoch; `undefined` if it has no time. One whose time has come is due
+ * now, and still replaces an event with its id.
  *
  * @throws {TypeError | RangeError} If `delay` or `at` is invalid, or both are set.
  */
@@ -98,7 +99,7 @@ export function dueTime(
   if (delay != null && at != null) throw new TypeError('An event has "delay" or "at", not both');
   const ahead = at == null ? delay : at instanceof Date ? at.getTime() - now : NaN;
   if (typeof ahead === "number" && ahead <= FURTHEST && (at != null || ahead >= 0)) {
-    return ahead > 0 ? Math.ceil(now + ahead) : undefined;
+    return ahead > 0 ? Math.ceil(now + ahead) : Math.floor(now);
   }
   throw new RangeError(
     `Option ${

@@ -22,7 +22,8 @@ test("an event comes after its delay or at its time, unless it is canceled or re
   await service.publish("due", "at", { at: new Date(start + 2_000) });
   await service.publish("due", "replaced", { delay: 500, id: "1" });
   await service.publish("due", "delay", { delay: 1_000, id: "1" });
-  await service.publish("due", "past", { at: new Date(0) });
+  await service.publish("due", "replaced", { delay: 500, id: "2" });
+  await service.publish("due", "past", { at: new Date(0), id: "2" });
   const { id } = await service.publish("due", "canceled", { delay: 1 });
   assert.deepEqual(await broker.scheduled(), [{ topic: "due", count: 3, next: start + 1 }]);
   await service.publish("paid", id);
