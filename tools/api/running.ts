@@ -7,10 +7,18 @@
 import { Hono } from "hono";
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
-import { createService, type Service, SILENT, system as realSystem } from "../../mod.ts";
+import {
+  createService,
+  type Service,
+  Service as Served,
+  SILENT,
+  system as realSystem,
+  topic,
+} from "../../mod.ts";
 import { BUILT_IN as AUTH } from "../../os/auth/provider.ts";
 import { KIND as DB } from "../../os/db/databases.ts";
 import { KV } from "../../os/kv/kinds.ts";
+import { event, Every, kv } from "../../os/mod.ts";
 import { serveOs } from "../../os/services.ts";
 import type { System } from "../../plugin.ts";
 import { BUILT_IN } from "../../preset.ts";
@@ -143,6 +151,30 @@ async function addService(list: List): Promise<void> {
     insecure: true,
   });
   addMetrics(list, await settle(service.metrics()) + gossip.metrics!());
+  await settle(service.stop());
+  await addBacklogMetrics(list);
+}
+
+/** Runs a service with a queue, a job, and events for later. */
+async function addBacklogMetrics(list: List): Promise<void> {
+  const { system, clock } = machine(list);
+  const settle = async <T>(work: PromiseLike<T>): Promise<T> =>
+    (await Promise.all([work, clock.advance(1_000)]))[0];
+  const schema = {
+    "~standard": { version: 1, vendor: "none", validate: (value: unknown) => ({ value }) },
+  } as const;
+  const due = topic("due", schema);
+  @Served("jobs")
+  class Jobs {
+    @Every(60_000)
+    sweep(): void {}
+  }
+  const service = createService({ ...IN_MEMORY, system, settings: { kv: "memory:" } })
+    .handle(Jobs).subscribe(due, () => {}, { queue: "queue" });
+  await settle(service.start());
+  await settle(service.publish(due, 1, { delay: 60_000 }));
+  await settle(service.use(kv("notes", schema)).set("a", 1, { publish: event(due, 1) }));
+  addMetrics(list, await settle(service.metrics()));
   await settle(service.stop());
 }
 
