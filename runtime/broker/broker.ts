@@ -70,6 +70,8 @@ export function verdictOf(returned: unknown): Exclude<DeliveryResult, void> | un
   };
 }
 
+const REFUSED = Symbol.for("muon.RefusedMessage");
+
 /**
  * The broker will never accept this message, for example because it is too large. A full server fails with the same
  * status, but may accept the message later.
@@ -78,6 +80,12 @@ export class RefusedMessage extends MuonError {
   /** @param detail What is wrong with the message, and what to do. */
   constructor(detail: string, options: { readonly cause?: unknown } = {}) {
     super("resource_exhausted", detail, { ...options, id: "muon.broker", notProcessed: true });
+    Object.defineProperty(this, REFUSED, { value: true });
+  }
+
+  /** A plugin may have a copy of muon of its own. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    return value instanceof MuonError && REFUSED in value;
   }
 }
 

@@ -91,7 +91,8 @@ export interface NatsOptions {
 export async function connectNats(options: NatsOptions): Promise<Nats> {
   const written = options.address ?? (options.platform?.env("NATS_URL") || DEFAULT_SERVER);
   const address = parseAddress(written, FORM);
-  const name = `nats ${written}`;
+  // Another release in this process may share its connections, too. The number is that of the shape of `Shared`.
+  const name = `nats 2 ${written}`;
   const shared = sharedBy(options.clock, name, () => ({ users: 0, opening: undefined } as Shared));
   shared.users++;
   try {

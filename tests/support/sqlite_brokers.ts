@@ -63,7 +63,7 @@ function freezable(
         wall: () => clock.wall(),
         after: (ms, callback, options) => clock.after(ms, gated(callback), options),
       },
-      platform: { ...platform, endOfTurn: (work: () => void) => platform.endOfTurn(gated(work)) },
+      platform: { ...platform, endOfTurn: (work, ...args) => platform.endOfTurn(gated(() => work(...args))) },
     },
     freeze: () => void (held ??= []),
     thaw() {
