@@ -31,6 +31,8 @@ import { Suspects } from "./suspects.ts";
 export const CONCURRENCY = 64;
 /** Pause after the broker's server or file failed, in ms. It starts at `backoff` and doubles up to `maxBackoff`. */
 const PAUSE = { backoff: 100, maxBackoff: 2_000 };
+/** How long a subscription that closes waits for its server, in ms. What it has not handed over then comes after the lease. */
+const GRACE = 3_000;
 /** Longest delay before a redelivery, in ms. */
 const MAX_DELAY = 2 ** 31 - 1;
 /** Delay before a message that did not fit as a dead letter comes again, in ms. */
@@ -129,7 +131,7 @@ export class Consumer implements Subscription {
     if (this.#about.queue === undefined && !signal?.aborted) {
       await untilAborted(this.#retire(), signal).catch(ignore);
     }
-    await this.#stopTaking();
+    this.#stopTaking();
     for (const held of this.#held) if (held.state === "waiting") void this.#handOver(held);
     while (this.#held.size > 0 && !signal?.aborted) await untilAborted(this.#changed(), signal).catch(ignore);
     await this.#close();
@@ -146,28 +148,42 @@ export class Consumer implements Subscription {
     await this.#loop;
   }
 
-  #stopTaking(): Promise<void> {
+  #stopTaking(): void {
     this.#stop.abort();
     this.#wake();
-    return this.#loop;
   }
 
   #close(): Promise<void> {
     return this.#closing ??= (async () => {
-      const { topic, ended } = this.#options;
-      const stopped = this.#stopTaking();
+      const { topic, system: { clock }, log } = this.#options;
+      const late = Promise.withResolvers<boolean>();
+      const timer = clock.after(GRACE, () => late.resolve(true));
+      this.#stopTaking();
       this.#cut.abort(new MuonError("canceled", `the subscription to "${topic}" was closed`));
-      await stopped;
-      // Running handlers may never finish. If one still does, the event is delivered twice, which is better than not at
-      // all.
-      for (const held of this.#held) {
-        if (held.state === "waiting" || held.state === "running") void this.#handOver(held);
+      try {
+        if (await Promise.race([this.#leave(), late.promise])) {
+          log.warn(
+            "the broker does not respond: events of this subscription may be delivered again",
+            this.#about,
+          );
+        }
+      } finally {
+        timer.cancel();
+        this.#renewals?.stop();
+        this.#closed.resolve(undefined);
       }
-      while (this.#held.size > 0) await this.#changed();
-      this.#renewals?.stop();
-      await ended?.();
-      this.#closed.resolve(undefined);
     })();
+  }
+
+  async #leave(): Promise<void> {
+    await this.#loop;
+    // Running handlers may never finish. If one still does, the event is delivered twice, which is better than not at all.
+    for (const held of this.#held) {
+      if (held.state === "waiting" || held.state === "running") void this.#handOver(held);
+    }
+    while (this.#held.size > 0) await this.#changed();
+    this.#renewals?.stop();
+    await this.#options.ended?.();
   }
 
   #changed(): Promise<void> {

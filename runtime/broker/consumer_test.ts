@@ -130,6 +130,19 @@ describe("a subscription of a driver", () => {
     ]);
   });
 
+  test("ends within seconds of its signal although its server is silent", async () => {
+    await using server = scripted();
+    const subscription = await server.broker.subscribe("t", () => {}, { queue: "q" });
+    server.deliver("1", { done: () => new Promise(() => {}) });
+    await server.advance(10);
+    let ended = false;
+    void subscription.drain(AbortSignal.abort()).then(() => ended = true);
+    await server.advance(10);
+    await server.advance(3_000);
+    assert.ok(ended);
+    assert.match(server.lines[0], /^warn +the broker does not respond/);
+  });
+
   test("leaves an event that does not fit as a dead letter in its queue, and goes on", async () => {
     await using server = scripted();
     await server.broker.subscribe("t", () => ({ deadLetter: "no" }), { queue: "q", concurrency: 1 });

@@ -30,6 +30,8 @@ const DEFAULT_SERVER = "127.0.0.1:4222";
 const START = 15_000;
 /** Pause before the next attempt to connect, in ms. */
 const RETRY = 250;
+/** How long a connection that closes waits for a silent server, in ms. */
+const LAST_FLUSH = 2_000;
 /** Number of refused subjects that are remembered. */
 const MAX_DENIED = 1_000;
 /**
@@ -110,6 +112,7 @@ interface Shared {
 }
 
 interface Opened {
+  readonly clock: Clock;
   readonly createInbox: () => string;
   readonly connection: NatsConnection;
   readonly servers: string;
@@ -203,7 +206,10 @@ export class Nats implements AsyncDisposable {
     if (--this.#shared.users > 0) return;
     this.#shared.opening = undefined;
     // Sends what is still buffered. Without a server, that would wait for one.
-    if (this.connected) await this.connection.flush().catch(() => {});
+    if (this.connected) {
+      const late = sleep(this.#opened.clock, LAST_FLUSH, { background: true });
+      await Promise.race([this.connection.flush().catch(() => {}), late]);
+    }
     await this.connection.close();
   }
 }
@@ -238,6 +244,7 @@ async function open(address: Address, { clock, log, tls, platform }: NatsOptions
       const connection = await library.connect(options);
       const opened: Opened = {
         createInbox: () => library.createInbox(inboxPrefix),
+        clock,
         connection,
         servers: address.text,
         reconnected: new Set(),

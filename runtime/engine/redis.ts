@@ -206,8 +206,9 @@ export class RedisLink implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;
     this.#primary?.[Symbol.dispose]();
-    const client = await this.#opening?.catch((): undefined => undefined) ?? this.#client;
-    client?.disconnect();
+    // Also one that is being opened, as a silent server would keep it waiting.
+    this.#latest?.client.disconnect();
+    await this.#opening?.catch((): undefined => undefined);
   }
 
   async #open(patience: number): Promise<Redis> {

@@ -93,7 +93,6 @@ async function run(kind: Setup, { events, rounds, pause, old }: Chaos, seed: num
     MICRO_REGISTRY: "memory",
     MICRO_BROKER: kind.broker,
     MICRO_BROKER_ADDRESS: cluster?.url ?? servers[0]?.address ?? join(folder, "events.db"),
-    ...(cluster && { MICRO_JETSTREAM_REPLICAS: "3" }),
     ...(rounds > 0 && { MICRO_BROKER_LEASE: `${LEASE}ms`, FAILING: "1" }),
   };
 

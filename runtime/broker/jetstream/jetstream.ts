@@ -4,6 +4,7 @@
  * @module
  */
 
+import { JetStreamApi } from "../../engine/jetstream.ts";
 import { connectNats, type Nats } from "../../engine/nats.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
@@ -54,8 +55,8 @@ export interface JetStreamBrokerOptions {
   readonly log?: Logger;
   /** How long the events of a new topic are kept, in ms. @default {7 days} */
   readonly retention?: number | undefined;
-  /** How many servers of a cluster store the events of a new topic. @default {1} */
-  readonly replicas?: number;
+  /** How many servers of a cluster store the events of a new topic. @default {3, if it has as many} */
+  readonly replicas?: number | undefined;
   /** How long an event stays with a process that does not respond, in ms. @default {as its queue has it, or 5000} */
   readonly lease?: number | undefined;
   /** Default retry policy of subscriptions. @default {STORED_RETRY} */
@@ -110,9 +111,10 @@ function jetStreamDriver(
   jetstream: JetStream,
   options: JetStreamBrokerOptions,
 ): QueueDriver & { readonly letters: JetStreamLetters } {
-  const { nats, system: { clock }, log = SILENT, retention, replicas = 1, lease } = options;
+  const { nats, system: { clock }, log = SILENT, retention, replicas, lease } = options;
   checkLease(lease);
-  const streams = new Streams(jetstream, { retention, replicas, log });
+  const api = new JetStreamApi(nats, { clock, log });
+  const streams = new Streams(jetstream, api, { retention, replicas, log });
   const notes = new Notes({ nats, jetstream, streams, log });
   const letters = new JetStreamLetters({ nats, jetstream, streams, notes, clock });
   /** Ids for the server, which stores a message once if it is sent twice. */
@@ -139,6 +141,9 @@ function jetStreamDriver(
           throw new RefusedMessage(`the stream of "${topic}" refuses the message: ${messageOf(error)}`, {
             cause: error,
           });
+        }
+        if (/maximum (bytes|messages) exceeded|resource limits exceeded/.test(messageOf(error))) {
+          throw api.error("full", `the stream of "${topic}" is full: ${messageOf(error)}`, error);
         }
         if (closed || isRefusal(error) || clock.now() >= deadline) throw nats.error("store the event", error);
         // Without its stream, a topic has no subscriber on the server.
@@ -238,8 +243,8 @@ export default definePlugin({
     broker_lease: LEASE_FLAG,
     jetstream_replicas: {
       type: "number",
-      default: 1,
-      help: "How many servers of a cluster store the events of a new topic",
+      default: 0,
+      help: "How many servers of a cluster store the events of a new topic; 0: three, if it has as many",
     },
   },
   create: async ({ address, system, log, tls, options }) =>
@@ -249,6 +254,6 @@ export default definePlugin({
       log,
       retention: options.broker_retention,
       lease: options.broker_lease,
-      replicas: options.jetstream_replicas,
+      replicas: options.jetstream_replicas || undefined,
     }),
 });

@@ -9,7 +9,7 @@ import { sleep } from "../../system/clock.ts";
 import { lineLogger, SILENT } from "../../system/log.ts";
 import { text } from "../../util/bytes.ts";
 import { connectNats, type Nats } from "../../engine/nats.ts";
-import type { Delivery } from "../broker.ts";
+import { type Delivery, RefusedMessage } from "../broker.ts";
 import { createJetStreamBroker, type JetStreamBroker } from "./jetstream.ts";
 import { type JetStream, nameOf, openJetStream, textOfName } from "./streams.ts";
 
@@ -111,6 +111,24 @@ describe("jetstream broker", () => {
         lines[1],
         /^warn +retention has deleted events that the queue had not handled.* queue=q events=3/,
       );
+    },
+  );
+
+  run(
+    "a full stream refuses events, keeps those it has, and takes more when it has room",
+    async ({ broker, jetstream }) => {
+      await broker.publish("t", messageOf("1"));
+      await jetstream.manager.streams.update("t", { max_msgs: 1 });
+      await assert.rejects(
+        broker.publish("t", messageOf("2")),
+        (error) => error.status === "resource_exhausted" && !(error instanceof RefusedMessage),
+      );
+      await jetstream.manager.streams.update("t", { max_msgs: 2 });
+      await broker.publish("t", messageOf("3"));
+      assert.deepEqual((await Array.fromAsync(broker.read("t", {}))).map(({ message }) => message.id), [
+        "1",
+        "3",
+      ]);
     },
   );
 

@@ -5,6 +5,7 @@
  */
 
 import type { JsMsg } from "@nats-io/jetstream";
+import { CODES } from "../../engine/jetstream.ts";
 import type { Nats } from "../../engine/nats.ts";
 import type { Clock } from "../../system/clock.ts";
 import { text, utf8 } from "../../util/bytes.ts";
@@ -33,8 +34,6 @@ const LOOK = 5_000;
 const DAY = 86_400_000;
 /** Maximum length of an id in a subject. */
 const MAX_ID = 1_024;
-/** The subject's last message is not the expected one. */
-const CONFLICT = 10071;
 
 /** Options of {@link jetStreamSchedule}. */
 export interface JetStreamScheduleOptions {
@@ -74,7 +73,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     } else {
       // Either this or `cancel` succeeds.
       await streams.send(LATER, { subject, data: timed(DUE, data), after: seq }).catch((error) => {
-        if (!isCode(error, CONFLICT)) throw error;
+        if (!isCode(error, CODES.wrongSequence)) throw error;
       });
     }
     message.ack();

@@ -10,6 +10,8 @@ import type { Logger } from "../../system/log.ts";
 import { loadPackage, rethrow } from "../../system/packages.ts";
 import { StartError } from "../../system/start_error.ts";
 import { text, utf8 } from "../../util/bytes.ts";
+import { failureOf } from "../../engine/errors.ts";
+import { CODES, type JetStreamApi } from "../../engine/jetstream.ts";
 import { type Nats } from "../../engine/nats.ts";
 import { checkFormat, markerIn } from "../../model/stored_format.ts";
 import { DISK_RETENTION } from "../retention.ts";
@@ -57,8 +59,8 @@ export interface Storage {
   readonly retention: number | undefined;
   /** Logs if a stream has another retention. */
   readonly log: Logger;
-  /** Number of servers that store each event. */
-  readonly replicas: number;
+  /** Number of servers that store each event. `undefined`: three on a cluster. */
+  readonly replicas: number | undefined;
 }
 
 /** JetStream on a connection. */
@@ -151,11 +153,13 @@ export interface OwnMessage {
 export class Streams {
   readonly #manager: JetStreamManager;
   readonly #client: JetStreamClient;
+  readonly #api: JetStreamApi;
   readonly #storage: Storage;
   readonly #compared = new Set<string>();
   readonly #names = new Map<string, Promise<string>>();
 
-  constructor({ manager, client }: JetStream, storage: Storage) {
+  constructor({ manager, client }: JetStream, api: JetStreamApi, storage: Storage) {
+    this.#api = api;
     this.#client = client;
     this.#manager = manager;
     this.#storage = storage;
@@ -225,19 +229,17 @@ export class Streams {
   }
 
   async #add(config: Partial<StreamConfig> & { readonly name: string }): Promise<string> {
-    try {
-      await this.#manager.streams.add({ ...config, storage: "file", num_replicas: this.#storage.replicas });
-    } catch (error) {
-      // Another process has created it, with other settings.
-      if (!isCode(error, IN_USE)) throw error;
-    }
+    // If the account limits its size, a full stream must refuse events, and not drop the oldest.
+    const { replicas } = this.#storage;
+    await this.#api.addStream({
+      ...config,
+      storage: "file",
+      discard: "new",
+      ...replicas && { num_replicas: replicas },
+    });
     return config.name;
   }
 }
-
-const IN_USE = 10058;
-/** JetStream has no leader at the moment. */
-const NO_LEADER = 10008;
 
 /** Whether an error says that the stream, consumer or message does not exist. */
 export function isMissing(error: unknown): boolean {
@@ -247,9 +249,11 @@ export function isMissing(error: unknown): boolean {
 
 /** Whether JetStream has refused a request, such as an event for a full stream. Another attempt would fail, too. */
 export function isRefusal(error: unknown): boolean {
+  const failure = failureOf(error);
+  if (failure !== undefined) return failure !== "unreachable" && failure !== "unknown";
   if (!isError(error)) return false;
   return error.name === "JetStreamApiError"
-    ? !isCode(error, NO_LEADER)
+    ? !isCode(error, CODES.unavailable, CODES.offline)
     : /permissions violation/i.test(error.message);
 }
 

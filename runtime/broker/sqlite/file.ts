@@ -120,20 +120,19 @@ export class EventsFile implements AsyncDisposable {
   }
 
   /** Runs `work` in a transaction, and resolves when that is on the disk. */
-  async writeDurably<T>(
+  writeDurably<T>(
     work: (open: OpenFile) => T,
-    { signal, topic }: { readonly signal?: AbortSignal | undefined; readonly topic?: string } = {},
+    options: { readonly signal?: AbortSignal | undefined; readonly topic?: string } = {},
   ): Promise<T> {
-    for (;;) {
-      const open = this.#opened ?? await this.open();
-      if (topic !== undefined) this.retain(open, topic, "publisher");
-      try {
-        return await open.writer.write(() => work(open), { durable: true, signal, notify: true });
-      } catch (error) {
-        // If the file was deleted or replaced, it goes to the new one.
-        if (signal?.aborted || this.#closed || this.isCurrent(open)) throw error;
-      }
-    }
+    const { signal, topic } = options;
+    const open = this.#opened;
+    if (open === undefined) return this.open().then(() => this.writeDurably(work, options));
+    if (topic !== undefined) this.retain(open, topic, "publisher");
+    return open.writer.write(() => work(open), { durable: true, signal, notify: true }).catch((error) => {
+      // If the file was deleted or replaced, it goes to the new one.
+      if (signal?.aborted || this.#closed || this.isCurrent(open)) throw error;
+      return this.writeDurably(work, options);
+    });
   }
 
   /** Stores the retention of a topic with the next transaction, once. */
