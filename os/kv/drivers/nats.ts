@@ -244,7 +244,11 @@ class NatsBackend implements Backend {
 
   async #dropAll(markers: ReadonlyMap<string, number>): Promise<void> {
     try {
-      for (const [key, version] of markers) await this.#purge({ key, version });
+      for (const [key, version] of markers) {
+        // It may have been written since, and a bucket that was replaced uses the versions again.
+        const found = await this.read(key);
+        if (found.data === undefined && found.version === version) await this.#purge(found);
+      }
     } catch {
       // The next list of their bucket removes them.
     }
@@ -287,8 +291,6 @@ class NatsBackend implements Backend {
   #forget(): void {
     this.#opening = undefined;
     this.state.retired = false;
-    // Their versions may mean other messages in another bucket.
-    for (const batch of this.#markers.values()) batch.clear();
   }
 }
 

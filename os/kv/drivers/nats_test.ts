@@ -13,6 +13,7 @@ import { createNatsRegistry } from "../../../runtime/registry/nats/nats.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { mirror, openStore, until } from "../../../tests/support/engines.ts";
+import { harnessOf } from "../../../tests/support/stores.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 
@@ -61,6 +62,27 @@ describe("store nats", { skip: without("nats") }, () => {
     assert.ok(await one.kv.commit([{ key: "a/1", value: null, revision }, { key: "a/2", value }]) > revision);
     await until(() => [...seen.keys()].join() === "a/2");
     assert.deepEqual(await Array.fromAsync(two.kv.list(""), ({ key }) => key), ["a/2"]);
+  });
+
+  test("in format 2, a process removes the markers of its deletes, and no later value", async (t) => {
+    const { url, info } = await start(t);
+    const machine = await system();
+    const due = [];
+    const after = (ms, callback, options) =>
+      ms < 600_000 ? machine.clock.after(ms, callback, options) : (due.push(callback), { cancel() {} });
+    await using harness = await harnessOf({ kv: url }, {
+      time: { system: { ...machine, clock: { ...machine.clock, after } } },
+    });
+    const keys = ["a/again", "a/gone"];
+    for (const one of [value, null]) for (const key of keys) await harness.here.commit([{ key, value: one }]);
+    await harness.here.commit([{ key: "a/again", value }]);
+    assert.equal((await info()).state.messages, 3);
+    await until(async () => (due.splice(0).forEach((callback) =>
+      callback()
+    ),
+      (await info()).state.messages === 2)
+    );
+    assert.ok(await harness.here.get("a/again"));
   });
 
   test("an account that demands a size for each stream gets one", async (t) => {
