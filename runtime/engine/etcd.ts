@@ -174,9 +174,10 @@ export class EtcdClient {
     }
   }
 
-  /** Writes a key, perhaps twice. With a lease, it is deleted when the lease expires. */
-  async put(key: string, value: Uint8Array, lease = "0"): Promise<void> {
-    await this.call("kv/put", { key: encodeKey(key), value: toBase64(value), lease });
+  /** Writes a key, and returns its revision. A silent member may write it again, later. It is deleted with its lease. */
+  async put(key: string, value: Uint8Array, lease = "0"): Promise<string> {
+    const body = { key: encodeKey(key), value: toBase64(value), lease };
+    return (await this.call<Pick<RawRange, "header">>("kv/put", body)).header.revision;
   }
 
   /** Deletes a key if it has not been written since `revision`. */

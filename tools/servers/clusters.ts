@@ -92,11 +92,14 @@ export const CLUSTERS = {
             ],
             ...ports.map(([, serf]) => `-retry-join=127.0.0.1:${serf}`),
             ...["-hcl=disable_update_check=true", "-hcl=performance{raft_multiplier=1}"],
+            // Otherwise a member that was away for a moment loses its vote.
+            '-hcl=autopilot{cleanup_dead_servers=false, server_stabilization_time="1s"}',
           ],
         },
       }));
       return `consul://${addresses(await start("consul", members))}`;
     },
+    isHealthy: ({ url }) => httpAnswers(`${url}/v1/operator/autopilot/health`, /"FailureTolerance":\s*1/),
   },
   "nats-current": {
     needs: ["go"],

@@ -60,6 +60,7 @@ export function createEtcdRegistry(options: EtcdRegistryOptions): Registry {
 interface Own {
   readonly record: ServiceRecord;
   readonly lease: string;
+  readonly revision: string;
   readonly ttl: number;
 }
 
@@ -131,8 +132,8 @@ class EtcdBackend implements PolledBackend {
       const before = this.#own.get(key);
       const isAlive = before?.ttl === ttl && await this.#client.keepAlive(before.lease);
       const lease = isAlive ? before.lease : await this.#client.grant(ttl);
-      await this.#client.put(key, value, lease);
-      this.#own.set(key, { record: own, lease, ttl });
+      const revision = await this.#client.put(key, value, lease);
+      this.#own.set(key, { record: own, lease, revision, ttl });
     }
   }
 
@@ -143,9 +144,12 @@ class EtcdBackend implements PolledBackend {
         return own?.ttl === ttl && sameRecord(own.record, { ...record, nodes: [node] });
       });
       if (key === undefined) return false;
-      const { lease } = this.#own.get(key)!;
+      const { lease, revision } = this.#own.get(key)!;
       const { pairs: [pair] } = await this.#client.read([{ key }], { keysOnly: true });
-      if (pair?.lease !== lease || !await this.#client.keepAlive(lease)) return false;
+      // A member that was silent may since have written an earlier record.
+      if (pair?.lease !== lease || pair.revision !== revision || !await this.#client.keepAlive(lease)) {
+        return false;
+      }
     }
     return true;
   }

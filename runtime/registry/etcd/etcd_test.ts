@@ -146,6 +146,16 @@ describe("etcd registry", { skip }, () => {
     secure.close();
   });
 
+  test("a record that a late write has replaced is not renewed", async () => {
+    await clear();
+    await using registry = open();
+    await registry.register(greeter("a"), { ttl: 60_000 });
+    const { pairs: [{ key, value, lease }] } = await client.read([{ prefix: "/micro/registry/" }]);
+    await registry.register(greeter("a", "127.0.0.1:2"), { ttl: 60_000 });
+    await client.put(key, value, lease);
+    assert.equal(await registry.renew!(greeter("a", "127.0.0.1:2"), { ttl: 60_000 }), false);
+  });
+
   test("of several servers, one that responds is used", async () => {
     await clear();
     await using registry = open({ address: `127.0.0.1:1, ${address}` });
