@@ -10,6 +10,7 @@ import { asVariables } from "../runtime/config/command_line.ts";
 import { readOwnFlags, readSettings, withSettings } from "../runtime/config/flags.ts";
 import type { OwnFlags, OwnFlagValues } from "../runtime/model/custom_flags.ts";
 import { type MeshOptions, SERVICE_DEFAULTS, type ServiceOptions } from "../runtime/config/options.ts";
+import { isConfigured } from "../runtime/plugin/plugin.ts";
 import type { Broker } from "../runtime/broker/broker.ts";
 import type { Registry } from "../runtime/registry/registry.ts";
 import type { Decision } from "../runtime/model/selection.ts";
@@ -57,6 +58,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   registry(): Promise<Registry>;
   /** Opens a mesh, once. Only the options of the first call apply. */
   mesh(options?: Pick<MeshOptions, "callInterceptors" | "limits">): Promise<Mesh>;
+  /** Opens a mesh for calls alone, once. It works while the broker's server is down. */
+  caller(): Promise<Pick<Mesh, "call">>;
   /** Returns how the mesh would pick a node for a call now. It opens the mesh. */
   explain(call: ExplainRequest): Promise<Decision>;
   /** The broker of the mesh, which it opens. */
@@ -132,6 +135,7 @@ export async function readCommandLine<const F extends OwnFlags>(
   const opened: AsyncDisposable[] = [];
   let registry: Promise<Registry> | undefined;
   let mesh: ReturnType<typeof openMesh> | undefined;
+  let caller: typeof mesh;
   const openMesh = async (own?: MeshOptions) => {
     const [{ assembler }, { openMesh }] = await Promise.all([
       import("../assembler.ts"),
@@ -179,6 +183,14 @@ export async function readCommandLine<const F extends OwnFlags>(
           return registry;
         }),
     mesh: (own) => mesh ??= openMesh(own),
+    async caller() {
+      if (mesh !== undefined || !isConfigured(options.broker)) return await (caller ??= mesh ??= openMesh());
+      const { createMemoryBroker } = await import("../runtime/broker/memory.ts");
+      return await (caller ??= openMesh({
+        broker: createMemoryBroker({ system }),
+        brokerAddress: undefined,
+      }));
+    },
     broker: async () => (await (mesh ??= openMesh())).broker,
     explain: async (call) => await (await (mesh ??= openMesh())).explain(call),
     async keepRegistered(record) {

@@ -11,6 +11,8 @@ import { Changes } from "./changes.ts";
 
 /** Pause after a failure, in ms. */
 const PAUSE = 2_000;
+/** Time between two warnings about a topic, in ms. */
+const WARNINGS = 60_000;
 /** Longest pause between two calls of {@link ScheduleStore.release}, in ms. */
 const LONGEST = 60_000;
 
@@ -27,8 +29,10 @@ export interface ScheduleStore {
   /**
    * Publishes messages that are due, of all topics. Several processes call it at the same time. Returns the time until
    * the next call, in ms.
+   *
+   * @param refused Call it for a topic that does not accept its messages, and try those later: the others must go on.
    */
-  release(signal: AbortSignal): Promise<number>;
+  release(signal: AbortSignal, refused: (topic: string, error: unknown) => void): Promise<number>;
   /** Returns the topics that have messages. */
   list(): Promise<readonly ScheduledState[]>;
 }
@@ -38,6 +42,8 @@ export class Scheduler {
   readonly #store: ScheduleStore;
   readonly #options: { readonly clock: Clock; readonly log: Logger; readonly signal: AbortSignal };
   readonly #changes: Changes;
+  /** When each topic was last logged. */
+  readonly #warned = new Map<string, number>();
   #running: Promise<void> | undefined;
 
   constructor(
@@ -60,12 +66,19 @@ export class Scheduler {
     this.start();
   }
 
+  #warn(topic: string, error: unknown): void {
+    const { clock, log } = this.#options;
+    if (clock.now() - (this.#warned.get(topic) ?? -Infinity) < WARNINGS) return;
+    this.#warned.set(topic, clock.now());
+    log.warn("events that are due cannot enter their topic, and are tried again", { topic, error });
+  }
+
   async #run(): Promise<void> {
     const { clock, log, signal } = this.#options;
     for (let failing = false; !signal.aborted;) {
       const seen = this.#changes.count;
       try {
-        const within = await this.#store.release(signal);
+        const within = await this.#store.release(signal, (topic, error) => this.#warn(topic, error));
         failing = false;
         await this.#changes.after(seen, { within, signal });
       } catch (error) {

@@ -11,7 +11,8 @@ import {
 } from "../../tests/support/service_world.ts";
 import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
 import { createService, MuonError } from "../../mod.ts";
-import type { ServiceRecord, Stats } from "../../plugin.ts";
+import { definePlugin, type ServiceRecord, type Stats } from "../../plugin.ts";
+import { inMemory } from "../../testing.ts";
 import { sleep } from "../system/clock.ts";
 
 describe("a start", () => {
@@ -134,6 +135,25 @@ describe("a start", () => {
     assert.equal(await after.listens(), false);
     assert.deepEqual(await after.registry.listServices(), []);
     assert.equal(stopped, 1, "what was begun is ended");
+  });
+
+  test("a start that asks too much of its broker closes the broker", async () => {
+    let closed = 0;
+    const close = () => Promise.resolve(void closed++);
+    const create = () => ({
+      name: "plain",
+      can: { wildcard: false },
+      publish() {},
+      subscribe() {},
+      [Symbol.asyncDispose]: close,
+    });
+    const plugins = [definePlugin({ kind: "broker", name: "plain", create })];
+    const one = createService({ ...inMemory(), name: "s", plugins, broker: "plain" }).subscribe(
+      "t.*",
+      () => {},
+    );
+    await assert.rejects(one.start(), /Cannot subscribe/);
+    assert.equal(closed, 1);
   });
 
   test("a slow start logs what it waits for", async () => {

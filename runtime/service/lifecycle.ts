@@ -16,7 +16,7 @@ import { readSettings, type Settings } from "../config/flags.ts";
 import { NOTHING_SERVED, servesNothing } from "./served.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
 import { ServiceRuntime } from "./service_runtime.ts";
-import { type Deadline, deadlineIn, Phases, until } from "./phases.ts";
+import { closeAll, type Deadline, deadlineIn, Phases, until } from "./phases.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { waitForServices } from "./wait_for.ts";
 import type { Service } from "./service.ts";
@@ -139,12 +139,20 @@ export class Lifecycle {
       origins,
       signal: halted,
     });
-    const parts = new ServiceRuntime({
-      ...partsOptions,
-      system,
-      components: { ...components, resources: settings.resources },
-      health: () => this.#state === "running" ? "ok" : this.#state,
-    });
+    let parts: ServiceRuntime;
+    try {
+      parts = new ServiceRuntime({
+        ...partsOptions,
+        system,
+        components: { ...components, resources: settings.resources },
+        health: () => this.#state === "running" ? "ok" : this.#state,
+      });
+    } catch (error) {
+      for (const further of await closeAll(components.owned.toReversed())) {
+        components.log.warn("failed while closing", { error: further });
+      }
+      throw error;
+    }
     this.#parts = parts;
     this.#settled = options;
     const { log } = parts.components;

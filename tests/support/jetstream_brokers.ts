@@ -41,6 +41,7 @@ export async function jetStreamHarness(
     minute: 4_500,
     tooLarge: 1_048_576,
     empty,
+    block: async (topic) => void await manager.streams.update(topic, { max_msgs: 1 }),
     async start() {
       const link = await breakableLink(Number(address.split(":").at(-1)));
       const clock = { ...system.clock };

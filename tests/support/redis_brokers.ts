@@ -50,6 +50,11 @@ export async function redisHarness(address: string, { attempts }: BrokerSettings
     minute: 2 * LEASE,
     tooLarge: 50_001,
     empty: () => flush(address),
+    async block(topic) {
+      const client = new Redis(address);
+      await client.set(`muon:events:${topic}`, "no stream");
+      client.disconnect();
+    },
     async start() {
       const link = await breakableLink(Number(new URL(address).port));
       const broker = await open(link.address, { retry, system: { ...system, clock: { ...system.clock } } });

@@ -52,7 +52,7 @@ export async function eachNode<T>(
     readonly warm?: boolean;
   },
 ): Promise<readonly NodeAnswer<T>[]> {
-  const mesh = await line.mesh();
+  const mesh = await line.caller();
   const { clock } = line.system;
   const timeout = line.flags.timeout ?? PATIENCE;
   return await askEach(placesOf(records), async ({ record, node }) => {

@@ -24,7 +24,7 @@ import type { QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { checkSize, checkSubject } from "../nats/message.ts";
 import { checkSequence } from "../position.ts";
-import { RETENTION_FLAG } from "../retention.ts";
+import { checkRetention, RETENTION_FLAG } from "../retention.ts";
 import { jetStreamSchedule } from "./later.ts";
 import { JetStreamLetters, type LetterSource } from "./letters.ts";
 import { JetStreamMember } from "./member.ts";
@@ -32,7 +32,17 @@ import { Notes } from "./notes.ts";
 import { deleteConsumers, placeOf, queuesOf } from "./queues.ts";
 import { readStream, timeOf } from "./read.ts";
 import { encodeStored, readStored } from "./stored_message.ts";
-import { checkStreams, isCode, isRefusal, type JetStream, NANOS, openJetStream, Streams } from "./streams.ts";
+import {
+  checkStreams,
+  isCode,
+  isRefusal,
+  type JetStream,
+  MAX_NAME,
+  nameOf,
+  NANOS,
+  openJetStream,
+  Streams,
+} from "./streams.ts";
 
 /** How long `publish` waits for the response of the server before it sends the event again, in ms. */
 const RESPONSE = 2_000;
@@ -113,6 +123,7 @@ function jetStreamDriver(
 ): QueueDriver & { readonly letters: JetStreamLetters } {
   const { nats, system: { clock }, log = SILENT, retention, replicas, lease } = options;
   checkLease(lease);
+  if (retention !== undefined) checkRetention(retention);
   const api = new JetStreamApi(nats, { clock, log });
   const streams = new Streams(jetstream, api, { retention, replicas, log });
   const notes = new Notes({ nats, jetstream, streams, log });
@@ -177,7 +188,10 @@ function jetStreamDriver(
     name: "jetstream",
     can: BROKER_ABILITIES.jetstream!,
     address: nats.servers,
-    checkTopic: checkSubject,
+    checkTopic(topic) {
+      checkSubject(topic);
+      checkLength(topic);
+    },
     letters,
     schedule: jetStreamSchedule({ nats, jetstream, streams, clock, publish }),
 
@@ -192,6 +206,7 @@ function jetStreamDriver(
 
     join(topic, { queue, from }) {
       checkSequence(from, "jetstream");
+      checkLength(topic, queue ?? ids);
       return JetStreamMember.join({
         nats,
         jetstream,
@@ -232,6 +247,18 @@ function jetStreamDriver(
       await nats[Symbol.asyncDispose]();
     },
   };
+}
+
+/** @throws {TypeError} If the names are too long for a stream, or for a queue's consumer. */
+function checkLength(topic: string, queue?: string): void {
+  // Most names are short, and need not be encoded.
+  if (topic.length + (queue?.length ?? 0) < MAX_NAME / 10) return;
+  const { length } = queue === undefined ? nameOf(topic) : `${nameOf(topic)}+${nameOf(queue)}`;
+  if (length <= MAX_NAME) return;
+  throw new TypeError(
+    `On JetStream, topic and queue together may have ${MAX_NAME} characters, where each byte but a letter, digit, dot ` +
+      `or hyphen counts as three: "${topic}" has ${length}`,
+  );
 }
 
 /** The plugin for `--broker jetstream`. The address is that of the NATS server. */

@@ -132,6 +132,18 @@ describe("jetstream broker", () => {
     },
   );
 
+  run("refuses names that are too long for the server, and says how long they may be", async ({ broker }) => {
+    await assert.rejects(
+      broker.publish("_".repeat(86), messageOf("1")),
+      /^TypeError: .* 255 characters, .* has 258/,
+    );
+    await assert.rejects(
+      broker.subscribe("t", () => {}, { queue: "q".repeat(254) }),
+      /^TypeError: .* has 256/,
+    );
+    await broker.subscribe("t", () => {}, { queue: "q".repeat(253) });
+  });
+
   test("keeps an event for later through a crash of the server", { skip }, async () => {
     await using own = await startServer("nats");
     const nats = await connectNats({ address: own.address, clock: system.clock, log: SILENT });

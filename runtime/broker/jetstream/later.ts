@@ -5,11 +5,13 @@
  */
 
 import type { JsMsg } from "@nats-io/jetstream";
+import { failureOf } from "../../engine/errors.ts";
 import { CODES } from "../../engine/jetstream.ts";
 import type { Nats } from "../../engine/nats.ts";
 import type { Clock } from "../../system/clock.ts";
 import { text, utf8 } from "../../util/bytes.ts";
 import { RefusedMessage } from "../broker.ts";
+import { retryDelay } from "../delivery_policy.ts";
 import { checkSize } from "../nats/message.ts";
 import type { ScheduleStore } from "../scheduler.ts";
 import { encodeStored, HEADERS } from "./stored_message.ts";
@@ -32,6 +34,10 @@ const CONSUMER = "muon";
 const LOOK = 5_000;
 /** Longest time for which the server holds an event back at once, in ms. */
 const DAY = 86_400_000;
+/** Delay of an event that its topic has refused, in ms. */
+const REFUSED = { backoff: 100, maxBackoff: 30_000 };
+/** How long a process that lacks the right to a topic does not try again, in ms. */
+const DENIED = 300_000;
 /** Maximum length of an id in a subject. */
 const MAX_ID = 1_024;
 
@@ -60,13 +66,21 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   const { nats, jetstream: { client, manager }, streams, clock, publish } = options;
   const subjectOf = (topic: string, id: string): string => `muon.later.${nameOf(topic)}.${nameOf(id) || "="}`;
 
+  /** Until when each topic is left to other processes, as this one may not publish there. */
+  const denied = new Map<string, number>();
+
+  function giveBack(message: JsMsg): void {
+    if (nats.connected) message.nak(retryDelay(REFUSED, message.info.deliveryCount, 1));
+  }
+
   async function receive(message: JsMsg): Promise<void> {
     const { subject, seq } = message;
     const { at, data } = readTimed(message.data);
     const wait = at - clock.wall();
     if (wait > 0) return message.nak(Math.ceil(Math.min(wait, DAY)));
     if (at === DUE) {
-      await publish(textOfName(subject.split(".")[2]!), {
+      if (clock.now() < (denied.get(topicOf(subject)) ?? 0)) return giveBack(message);
+      await publish(topicOf(subject), {
         data,
         id: `later.${seq}.${message.timestampNanos}`,
       });
@@ -119,7 +133,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       }
     },
 
-    async release(signal) {
+    async release(signal, refused) {
       // Anyone who may publish may list names.
       if ((await manager.streams.names(LATER.subjects[0]).next()).every((name) => name !== LATER.name)) {
         return LOOK;
@@ -134,16 +148,21 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       if (signal.aborted) stop();
       signal.addEventListener("abort", stop, { once: true });
       const received: Promise<void>[] = [];
-      const failures: unknown[] = [];
       try {
         for await (const message of messages) {
-          received.push(receive(message).catch((error) => void failures.push(error)));
+          received.push(
+            receive(message).catch((error) => {
+              const topic = topicOf(message.subject);
+              if (failureOf(error) === "denied") denied.set(topic, clock.now() + DENIED);
+              refused(topic, error);
+              giveBack(message);
+            }),
+          );
         }
       } finally {
         signal.removeEventListener("abort", stop);
       }
       await Promise.all(received);
-      if (failures.length > 0) throw failures[0];
       return 0;
     },
 
@@ -152,15 +171,19 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       try {
         const { state } = await manager.streams.info(LATER.name, { subjects_filter: LATER.subjects[0] });
         for (const subject of Object.keys(state.subjects ?? {})) {
-          const name = subject.split(".")[2]!;
-          counts.set(name, (counts.get(name) ?? 0) + 1);
+          const topic = topicOf(subject);
+          counts.set(topic, (counts.get(topic) ?? 0) + 1);
         }
       } catch (error) {
         if (!isMissing(error)) throw nats.error("list the events for later", error);
       }
-      return Array.from(counts, ([name, count]) => ({ topic: textOfName(name), count, next: undefined }));
+      return Array.from(counts, ([topic, count]) => ({ topic, count, next: undefined }));
     },
   };
+}
+
+function topicOf(subject: string): string {
+  return textOfName(subject.split(".")[2]!);
 }
 
 /** Puts a line with its time, in ms since the epoch, before an encoded event. */

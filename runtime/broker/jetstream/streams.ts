@@ -22,6 +22,11 @@ export const NANOS = 1_000_000;
 /** How long dead letters and what belongs to them are kept, in ns: 30 days. */
 const MONTH = 30 * 86_400_000 * NANOS;
 
+/** The retentions that the server accepts, in ms. A longer one is none. */
+const [SHORTEST, LONGEST] = [100, 200 * 365 * 86_400_000];
+/** Most characters of the name of a stream or consumer. */
+export const MAX_NAME = 255;
+
 /** One of muon's own streams. */
 export type OwnStream = Partial<StreamConfig> & { readonly name: string; readonly subjects: [string] };
 
@@ -173,7 +178,7 @@ export class Streams {
     return this.#once(topic, async () => {
       const [existing] = await this.#manager.streams.names(topic).next();
       const { retention = DISK_RETENTION } = this.#storage;
-      const max_age = Number.isFinite(retention) ? retention * NANOS : 0;
+      const max_age = retention > LONGEST ? 0 : Math.round(Math.max(SHORTEST, retention)) * NANOS;
       if (existing === undefined) return await this.#add({ name: nameOf(topic), subjects: [topic], max_age });
       if (this.#storage.retention !== undefined) await this.#compare(existing, max_age);
       return existing;
@@ -188,6 +193,8 @@ export class Streams {
   /** Stores a message in one of muon's own streams, which it creates if that is missing. Returns its position. */
   async send(stream: OwnStream, { subject, data, id, after }: OwnMessage): Promise<number> {
     for (let first = true;; first = false) {
+      // An account may have few streams. Dead letters need theirs most.
+      await this.own(DEAD_LETTERS).catch(() => {});
       await this.own(stream);
       try {
         const { seq } = await this.#client.publish(subject, data, {

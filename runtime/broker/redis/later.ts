@@ -13,6 +13,9 @@ import { EVEN_IF_FULL } from "./queue_scripts.ts";
 /** How often to look for events that other processes have added, in ms. */
 const LOOK = 1_000;
 
+/** How long a topic that has refused an event is left out, in ms. */
+const REFUSED = 5_000;
+
 /** The topics that have events for later. */
 const LATER = "muon:later";
 
@@ -61,7 +64,7 @@ index()
 return found and 1 or 0`,
   },
 
-  /** Publishes some events of a topic that are due. ARGV: topic. */
+  /** Publishes some events of a topic that are due. ARGV: topic. Returns the error if its stream refuses them. */
   muonLaterRelease: {
     numberOfKeys: 5,
     lua: `${SHARED}${EVEN_IF_FULL}
@@ -74,7 +77,11 @@ for _, one in ipairs(call('ZRANGEBYSCORE', TIMES, '-inf', t[1] * 1000 + math.flo
     local fields = { 'id', id, 'header', header, 'body', body }
     if key ~= '' then fields[7], fields[8] = 'key', string.sub(key, 2) end
     -- Redis undoes nothing if a command fails, so the event is deleted last.
-    call('XADD', EVENTS, '*', unpack(fields))
+    local added = redis.pcall('XADD', EVENTS, '*', unpack(fields))
+    if type(added) == 'table' then
+      call('ZADD', LATER, t[1] * 1000 + ${REFUSED}, topic)
+      return added.err
+    end
     call('HDEL', STORED, '=' .. id)
     bytes = bytes + #body
   end
@@ -83,7 +90,7 @@ for _, one in ipairs(call('ZRANGEBYSCORE', TIMES, '-inf', t[1] * 1000 + math.flo
 end
 index()
 call('SADD', TOPICS, topic)
-return call('PUBLISH', EVENTS, '')`,
+call('PUBLISH', EVENTS, '')`,
   },
 
   /** KEYS: later. Returns the topic whose event is next, and the ms until then; or nothing. */
@@ -113,11 +120,12 @@ export function redisSchedule(link: RedisLink): ScheduleStore {
 
     cancel: async (topic, id) => await call("muonLaterCancel", [...about(topic), id]) === 1,
 
-    async release(signal) {
+    async release(signal, refused) {
       const how = { ...BRIEF, signal };
       const [topic, ms = Infinity] = await call("muonLaterNext", [LATER], how) as [Uint8Array?, number?];
       if (ms > 0) return Math.min(LOOK, ms);
-      await call("muonLaterRelease", about(text(topic!)), how);
+      const refusal = await call("muonLaterRelease", about(text(topic!)), how);
+      if (refusal !== null) refused(text(topic!), new Error(text(refusal as Uint8Array)));
       return 0;
     },
 
@@ -128,7 +136,8 @@ export function redisSchedule(link: RedisLink): ScheduleStore {
           found.toSorted().map(async (topic) => ({
             topic,
             count: await client.zcard(keyOf("later-times", topic)),
-            next: Number(await client.zscore(LATER, topic)) || undefined,
+            next: Number((await client.zrange(keyOf("later-times", topic), 0, "0", "WITHSCORES"))[1]) ||
+              undefined,
           })),
         );
       }),

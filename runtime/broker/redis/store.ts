@@ -152,7 +152,7 @@ export class RedisStore implements LetterStore {
       MEMBER_TTL,
       last,
       named(member),
-    ], { signal }) as Reply[];
+    ], { signal, patience: 2_000 }) as Reply[];
     const [others, due, letters, more] = reply as number[];
     this.size = letters!;
     const claims: Claim[] = [];

@@ -50,7 +50,7 @@ export async function joinFile(file: EventsFile, options: SqliteMemberOptions): 
     const id = 1 + Math.floor(random.next() * (2 ** 52 - 1));
     // Outside of the transaction, as it may throw. An existing queue does not need it.
     const start = file.try(() => next.store.hasQueue(topic, queue) ? 0 : next.history.start(topic, from));
-    place = await next.writer.write(() => next.store.join({ id, topic, queue, start }, clock.wall()));
+    place = await next.writer.write(() => next.store.join({ id, topic, queue, start, lease }, clock.wall()));
     open = next;
   }
 

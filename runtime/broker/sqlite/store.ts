@@ -9,8 +9,8 @@ import type { SqlValue } from "../../system/database.ts";
 import type { DeadLetter, Message } from "../broker.ts";
 import { messageOf, PAGE, type Sql, STEP } from "./schema.ts";
 
-/** How long a subscription is counted, unless renewed, in ms. */
-export const MEMBER_TTL = 60_000;
+/** How long a subscription is counted, unless renewed, in ms: this long, or a lease if that is longer. */
+export const MEMBER_TTL = 15_000;
 /** The owner of an event that was interrupted, and that nobody has now. */
 const NOBODY = -1;
 
@@ -85,11 +85,12 @@ export class EventStore {
 
   /** Adds a subscription, and its queue if that is new. A new queue begins after the position `start`. */
   join(
-    { id, topic, queue, start }: {
+    { id, topic, queue, start, lease }: {
       readonly id: number;
       readonly topic: string;
       readonly queue: string | undefined;
       readonly start: number;
+      readonly lease: number;
     },
     now: number,
   ): Place {
@@ -97,7 +98,7 @@ export class EventStore {
     this.#audience = undefined;
     const known = queue === undefined ? undefined : sql.queue.get(topic, queue);
     const row = known ?? sql.addQueue.get(topic, queue ?? null, start, now)!;
-    sql.addMember.run(id, row.id!, now + MEMBER_TTL);
+    sql.addMember.run(id, row.id!, now + Math.max(lease, MEMBER_TTL));
     return { id, queue: Number(row.id), topic };
   }
 
@@ -115,7 +116,7 @@ export class EventStore {
   ): boolean {
     const sql = this.#sql;
     if (sql.byId.get(queue) === undefined) return false;
-    sql.addMember.run(id, queue, now + MEMBER_TTL);
+    sql.addMember.run(id, queue, now + Math.max(lease, MEMBER_TTL));
     sql.seen.run(now, queue);
     for (const position of positions) sql.renew.run(now + lease, queue, position, id);
     return true;

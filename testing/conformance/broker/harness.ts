@@ -36,6 +36,8 @@ export interface BrokerHarness extends AsyncDisposable {
   start?(): Promise<BrokerProcess> | BrokerProcess;
   /** Makes the backend lose all its data. For durable brokers. @default {that is not tested} */
   empty?(): Promise<void> | void;
+  /** Makes the backend refuse further messages of a topic that has one. @default {that is not tested} */
+  block?(topic: string): Promise<void> | void;
 }
 
 /** A broker as in a process that can fail. The harness disposes it. */

@@ -57,6 +57,21 @@ export function testLater(run: Run): void {
     assert.equal(await there.cancel!("an_other", "canceled"), true);
   });
 
+  run("due messages that their topic refuses are kept, and hold up no other topic", async (harness) => {
+    const { here, there, wall = Date.now } = harness;
+    if (!here.can.schedule || harness.block === undefined) return;
+    await here.publish("blocked", messageOf("first"));
+    await harness.block("blocked");
+    const got = await collect(there, TOPIC);
+    const at = wall() + 2_000;
+    await Promise.all(
+      Array.from({ length: 1_000 }, (_, i) => here.publish("blocked", messageOf(`${i}`), { at })),
+    );
+    await here.publish(TOPIC, messageOf("1"), { at: Math.max(at, wall()) + 100 });
+    await until(harness, () => got.length === 1);
+    assert.equal((await here.scheduled!()).find(({ topic }) => topic === "blocked")?.count, 1_000);
+  });
+
   run("messages for later outlive their publisher, and wait for a subscriber", async (harness) => {
     const { here, there, other, wall = Date.now } = harness;
     if (!here.can.schedule || !here.can.durable) return;

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect, createService } from "../../../mod.ts";
+import { definePlugin } from "../../../plugin.ts";
 import { system } from "../../../preset.ts";
 import { eventually, runMuon } from "../../../tests/support/command.ts";
 
@@ -74,4 +75,17 @@ test("muon events shows a queue without members, also after a move to another br
   assert.match(await muon("doctor --broker http"), /events\.db still has 2 events for old-mailer/);
   assert.match(await muon("events --broker sqlite --delete_queue old-mailer"), /with 2 events/);
   assert.doesNotMatch(await muon("events --broker http"), /old-mailer/);
+});
+
+test("muon health and muon doctor ask the nodes although the broker cannot be opened", async () => {
+  const create = () => Promise.reject(new Error("its server is down"));
+  const code = { registry: "memory", plugins: [definePlugin({ kind: "broker", name: "down", create })] };
+  await using service = createService({ registry: "memory", name: "mailer", logLevel: "error" })
+    .subscribe("placed", () => {});
+  await service.start();
+  assert.match(await runMuon("health --broker down --timeout 30s", { code }), /mailer .* ok/);
+  assert.match(
+    await runMuon("doctor --broker down --timeout 30s", { code }),
+    /1 of 1 nodes answer[^]*the broker cannot be read: .*its server is down/,
+  );
 });
