@@ -31,6 +31,7 @@ export const PROGRAMS = {
     hint: "root on Linux, with the right to create network namespaces",
     works: (path) => outputOf(path, "-n", "sh", "-c", "ip link set lo up && nsenter -V") !== undefined,
   },
+  pgbouncer: { program: "pgbouncer", debian: "pgbouncer" },
   python: { program: "python3", debian: "python3" },
   script: {
     program: "script",

@@ -7,6 +7,7 @@ import { Kvm } from "@nats-io/kv";
 import { connect as connectNats } from "@nats-io/transport-node";
 import { Redis } from "ioredis";
 import process from "node:process";
+import postgres from "postgres";
 import { z } from "zod";
 import { connect, SILENT, system } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
@@ -17,6 +18,7 @@ type Write = (value: number) => Promise<unknown>;
 
 const [engine, how] = process.argv.slice(2);
 const { address, calls, inflight } = settings();
+const url = engine === "postgres" ? `postgres://postgres@${address}/postgres` : `${engine}://${address}`;
 
 /** Each engine's library alone. */
 const BARE: Readonly<Record<string, (key: string) => Write | Promise<Write>>> = {
@@ -29,6 +31,12 @@ const BARE: Readonly<Record<string, (key: string) => Write | Promise<Write>>> = 
   async nats(key) {
     const bucket = await new Kvm(await connectNats({ servers: address })).create("bare");
     return (value) => bucket.put(key, String(value));
+  },
+  async postgres(key) {
+    const sql = postgres(url, { max: 1, onnotice() {} });
+    await sql`CREATE TABLE IF NOT EXISTS bare(key text PRIMARY KEY, value int)`;
+    return (value) =>
+      sql`INSERT INTO bare VALUES (${key}, ${value}) ON CONFLICT (key) DO UPDATE SET value = excluded.value`;
   },
 };
 
@@ -57,7 +65,7 @@ async function bucket(name: string): Promise<Write> {
     ...inMemory(),
     system: own,
     log: SILENT,
-    settings: { kv: `${engine}://${address}` },
+    settings: { kv: url },
   });
   const numbers = mesh.use(kv(name, z.number()));
   return (value) => numbers.set("key", value);

@@ -11,6 +11,7 @@ const ENGINES = [
   { engine: "etcd", title: "etcd", bare: "`kv/put` by `fetch`" },
   { engine: "consul", title: "Consul", bare: "`PUT /v1/kv` by `fetch`" },
   { engine: "nats", title: "NATS", bare: "`put` of `@nats-io/kv`" },
+  { engine: "postgres", title: "PostgreSQL", bare: "a prepared upsert of `postgres`" },
 ] as const;
 
 /** The delay of each request on its way to the server, in ms. */

@@ -10,7 +10,9 @@ import { startServer } from "../../tools/servers/server.ts";
 import type { ServerName } from "../../tools/servers/servers.ts";
 import { serve } from "../load.ts";
 
-const server = await startServer(process.argv[2] as ServerName);
+const name = process.argv[2] as ServerName;
+// Tests run PostgreSQL without waiting for the disk, and nobody else does.
+const server = await startServer(name, { args: name === "postgres" ? ["-c", "fsync=on"] : [] });
 const delay = Number(process.argv[3]);
 const proxy = createServer({ noDelay: true }, (client) => {
   const upstream = connect({ host: "127.0.0.1", port: server.port, noDelay: true });

@@ -11,6 +11,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { CLUSTERS, startCluster } from "../../tools/servers/clusters.ts";
+import { psql } from "../../tools/servers/postgres.ts";
 import { openStore } from "../support/engines.ts";
 import { release } from "../support/releases.ts";
 import { record, rejected } from "./history.ts";
@@ -24,6 +25,14 @@ const SETUPS = [
   { name: "consul-cluster", survives: true },
   { name: "nats-cluster", survives: true },
   { name: "nats-current", survives: false },
+  { name: "postgres-pgbouncer", survives: false },
+  {
+    name: "postgres-standby",
+    survives: true,
+    kinds: ["kill"],
+    healthy: undefined,
+    victims: ([primary, standby]) => [failover(primary, standby)],
+  },
   // While a primary lacks its one replica, nothing is confirmed. The faults last long enough for a failover.
   {
     name: "redis-sentinel",
@@ -35,6 +44,11 @@ const SETUPS = [
   { name: "redis-cluster", options: "?wait=1", survives: false, least: 3_000 },
 ];
 
+/** PostgreSQL needs somebody who promotes the standby. The old primary stays away. */
+function failover(primary, standby) {
+  return { kill: () => primary.kill().then(() => psql(standby, "SELECT pg_promote()")), restart() {} };
+}
+
 async function recordWith(open, url, faults) {
   await using one = await open(url);
   await using two = await open(url);
@@ -45,7 +59,7 @@ async function recordWith(open, url, faults) {
 for (const { name, options = "", victims = (all) => all, ...how } of SETUPS) {
   test(`${name}, seed ${seed}`, { skip: without("go", ...CLUSTERS[name].needs), timeout }, async (t) => {
     await using cluster = await startCluster(name);
-    const faults = { ...how, seed, victims: victims(cluster.members), healthy: cluster.healthy };
+    const faults = { healthy: cluster.healthy, ...how, seed, victims: victims(cluster.members) };
     const histories = await recordWith(openStore, cluster.url + options, faults);
     const counts = Object.entries(Object.groupBy(histories.flat(), ({ outcome }) => outcome));
     t.diagnostic(counts.map(([outcome, { length }]) => `${length} ${outcome}`).join(", "));

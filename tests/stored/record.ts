@@ -29,6 +29,10 @@ for (const [name, { engine, options, write, check }] of Object.entries(SAMPLES))
   await writeFile(join(folder, `${name}.jsonl`), lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
 
   await using shared = await ENGINES[engine]();
+  // A new store would get the newest format. The release creates it here, although it finds nothing in it.
+  if (name === "store_postgres") {
+    await check(old, await optionsOf(old, options(shared.url)), kept).catch(() => {});
+  }
   const ofCurrent = await write(current, await optionsOf(current, options(shared.url)));
   await check(old, await optionsOf(old, options(shared.url), Date.now()), ofCurrent);
   console.log(name);

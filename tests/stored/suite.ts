@@ -11,11 +11,11 @@ import { optionsOf, releaseIn, SAMPLES } from "./samples.ts";
 
 const RELEASES = ["d510b07"];
 
-/** The marker of format 2, as a later release must write it. */
+/** The marker of the next format, as a later release must write it. */
 const NEWER: Record<string, unknown[]> = {
   store_sqlite: ["PRAGMA user_version = 2"],
   store_deno: [[["muon.kv", "muon.kv", "muon.kv/!format"], `${"\0".repeat(8)}2`]],
-  store_postgres: ["UPDATE muon_kv_head SET version = 2"],
+  store_postgres: ["UPDATE muon_kv_head SET version = 3"],
   store_redis: [["HSET", "{muon.kv}:muon.kv/!format", "v", "2", "r", "1"]],
   store_etcd: [["muon/muon.kv/!format", "2"]],
   store_consul: [["muon/muon=2Ekv/=21format", "2"]],
@@ -48,7 +48,7 @@ export function testStored(name: string): void {
 
       await engine.restore(NEWER[name]!);
       const before = await engine.dump();
-      const refusal = /later version of muon, in format 2\. .* update this program/;
+      const refusal = /later version of muon, in format [23]\. .* update this program/;
       await assert.rejects(sample.check(muon, options, kept), refusal);
       await assert.rejects(sample.write(muon, options), refusal);
       assert.deepEqual(await engine.dump(), before);

@@ -14,6 +14,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { buildGo } from "../../tests/interop/go.ts";
 import type { ProgramName } from "../programs.ts";
+import { poolerOf, psql, standbyOf } from "./postgres.ts";
 import { freePorts, type Server, type StartOptions, startServer } from "./server.ts";
 import { httpAnswers, type ServerName, tcpAnswers } from "./servers.ts";
 
@@ -111,6 +112,31 @@ export const CLUSTERS = {
     isHealthy: ({ setup }) => httpAnswers(`http://127.0.0.1:${setup.ports[1]}/healthz`, /ok/),
   },
   "nats-cluster-debian": { needs: ["nats"], start: (start) => startNats(start, {}) },
+  /** A primary, and its synchronous standby. `SELECT pg_promote()` makes that one take over. */
+  "postgres-standby": {
+    needs: ["postgres"],
+    async start(start) {
+      const [primary] = await start("postgres", [{}]);
+      const [standby] = await start("postgres", [standbyOf(primary!)]);
+      psql(primary!, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
+      return `postgres://postgres@${addresses([primary!, standby!])}/postgres`;
+    },
+    isHealthy: (member) =>
+      Promise.resolve(
+        psql(
+          member,
+          "SELECT pg_is_in_recovery() OR 'sync' IN (SELECT sync_state FROM pg_stat_replication)",
+        ) === "t",
+      ),
+  },
+  /** A server, and PgBouncer in transaction mode. */
+  "postgres-pgbouncer": {
+    needs: ["postgres", "pgbouncer"],
+    async start(start) {
+      const [server] = await start("postgres", [{}]);
+      return (await start("postgres", [poolerOf(server!)]))[0]!.url;
+    },
+  },
   /** A primary, its replica, and three Sentinels, in this order. */
   "redis-sentinel": {
     needs: ["redis"],

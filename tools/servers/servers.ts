@@ -149,7 +149,7 @@ function postgresFolders(): string[] {
 }
 
 /** PostgreSQL refuses to run as root. `setpriv` replaces itself by the program, so the process id stays the same. */
-function asPostgres(command: readonly string[]): readonly string[] {
+export function asPostgres(command: readonly string[]): readonly string[] {
   if (process.getuid?.() !== 0) return command;
   return ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", ...command];
 }

@@ -4,101 +4,91 @@
  * @module
  */
 
+import { loadPostgres, type Postgres, PostgresLink } from "../../../runtime/engine/postgres.ts";
+import { type PostgresAddress, readPostgresAddress } from "../../../runtime/engine/postgres_address.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { untilAborted } from "../../../runtime/util/async.ts";
-import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import type { System } from "../../../runtime/system/platform.ts";
 import type { Db, DbFilter, DbQuery } from "../../db/db.ts";
-import { columnsOf, inTable, searchSql } from "../../db/sql_search.ts";
+import { searchSql } from "../../db/sql_search.ts";
 import {
-  bucketOf,
-  byUtf8,
-  isUnavailable,
   type KvChange,
+  type KvDumped,
   type KvEntry,
   type KvListOptions,
+  type KvMigrateOptions,
+  type KvMigration,
   type KvOptions,
   type KvStep,
   LAST,
 } from "../kv.ts";
-import { PostgresLink } from "./postgres_link.ts";
-import { ALIVE, CHANGES, DIALECT, REMEMBERED, SCHEMA_LOCK } from "./postgres_sql.ts";
-import { Watches, type WatchSession } from "../watches.ts";
+import { Watches } from "../watches.ts";
+import { indexField, type Link, migrate, missingIndex, prepareTables } from "./postgres_schema.ts";
+import { findRows } from "./postgres_search.ts";
+import { ALIVE, DIALECT } from "./postgres_sql.ts";
+import { entryOf, PostgresWatches, type Row } from "./postgres_watch.ts";
+import { PostgresWriter } from "./postgres_writer.ts";
 
 const PAGE = 256;
-/** How often a watch looks for changes if none is announced, in ms. */
-const LOOK = 5_000;
-/** Limits of the commits that share a transaction: their number, and the characters of their JSON. */
-const BATCH = { commits: 256, size: 2 ** 20 } as const;
-/** How long the creation of an index may take, in ms. */
-const INDEXING = 3_600_000;
 const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
 
-interface Row {
-  readonly key: string;
-  readonly value: Uint8Array | null;
-  readonly revision: string;
-}
-
-interface Head {
-  readonly origin: string;
-  readonly latest: string;
-  readonly now: number;
-  readonly expiry: number | null;
-}
-
-interface Commit extends PromiseWithResolvers<number | undefined>, KvOptions {
-  readonly json: string;
+/** Options of {@link PostgresKv}. */
+export interface PostgresKvOptions {
+  /** The package. */
+  readonly postgres: Postgres;
+  /** The servers. */
+  readonly address: PostgresAddress;
+  /** Clock and random numbers. */
+  readonly system: Pick<System, "clock" | "random">;
+  /** Told once of each weakness of the set-up. */
+  readonly log: Logger;
 }
 
 /** A store in PostgreSQL. */
 export class PostgresKv implements Db {
   readonly name = "postgres";
-  readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20 };
-  readonly #reader: PostgresLink;
+  readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly #options: PostgresKvOptions;
+  readonly #reader: Link;
   /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
-  readonly #writer: PostgresLink;
+  readonly #writer: PostgresWriter;
+  /** Builds indexes, which may take minutes. */
+  readonly #builder: Link;
   readonly #watches: Watches;
-  readonly #waiting = new Set<Commit>();
+  readonly #changes: PostgresWatches;
   readonly #indexing = new Map<string, Promise<void>>();
-  #writing = false;
+  /** The fields that are known to have an index, as `table/field`. */
+  readonly #indexed = new Set<string>();
+  readonly #warned = new Set<string>();
 
-  constructor({ reader, writer }: Record<"reader" | "writer", PostgresLink>, clock: Clock) {
-    this.#reader = reader;
-    this.#writer = writer;
+  constructor(options: PostgresKvOptions) {
+    const { clock } = options.system;
+    this.#options = options;
+    this.#reader = this.#link(options.address.max, () => this.#changes.wake());
+    this.#writer = new PostgresWriter(this.#link(1), clock);
+    this.#builder = this.#link(1);
     this.#watches = new Watches(clock, { keepsAlive: true });
+    // Each commit deletes expired entries.
+    this.#changes = new PostgresWatches(this.#reader, clock, (watch) => this.commit([], watch));
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const [row] = await this.#reader.run(
-      (sql) => sql.unsafe<Row[]>(`${SELECT} AND key = $1`, [key], { prepare: true }),
+      (session) => session.prepared<Row>(`${SELECT} AND key = $1`, [key]),
       options,
     );
     return row && entryOf(row);
   }
 
-  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
-    signal?.throwIfAborted();
-    const json = JSON.stringify(
-      steps.map(({ key, value, revision, ttl }) => ({
-        key,
-        revision,
-        ttl,
-        remove: value === null,
-        value: value && toBase64(value),
-      })),
-    );
-    const commit = { ...Promise.withResolvers<number | undefined>(), json, signal };
-    this.#waiting.add(commit);
-    if (!this.#writing) void this.#flush();
-    return await untilAborted(commit.promise, signal).finally(() => this.#waiting.delete(commit));
+  commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
+    return this.#writer.commit(steps, options);
   }
 
   async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT ${PAGE}`;
     for (let from = after;;) {
       const rows = await this.#reader.run(
-        (sql) => sql.unsafe<Row[]>(query, [from, prefix, prefix + LAST], { prepare: true }),
+        (session) => session.prepared<Row>(query, [from, prefix, prefix + LAST]),
         { signal },
       );
       yield* rows.map(entryOf);
@@ -108,19 +98,48 @@ export class PostgresKv implements Db {
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#follow(prefix, session), options);
+    return this.#watches.run((session) => this.#changes.follow(prefix, session), options);
+  }
+
+  async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
+    // If its connection is lost, the cursor is gone, so the dump fails instead of skipping rows.
+    await using link = this.#link(1);
+    const left = "extract(epoch FROM expires - clock_timestamp())::float8 * 1000";
+    const select = `SELECT key, value, revision, ${left} AS ttl FROM muon_kv WHERE ${ALIVE}`;
+    await link.run(
+      (session) => session.query(`BEGIN READ ONLY; DECLARE entries CURSOR FOR ${select}`),
+      options,
+    );
+    for (;;) {
+      const rows = await link.run(
+        (session) => session.query<Row & { ttl: number | null }>(`FETCH ${PAGE} entries`),
+        options,
+      );
+      for (const row of rows) {
+        if (row.ttl === null || row.ttl > 0) yield { ...entryOf(row), ttl: row.ttl ?? undefined };
+      }
+      if (rows.length < PAGE) return;
+    }
+  }
+
+  async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
+    await using link = this.#link(1);
+    return await migrate({ link, system: this.#options.system }, options);
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
-    const { sql: rest, parameters } = searchSql(DIALECT, query);
-    return (await this.#reader.run((sql) => sql.unsafe<Row[]>(`${SELECT} AND ${rest}`, parameters), options))
-      .map(entryOf);
+    const hasIndex = (field: string) => this.#indexed.has(`${query.table}/${field}`);
+    return (await this.#reader.run((session) => findRows(session, query, hasIndex), options)).map(entryOf);
   }
 
   async count({ table, where }: DbFilter, options?: KvOptions): Promise<number> {
-    const { sql: rest, parameters } = searchSql(DIALECT, { table, where });
-    const query = `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${rest}`;
-    return Number((await this.#reader.run((sql) => sql.unsafe(query, parameters), options))[0]!.count);
+    const { sql, parameters } = searchSql(DIALECT, { table, where });
+    const query = `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${sql}`;
+    const [row] = await this.#reader.run(
+      (session) => session.query<{ count: string }>(query, parameters),
+      options,
+    );
+    return Number(row!.count);
   }
 
   index(table: string, field: string): Promise<void> {
@@ -133,99 +152,42 @@ export class PostgresKv implements Db {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    await Promise.all([this.#reader, this.#writer].map((link) => link[Symbol.asyncDispose]()));
+    await Promise.all([this.#reader, this.#writer, this.#builder].map((part) => part[Symbol.asyncDispose]()));
   }
 
   async #index(table: string, field: string): Promise<void> {
-    const definition = `ON muon_kv(${columnsOf(DIALECT, field).join()}, key) WHERE ${inTable(table)}`;
-    // A name may have only 63 bytes.
-    const [missing] = await this.#reader.run((sql) =>
-      sql`SELECT name FROM concat('muon_kv_', md5(${`${table}/${field}`}::text)) AS name WHERE to_regclass(name) IS NULL`
-    );
-    if (missing === undefined) return;
-    const create = `${SCHEMA_LOCK}; CREATE INDEX IF NOT EXISTS ${missing.name} ${definition}`;
-    await this.#reader.run((sql) => sql.unsafe(create), { timeout: INDEXING });
-  }
-
-  /** The server performs one transaction at a time. Commits that arrive meanwhile share the next one, and its fsync. */
-  async #flush(): Promise<void> {
-    this.#writing = true;
-    while (this.#waiting.size > 0) {
-      const batch: Commit[] = [];
-      let size = 0;
-      for (const commit of this.#waiting) {
-        this.#waiting.delete(commit);
-        size += commit.json.length;
-        if (batch.push(commit) === BATCH.commits || size >= BATCH.size) break;
-      }
-      await this.#send(batch);
+    const name = await missingIndex(this.#reader, table, field);
+    if (name !== undefined) {
+      this.#indexed.delete(`${table}/${field}`);
+      await indexField({ link: this.#builder, system: this.#options.system }, { name, table, field });
     }
-    this.#writing = false;
+    this.#indexed.add(`${table}/${field}`);
   }
 
-  async #send(batch: readonly Commit[]): Promise<void> {
-    try {
-      await this.#writer.run(async (sql) => {
-        const wanted = batch.filter(({ signal }) => !signal?.aborted);
-        const rows = await sql`SELECT muon_kv_commit(${`[${
-          wanted.map(({ json }) => json).join()
-        }]`}::text::jsonb) AS revision`;
-        rows.forEach(({ revision }, n) =>
-          wanted[n]!.resolve(revision === null ? undefined : Number(revision))
-        );
-      }, { writes: true });
-    } catch (error) {
-      for (const commit of batch) {
-        // A commit that the server refuses must not fail the others.
-        if (batch.length > 1 && !isUnavailable(error)) await this.#send([commit]);
-        else commit.reject(error);
-      }
-    }
-  }
-
-  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
-    const own = bucketOf(prefix);
-    using _listening = this.#reader.onChange((bucket = own) =>
-      (own === "" || bucket === own) && session.wake()
-    );
-    let seen: Head | undefined;
-    for (;;) {
-      const parameters = [prefix, prefix + LAST, seen?.latest ?? 0];
-      const rows: readonly (Head & Row)[] = await this.#reader.run(async (sql) => {
-        await this.#reader.listen();
-        return await sql.unsafe<(Head & Row)[]>(CHANGES, parameters, { prepare: true });
-      }, session);
-      const head = rows[0]!;
-      if (seen === undefined) {
-        const entries = rows.filter(({ value }) => value !== null).map(entryOf);
-        yield { type: "sync", entries: entries.sort((a, b) => byUtf8(a.key, b.key)) };
-      } else if (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2) return;
-      else {
-        for (const row of rows.filter(({ key }) => key !== null)) {
-          yield row.value === null ? { type: "delete", key: row.key } : { type: "set", entry: entryOf(row) };
+  #link(connections: number, dropped?: () => void): Link {
+    const { postgres, address, system: { clock }, log } = this.#options;
+    return new PostgresLink({
+      ...{ postgres, address, connections, clock, dropped },
+      prepare: async (session) => {
+        const tables = await prepareTables(session, address.servers.length);
+        for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {
+          this.#warned.add(warning);
+          log.warn(warning, { store: "postgres", server: session.server });
         }
-      }
-      seen = head;
-      const left = (head.expiry ?? Infinity) - head.now;
-      // Each commit deletes expired entries.
-      if (left <= 0) await this.commit([], session);
-      else await session.wait(Math.min(LOOK, left + 1));
-    }
+        return tables;
+      },
+    });
   }
-}
-
-function entryOf({ key, value, revision }: Row): KvEntry {
-  return { key, value: plainBytes(value!), revision: Number(revision) };
 }
 
 export default definePlugin({
   kind: "kv",
   name: "postgres",
-  async create({ address, tls, system: { clock } }) {
-    const reader = await PostgresLink.load({ address, tls, clock });
-    return new PostgresKv({
-      reader,
-      writer: await PostgresLink.load({ address, tls, clock, connections: 1 }),
-    }, clock);
+  async create({ address = "", tls, system, log }) {
+    const [postgres, read] = [
+      await loadPostgres(),
+      await readPostgresAddress(address, { platform: system.platform, tls }),
+    ];
+    return new PostgresKv({ postgres, address: read, system, log });
   },
 });

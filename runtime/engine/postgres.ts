@@ -1,0 +1,283 @@
+/**
+ * Connections to PostgreSQL, with the package `postgres`: to the primary among several servers, or through a pooler.
+ *
+ * @module
+ */
+
+import type { Sql } from "postgres";
+import { messageOf, MuonError } from "../model/errors.ts";
+import { type Clock, sleep } from "../system/clock.ts";
+import { redact } from "../system/log.ts";
+import { loadPackage, rethrow } from "../system/packages.ts";
+import { untilAborted } from "../util/async.ts";
+import { EngineError, type Failure } from "./errors.ts";
+import type { PostgresAddress, PostgresServer } from "./postgres_address.ts";
+
+/** The function that the package exports. */
+export type Postgres = (options: object) => Sql;
+
+/** How long a query waits for a connection, in ms. Less than an operation does, so that its error has the cause. */
+const PATIENCE = 4_000;
+/** Pause before the next attempt to connect, and before the next server is tried beside a silent one, in ms. */
+const RETRY = 200;
+/** How long the server may take to respond before the connections count as lost, in ms. */
+const SILENCE = 10_000;
+
+/** Connections to one server. */
+export interface PostgresSession {
+  /** Its server, as `host:port`. */
+  readonly server: string;
+  /** Whether statements may run in different sessions, as behind PgBouncer. */
+  readonly pooled: boolean;
+  /** Whether the server takes no writes. */
+  readonly readOnly: boolean;
+  /** Runs a statement. Without parameters, it may be several, which are one transaction. */
+  query<Row>(statement: string, parameters?: readonly unknown[]): Promise<Row[]>;
+  /** As `query`, for a statement that is used often, and whose best plan is the same for all parameters. */
+  prepared<Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]>;
+  /** Calls back with each notification, and without one if some may have been missed. Not if it is `pooled` or `readOnly`. */
+  listen(channel: string, notified: (payload?: string) => void): Promise<unknown>;
+}
+
+/** Options of {@link PostgresLink}. */
+export interface PostgresOptions<State> {
+  /** The package. */
+  readonly postgres: Postgres;
+  /** The servers. */
+  readonly address: PostgresAddress;
+  /** Maximum number of connections. */
+  readonly connections: number;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Runs before the first work, and again after a connection has closed. Its result is passed to the work. */
+  readonly prepare: (session: PostgresSession) => Promise<State>;
+  /** Called after the connections were dropped. @default {nothing} */
+  readonly dropped?: () => void;
+}
+
+/** Options of {@link PostgresLink.run}. */
+export interface RunOptions {
+  /** Ends the wait. */
+  readonly signal?: AbortSignal | undefined;
+  /** Whether the work must not be repeated if the server may have performed it. @default {false} */
+  readonly writes?: boolean;
+  /** How long the work may take, in ms. @default {10_000} */
+  readonly timeout?: number;
+}
+
+interface Pool<State> {
+  /** Every pool of the package that was created for it. */
+  readonly opened: Set<Sql>;
+  session?: Promise<PostgresSession>;
+  state?: Promise<State> | undefined;
+}
+
+/**
+ * Loads the package.
+ *
+ * @throws {StartError} If it is not installed.
+ */
+export async function loadPostgres(): Promise<Postgres> {
+  const load = () => import("postgres").catch(rethrow);
+  return (await loadPackage<{ default: Postgres }>("postgres", { neededBy: "PostgreSQL", load })).default;
+}
+
+/** A pool of connections. It is replaced after a connection fails, so that no query waits in it for the server. */
+export class PostgresLink<State> implements AsyncDisposable {
+  readonly #options: PostgresOptions<State>;
+  readonly #servers: string;
+  #pool: Pool<State> | undefined;
+  #closed = false;
+
+  /** Does not connect yet. */
+  constructor(options: PostgresOptions<State>) {
+    this.#options = options;
+    this.#servers = options.address.servers.map(({ text }) => text).join(", ");
+  }
+
+  /**
+   * Runs queries. Waits for a connection.
+   *
+   * @throws {MuonError} `unavailable`, if there is no connection. Errors of the server with a status that fits.
+   */
+  async run<T>(
+    work: (session: PostgresSession, state: State) => Promise<T>,
+    { signal, writes = false, timeout = SILENCE }: RunOptions = {},
+  ): Promise<T> {
+    const { clock, address, prepare } = this.#options;
+    const until = clock.now() + PATIENCE;
+    for (;; await sleep(clock, RETRY, { signal })) {
+      if (this.#closed) {
+        throw new MuonError("canceled", `The connection to PostgreSQL at ${this.#servers} is closed`, {
+          id: "muon.postgresql",
+        });
+      }
+      const pool = this.#pool ??= { opened: new Set() };
+      let sent = false;
+      try {
+        pool.session ??= this.#guard(
+          pool,
+          this.#connect(pool),
+          address.timeout + RETRY * (address.servers.length - 1),
+        );
+        pool.state ??= pool.session.then((session) => this.#guard(pool, prepare(session), address.timeout));
+        const state = await untilAborted(pool.state, signal);
+        const session = await pool.session;
+        sent = true;
+        return await untilAborted(this.#guard(pool, work(session, state), timeout), signal);
+      } catch (cause) {
+        signal?.throwIfAborted();
+        if (!sent) void this.#drop(pool);
+        if (cause instanceof MuonError) throw cause;
+        const failure = failureOf(cause);
+        const unknown = writes && sent && failure === "unreachable" && !NOT_PERFORMED.test(codeOf(cause));
+        if (failure === "unreachable" && !unknown && clock.now() < until) continue;
+        throw this.error(unknown ? "unknown" : failure, redact(messageOf(cause)) || codeOf(cause), cause);
+      }
+    }
+  }
+
+  /** Returns an error that names the servers. Without a failure, its status is `internal`. */
+  error(failure: Failure | undefined, reason: string, cause?: unknown): MuonError {
+    return failure === undefined
+      ? new MuonError("internal", `PostgreSQL at ${this.#servers}: ${reason}`, {
+        id: "muon.postgresql",
+        cause,
+      })
+      : new EngineError(failure, reason, { engine: "PostgreSQL", servers: this.#servers, cause });
+  }
+
+  /** Makes the next work prepare again. */
+  forget(): void {
+    if (this.#pool !== undefined) this.#pool.state = undefined;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closed = true;
+    if (this.#pool !== undefined) await this.#drop(this.#pool);
+  }
+
+  /** Tries the servers in order. One that is silent delays the next only briefly. */
+  async #connect(pool: Pool<State>): Promise<PostgresSession> {
+    const { address: { servers }, clock } = this.#options;
+    const attempts: Promise<{ readonly sql: Sql; readonly session: PostgresSession }>[] = [];
+    let found = false;
+    for (const server of servers) {
+      if (found || this.#pool !== pool) break;
+      const attempt = this.#open(pool, server);
+      attempts.push(attempt);
+      if (attempts.length === servers.length) break;
+      await Promise.race([attempt.then(() => found = true, () => {}), sleep(clock, RETRY)]);
+    }
+    const { sql, session } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
+      // A refused login says more than that another server is down.
+      throw errors.find((error) => failureOf(error) !== "unreachable") ?? errors[0];
+    });
+    for (const other of pool.opened) {
+      if (other !== sql && pool.opened.delete(other)) void other.end({ timeout: 0 });
+    }
+    return session;
+  }
+
+  async #open(
+    pool: Pool<State>,
+    server: PostgresServer,
+    attempt = 0,
+  ): Promise<{ readonly sql: Sql; readonly session: PostgresSession }> {
+    const { postgres, address, connections } = this.#options;
+    const sql = postgres({
+      ...server.attempts[attempt],
+      max: connections,
+      backoff: () => RETRY / 1_000,
+      fetch_types: false,
+      onnotice: () => {},
+      // The package keeps a query while it reconnects. That query must be the check, not a write that may time out.
+      onclose: () => pool.opened.has(sql) && (pool.state = undefined),
+    });
+    pool.opened.add(sql);
+    try {
+      const result = await sql.unsafe(
+        "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only",
+      );
+      const readOnly = result[0]!.only === "on";
+      const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
+      if (wanted === (readOnly ? "primary" : "standby")) throw new Error(`${server.text} is not a ${wanted}`);
+      // A pooler makes up the process id that it tells a client.
+      const pooled = address.pooled || result[0]!.pid !== result.state.pid;
+      const run = (prepare: boolean) => <Row>(statement: string, parameters: readonly unknown[] = []) =>
+        sql.unsafe(statement, parameters as never[], { prepare }).execute() as Promise<unknown> as Promise<
+          Row[]
+        >;
+      const listen: PostgresSession["listen"] = (channel, notified) =>
+        sql.listen(channel, notified, () => notified());
+      return {
+        sql,
+        session: { server: server.text, pooled, readOnly, query: run(false), prepared: run(!pooled), listen },
+      };
+    } catch (error) {
+      const isWanted = pool.opened.delete(sql);
+      void sql.end({ timeout: 0 });
+      // pg_hba.conf can allow a user only with TLS, or only without.
+      if (!isWanted || codeOf(error) !== "28000" || attempt + 1 === server.attempts.length) throw error;
+      return await this.#open(pool, server, attempt + 1).catch((second) => {
+        throw failureOf(second) === "unreachable" ? error : second;
+      });
+    }
+  }
+
+  /** Drops the pool if a connection fails or stays silent, even if the caller no longer waits. */
+  async #guard<T>(pool: Pool<State>, work: Promise<T>, timeout: number): Promise<T> {
+    const silence = Promise.withResolvers<never>();
+    const timer = this.#options.clock.after(
+      timeout,
+      () => silence.reject(new Error(`no response within ${timeout} ms`)),
+    );
+    try {
+      return await Promise.race([work, silence.promise]);
+    } catch (error) {
+      if (!(error instanceof MuonError) && failureOf(error) === "unreachable") void this.#drop(pool);
+      throw error;
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  async #drop(pool: Pool<State>): Promise<void> {
+    if (this.#pool !== pool) return;
+    this.#pool = undefined;
+    this.#options.dropped?.();
+    const opened = [...pool.opened];
+    pool.opened.clear();
+    await Promise.all(opened.map((sql) => sql.end({ timeout: 0 })));
+  }
+}
+
+/** Codes after which a write is certainly not committed: no connection, no tables, a replica, a conflict. */
+const NOT_PERFORMED = /^(ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03)$/;
+
+/** Source: {@link https://www.postgresql.org/docs/current/errcodes-appendix.html | PostgreSQL's error codes}. */
+const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
+  [NOT_PERFORMED, "unreachable"],
+  [/^(08|57)...$/, "unreachable"],
+  [/^5[34]...$/, "full"],
+  [/^28...$/, "login"],
+  [/^42501$/, "denied"],
+  [/^(3[DF]000|42704|22023)$|CERT|SIGNATURE/, "refused"],
+  [/^(\d|P0|XX)/, undefined],
+];
+
+function failureOf(error: unknown): Failure | undefined {
+  // PgBouncer has one code for all its errors.
+  if (
+    codeOf(error) === "08P01" &&
+    /authentication failed|no such (user|database)|unsupported startup|SSL required/i.test(messageOf(error))
+  ) {
+    return "refused";
+  }
+  const found = FAILURES.find(([pattern]) => pattern.test(codeOf(error)));
+  return found === undefined ? "unreachable" : found[1];
+}
+
+function codeOf(error: unknown): string {
+  return String(Object(error).code ?? "");
+}

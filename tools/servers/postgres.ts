@@ -1,0 +1,66 @@
+/**
+ * PostgreSQL with a standby, and behind PgBouncer.
+ *
+ * @module
+ */
+
+import { execFileSync, spawnSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import process from "node:process";
+import { pathOf } from "../programs.ts";
+import type { Server, StartOptions } from "./server.ts";
+import { asPostgres } from "./servers.ts";
+
+/** Returns the options of a server `postgres` that is a standby of another. */
+export function standbyOf(primary: Server): StartOptions {
+  return {
+    kind: {
+      prepare({ folder }) {
+        if (process.getuid?.() === 0) execFileSync("chown", ["postgres:", folder]);
+        const [file, ...args] = asPostgres([
+          ...[tool("pg_basebackup"), "-D", join(folder, "data"), "-d", primary.url],
+          ...["--write-recovery-conf", "--checkpoint=fast", "--no-sync"],
+        ]);
+        execFileSync(file!, args, { cwd: folder, stdio: "pipe" });
+      },
+    },
+  };
+}
+
+/** Returns the options of a server `postgres` that is PgBouncer in transaction mode, in front of another. */
+export function poolerOf(server: Server): StartOptions {
+  return {
+    program: pathOf("pgbouncer"),
+    kind: {
+      prepare({ folder, ports: [port] }) {
+        writeFileSync(join(folder, "users"), '"postgres" ""\n');
+        writeFileSync(
+          join(folder, "pgbouncer.ini"),
+          `[databases]\n* = host=127.0.0.1 port=${server.port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = ${port}\n` +
+            "unix_socket_dir =\nauth_type = trust\nauth_file = users\npool_mode = transaction\nserver_round_robin = 1\n",
+        );
+        if (process.getuid?.() === 0) execFileSync("chown", ["-R", "postgres:", folder]);
+      },
+      command: ({ program }) => asPostgres([program, "pgbouncer.ini"]),
+      ready: ({ ports: [port] }) =>
+        Promise.resolve(
+          spawnSync(tool("pg_isready"), ["-h", "127.0.0.1", "-p", `${port}`, "-U", "postgres"]).status === 0,
+        ),
+      stop: "SIGTERM",
+    },
+  };
+}
+
+/** Runs statements with `psql`, each in its own transaction, and returns what they print. */
+export function psql({ url }: Pick<Server, "url">, ...statements: readonly string[]): string {
+  const commands = statements.flatMap((statement) => ["-c", statement]);
+  return execFileSync(tool("psql"), ["-XqtA", "-v", "ON_ERROR_STOP=1", url, ...commands], {
+    encoding: "utf8",
+    stdio: "pipe",
+  }).trim();
+}
+
+function tool(name: string): string {
+  return join(pathOf("postgres"), "..", name);
+}
