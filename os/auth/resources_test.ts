@@ -41,6 +41,8 @@ const callsWith = (name: string) =>
     ["event", "Event.Create", { topic: name, event: {} }],
     ["event", "Event.Search", { topic: name }],
     ["config", "Config.Update", { name, values: {} }],
+    ["config", "Config.Update", { name: `${name}@staging`, values: {} }],
+    ["config", "Config.Search", { prefix: `${name}@` }],
     ["router", "Rule.Search", { service: name }],
     ["discovery", "Registry.Register", { service: { name } }],
     ["discovery", "Registry.Snapshot", { services: ["orders", name] }],

@@ -45,6 +45,11 @@ const STORE: Readonly<Record<string, Resources>> = {
   watch: prefixed,
 };
 
+/** A rule for `shop` covers its settings in each environment, and one for `shop/staging` those of `shop@staging`. */
+function ofConfig(name: string): string {
+  return name.replace("@", "/");
+}
+
 function each(members: string, resources: Resources): Readonly<Record<string, Resources>> {
   return Object.fromEntries(members.split(" ").map((member) => [member, resources]));
 }
@@ -52,8 +57,8 @@ function each(members: string, resources: Resources): Readonly<Record<string, Re
 /** By service and method. A method that is not listed uses everything. */
 const RESOURCES: Readonly<Record<string, Readonly<Record<string, Resources>>>> = {
   "muon.config": {
-    ...each("read create update delete rollback auditLog watch", field("name")),
-    search: prefixed,
+    ...each("read create update delete rollback auditLog watch", (input) => [ofConfig(name(input.name))]),
+    search: ({ prefix }) => [ofConfig(range(prefix))],
   },
   "muon.db": {
     ...STORE,

@@ -37,7 +37,7 @@ export interface ConfigOptions {
 
 /**
  * Declares settings. Each source overrides the ones before it: the schema's defaults, the section `name` of each
- * `--config_file`, the store, and variables such as `SHOP_DISCOUNT`. A change that does not fit the schema is logged and
+ * `--config_file`, the store, its settings for this environment, and variables such as `SHOP_DISCOUNT`. A change that does not fit the schema is logged and
  * ignored.
  *
  * @throws {TypeError} If the name or the schema is invalid.

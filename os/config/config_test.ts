@@ -124,16 +124,71 @@ test("a wrong setting fails the start, and the error names its source", async ()
   await assert.rejects(world.mesh({ env: { MUON_CONFIG_FILE: "/etc/a.json" } }), /did you mean "setting"/);
 });
 
-test("a wrong setting in the store fails the start, and the error says how to repair it", async () => {
+test("a wrong change in the store blocks neither later changes nor the next start", async () => {
   await using world = new AuthWorld();
-  const store = (await world.mesh()).use(configStore);
-  for (const low of ["few", 20]) {
-    await store.update("shop", { low }, ADA);
-    await assert.rejects(
-      world.serve((service) => service.handle(Shop)),
-      /does not fit its schema: .*muon config set shop .*muon config rollback shop/,
-    );
+  const prices = config(
+    "prices",
+    z.object({
+      rate: z.number().max(1).default(0),
+      mail: z.object({ from: z.string(), to: z.string() }).partial().default({}),
+    }),
+  );
+  const env = { MUON_ENVIRONMENT: "staging" };
+  const running = await world.mesh({ env });
+  await running.use(prices).get();
+  const changes = [
+    ["prices", { rate: 0.5 }, { rate: 0.5, mail: {} }],
+    ["prices", { rate: 20, mail: { to: "with the wrong rate" } }, { rate: 0.5, mail: {} }],
+    ["prices", { mail: { from: "ada" } }, { rate: 0.5, mail: { from: "ada" } }],
+    ["prices@staging", { mail: { from: 7 } }, { rate: 0.5, mail: { from: "ada" } }],
+    ["prices@staging", { mail: null }, { rate: 0.5, mail: { from: "ada" } }],
+    ["prices", { rate: 1 }, { rate: 1, mail: { from: "ada", to: "with the wrong rate" } }],
+  ] as const;
+  for (const [name, change, expected] of changes) {
+    await running.use(configStore).update(name, change, ADA);
+    await world.clock.advance(100);
+    await using started = await world.mesh({ env });
+    for (const mesh of [running, started]) {
+      assert.deepEqual(await mesh.use(prices).get(), expected, JSON.stringify(change));
+      assert.equal((await mesh.use(prices).sources()).rate, "kv muon.config/prices, by ada");
+      const [{ name: first }] = await prices.report!(mesh.use(prices));
+      assert.equal(first === "ignored change", change !== changes[0][1] && change !== changes.at(-1)![1]);
+    }
   }
+});
+
+test("if no version in the store fits, the start fails, and the error says how to repair it", async () => {
+  await using world = new AuthWorld();
+  const mesh = await world.mesh();
+  await mesh.use(configStore).update("shop", { low: "few" }, ADA);
+  await assert.rejects(
+    mesh.use(config("shop", z.object({ low: z.number() }))).get(),
+    /does not fit its schema: .*muon config set shop .*muon config rollback shop/,
+  );
+});
+
+test("the stored settings of an environment override the shared ones there, and nowhere else", async () => {
+  await using world = new AuthWorld();
+  await world.serve((service) => serveOs(service, ["config"]));
+  const meshes = [
+    await world.mesh({ env: { MUON_ENVIRONMENT: "staging" } }),
+    await world.mesh({ env: { MUON_ENVIRONMENT: "production" } }),
+    await world.mesh(),
+  ];
+  const all = () =>
+    Promise.all(meshes.map(async (mesh) => Object.values(await mesh.use(range).get()).join()));
+  await all();
+  const store = meshes[2].use(remoteConfigStore);
+  await store.update("shop@staging", { low: 5 }, ADA);
+  await store.update("shop", { low: 1, high: 7 }, ADA);
+  await world.clock.advance(100);
+  assert.deepEqual(await all(), ["5,7", "1,7", "1,7"]);
+  assert.equal((await meshes[0].use(range).sources()).low, "kv muon.config/shop@staging, by ada");
+  assert.deepEqual((await store.auditLog("shop")).map(({ paths }) => paths), [["low", "high"]]);
+  await store.rollback("shop@staging", 0, ADA);
+  await world.clock.advance(100);
+  assert.deepEqual(await all(), ["1,7", "1,7", "1,7"]);
+  await assert.rejects(store.read("shop@a@b"), { status: "invalid_argument" });
 });
 
 test("a bad change is logged once, keeps the old values, and does not block other sources", async () => {

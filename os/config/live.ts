@@ -13,6 +13,7 @@ import { untilAborted } from "../../runtime/util/async.ts";
 import { isPlainObject } from "../freeze.ts";
 import { isUnavailable } from "../kv/kv.ts";
 import { resolve, type Resolved } from "./resolve.ts";
+import { salvage, withChange } from "./salvage.ts";
 import { type Layer, type Source, sourcesOf } from "./sources.ts";
 import { isEqual, isWithin, leaves } from "./tree.ts";
 
@@ -37,6 +38,9 @@ interface Slot {
 
 /** How long an asynchronous schema may take, in ms. One that hangs must not block later changes. */
 const SCHEMA_TIMEOUT = 5_000;
+
+/** Trying other settings would take as long. */
+class SchemaTimeout extends Error {}
 
 /** Implements `Config`. */
 export class LiveConfig implements Disposable {
@@ -106,10 +110,51 @@ export class LiveConfig implements Disposable {
 
   async #load(): Promise<unknown> {
     const layers = await Promise.all(this.#sources.map((source) => source.read()));
-    this.#use(await this.#resolve(layers));
-    this.#slots = this.#sources.map((source, at) => ({ source, accepted: layers[at]!, latest: layers[at]! }));
+    const slots: Slot[] = this.#sources.map((source, at) => ({
+      source,
+      accepted: layers[at]!,
+      latest: layers[at]!,
+    }));
+    this.#use(await this.#resolve(layers).catch((error) => this.#fallBack(slots, error)));
+    this.#slots = slots;
     for (const slot of this.#slots) slot.source.watch(() => this.#check(slot));
     return this.#current!.value;
+  }
+
+  /** Leaves out the changes in the store that do not fit: of one of its layers if that is enough. Else throws the error. */
+  async #fallBack(slots: readonly Slot[], error: unknown): Promise<Resolved> {
+    if (error instanceof SchemaTimeout) throw error;
+    const histories = new Map<Slot, readonly Layer[]>();
+    // An account may lack the right to read the audit log.
+    for (const slot of slots.toReversed()) {
+      histories.set(slot, await slot.source.history?.().catch(() => []) ?? []);
+    }
+    const stored = [...histories.keys()].filter((slot) => histories.get(slot)!.length > 0);
+    for (
+      const suspects of [...stored.map((slot) => [slot]), ...stored.length > 1 ? [stored.toReversed()] : []]
+    ) {
+      const kept = new Map<Slot, Layer | undefined>(
+        suspects.map((slot) => [slot, { ...slot.latest, values: {} }]),
+      );
+      const resolved = () => this.#resolve(slots.map((slot) => kept.get(slot) ?? slot.latest));
+      for (const slot of suspects) {
+        const fits = (layer: Layer) => {
+          kept.set(slot, layer);
+          return resolved().then(
+            () => true,
+            (cause) => cause instanceof SchemaTimeout && Promise.reject(cause),
+          );
+        };
+        kept.set(slot, await salvage(histories.get(slot)!, fits));
+      }
+      if ([...kept.values()].includes(undefined)) continue;
+      for (const slot of suspects.filter((slot) => !isEqual(kept.get(slot)!.values, slot.latest.values))) {
+        slot.accepted = kept.get(slot)!;
+        this.#logIgnored(slot, slot.refused = messageOf(error));
+      }
+      return await resolved();
+    }
+    throw error;
   }
 
   async #check(slot: Slot): Promise<void> {
@@ -123,8 +168,9 @@ export class LiveConfig implements Disposable {
   }
 
   async #apply(slot: Slot, layer: Layer): Promise<void> {
+    const before = slot.latest;
     try {
-      if (isEqual(layer, slot.latest)) return;
+      if (isEqual(layer, before)) return;
       slot.latest = layer;
       // A change that was refused before may fit together with this one. If not, it must not block this one.
       await this.#accept(this.#slots).catch((error) => {
@@ -132,7 +178,22 @@ export class LiveConfig implements Disposable {
         return this.#accept([slot]);
       });
     } catch (error) {
-      this.#logIgnored(slot, slot.refused = messageOf(error));
+      const wasRefused = slot.refused !== undefined;
+      slot.refused = messageOf(error);
+      if (wasRefused && slot.source.history !== undefined && await this.#acceptChange(slot, before)) return;
+      this.#logIgnored(slot, slot.refused);
+    }
+  }
+
+  /** Uses only the last change of a source, if it fits without those that were refused. */
+  async #acceptChange(changed: Slot, before: Layer): Promise<boolean> {
+    try {
+      const layer = withChange(changed.accepted, before, changed.latest);
+      this.#use(await this.#resolve(this.#slots.map((slot) => slot === changed ? layer : slot.accepted)));
+      changed.accepted = layer;
+      return true;
+    } catch {
+      return false;
     }
   }
 
@@ -150,7 +211,9 @@ export class LiveConfig implements Disposable {
     return await untilAborted(resolve(layers, { ...this.#options, variables }), deadline.signal).catch(
       (error) => {
         throw deadline.signal.aborted
-          ? new Error(`The schema of the config ${this.#options.name} took longer than ${SCHEMA_TIMEOUT} ms`)
+          ? new SchemaTimeout(
+            `The schema of the config ${this.#options.name} took longer than ${SCHEMA_TIMEOUT} ms`,
+          )
           : error;
       },
     );

@@ -8,7 +8,6 @@ import type { Context, Resource } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { accountOf, authorOf } from "../auth/allow.ts";
 import { OWNER } from "../auth/owner.ts";
-import { isName } from "../kv/names.ts";
 import { type Field, fields, integer, OBJECT, optional, textUpTo } from "../service/fields.ts";
 import { clientOf, defineService, untilCanceled, untilStopped } from "../service/service.ts";
 import {
@@ -16,6 +15,7 @@ import {
   type ChangeOptions,
   type ConfigStore,
   configStore,
+  isLayer,
   type StoredConfig,
 } from "./store.ts";
 import type { Tree } from "./tree.ts";
@@ -50,9 +50,9 @@ export interface ConfigMethods {
 }
 
 const name: Field = {
-  expected: "1 to 128 letters, digits or ._-",
+  expected: "1 to 128 letters, digits or ._-, with or without @ENVIRONMENT",
   json: { type: "string" },
-  accepts: isName,
+  accepts: isLayer,
 };
 const limit = optional(integer(1, 100));
 const change = {

@@ -14,7 +14,7 @@ import { fetcher, nameOf, secureUrl } from "../fetch.ts";
 import { isPlainObject } from "../freeze.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
-import { BUCKET, parseStored } from "./store.ts";
+import { BUCKET, configStore, parseStored } from "./store.ts";
 import type { Tree } from "./tree.ts";
 
 /** What one source sets. */
@@ -39,10 +39,14 @@ export interface Source {
   read(): Promise<Layer>;
   /** Calls `check` whenever the source may have changed. */
   watch(check: () => Promise<void>): void;
+  /** Returns what it has set after each recent change, the newest first. @default {it keeps no history} */
+  history?(): Promise<readonly Layer[]>;
 }
 
 /** How often a source is read, in ms. Files are polled: file events miss replaced links, as in Kubernetes' volumes. */
 const INTERVAL = { file: 1_000, overlay: 1_000, url: 30_000 };
+/** Number of changes in the store that a start looks back. */
+const HISTORY = 100;
 
 interface Section {
   readonly name: string;
@@ -52,8 +56,12 @@ interface Section {
 
 /** Returns the sources of a config. A later one overrides an earlier one. */
 export function sourcesOf(context: ResourceContext, section: Section): readonly Source[] {
-  const files = configFiles(context.setting("config_file", ""), context.setting("environment", ""));
-  return [...files.map((file) => fileSource(file, context.system, section)), storeSource(context, section)];
+  const environment = context.setting("environment", "");
+  const files = configFiles(context.setting("config_file", ""), environment);
+  return [
+    ...files.map((file) => fileSource(file, context.system, section)),
+    ...storeSources(context, section, environment),
+  ];
 }
 
 function fileSource(file: ConfigFile, system: System, { name, signal }: Section): Source {
@@ -101,30 +109,44 @@ function downloader(url: URL, system: System): () => Promise<Uint8Array> {
   };
 }
 
-function storeSource(context: ResourceContext, { name, signal }: Section): Source {
-  const key = `${BUCKET}/${name}`;
-  const source = `kv ${key}`;
-  let changed: (() => unknown) | undefined;
+/** Returns the settings that all environments share, and then those of this one. One watch follows both. */
+function storeSources(context: ResourceContext, { name, signal }: Section, environment: string): Source[] {
+  const checks: (() => unknown)[] = [];
   const mirror = new Mirror(context, {
     store: context.use(stores).of(BUCKET),
-    prefix: key,
+    prefix: `${BUCKET}/${name}`,
     parse: parseStored,
-    changed: () => changed?.(),
+    changed: () => checks.forEach((check) => check()),
   });
   signal.addEventListener("abort", () => mirror[Symbol.dispose]());
-  return {
-    name: source,
-    async read() {
-      await mirror.load();
-      const stored = mirror.entries.get("");
-      const advice =
-        `To repair the store, run muon config set ${name} PATH=VALUE, or muon config rollback ${name} VERSION`;
-      return { source, values: stored?.values ?? {}, authors: stored?.authors, advice };
-    },
-    watch(check) {
-      changed = check;
-      // The store may have changed while the other sources were read.
-      void check();
-    },
-  };
+  return (environment === "" ? [""] : ["", `@${environment}`]).map((suffix) => {
+    const layer = name + suffix;
+    const source = `kv ${BUCKET}/${layer}`;
+    const words = suffix === "" && environment !== "" ? `${name} --shared` : layer;
+    const advice =
+      `To repair the store, run muon config set ${words} PATH=VALUE, or muon config rollback ${words} VERSION`;
+    return {
+      name: source,
+      async read() {
+        await mirror.load();
+        const stored = mirror.entries.get(suffix);
+        return { source, values: stored?.values ?? {}, authors: stored?.authors, advice };
+      },
+      watch(check) {
+        checks.push(check);
+        // The store may have changed while the other sources were read.
+        void check();
+      },
+      async history() {
+        const changes = await context.use(configStore).auditLog(layer, { limit: HISTORY });
+        const layers: Layer[] = changes.at(-1)?.version === 1 ? [{ source, values: {} }] : [];
+        let authors = {};
+        for (const { values, paths, author } of changes.reverse()) {
+          authors = { ...authors, ...Object.fromEntries(paths.map((path) => [path, author])) };
+          layers.unshift({ source, values, authors, advice });
+        }
+        return layers;
+      },
+    };
+  });
 }

@@ -5,15 +5,16 @@
  */
 
 import type { Topic } from "../../runtime/model/context.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { event } from "../event/waiting_event.ts";
 import { isPlainObject } from "../freeze.ts";
 import { Documents } from "../kv/documents.ts";
-import { checkName } from "../kv/names.ts";
+import { checkName, isName } from "../kv/names.ts";
 import { type Store, stores } from "../kv/stores.ts";
+import { CONFLICT } from "../kv/turns.ts";
 import { fields, integer, listOf, matching, textUpTo } from "../service/fields.ts";
 import { isEqual, leaves, merge, type Tree } from "./tree.ts";
 
@@ -22,7 +23,7 @@ export const BUCKET = "muon.config";
 
 /** The settings of a name in the store. */
 export interface StoredConfig {
-  /** Name of the config. */
+  /** Name of the config, or `NAME@ENVIRONMENT` for the settings of one environment. */
   readonly name: string;
   /** Counts its changes; 0 if it was never written. */
   readonly version: number;
@@ -64,7 +65,12 @@ export interface ChangeOptions {
   readonly version?: number | undefined;
 }
 
-/** Reads and changes the settings in the store. A write that changes nothing creates no version and no event. */
+/**
+ * Reads and changes the settings in the store. A write that changes nothing creates no version and no event.
+ *
+ * The name `shop` has the settings of all environments. `shop@staging` has those that override them where `MICRO_ENVIRONMENT`
+ * is `staging`, with versions and an audit log of their own.
+ */
 export interface ConfigStore {
   /** Returns the stored settings. Files, variables and defaults are not part of them. */
   read(name: string): Promise<StoredConfig>;
@@ -117,6 +123,22 @@ export function parseStored(value: unknown): StoredConfig {
   );
 }
 
+/** Whether a value is the name of a config, with or without `@ENVIRONMENT`. */
+export function isLayer(name: unknown): name is string {
+  return typeof name === "string" && name.length <= 128 &&
+    name.split("@", 3).every((part, at) => at < 2 && isName(part));
+}
+
+function checkLayer(name: string): void {
+  if (isLayer(name)) return;
+  if (!String(name).includes("@")) checkName("config", name);
+  throw new TypeError(
+    `NAME@ENVIRONMENT must be at most 128 letters, digits, ".", "-" or "_": current value is ${
+      valueText(name)
+    }`,
+  );
+}
+
 class KvConfigStore implements ConfigStore {
   readonly #context: ResourceContext;
   readonly #store: Store;
@@ -131,7 +153,7 @@ class KvConfigStore implements ConfigStore {
   }
 
   async read(name: string): Promise<StoredConfig> {
-    checkName("config", name);
+    checkLayer(name);
     return parseStored((await this.#configs.get(name))?.value ?? unset(name));
   }
 
@@ -153,7 +175,7 @@ class KvConfigStore implements ConfigStore {
   }
 
   async rollback(name: string, to: number, options: ChangeOptions): Promise<StoredConfig> {
-    checkName("config", name);
+    checkLayer(name);
     const values = to === 0 ? {} : (await this.#log.get(logKey(name, to)))?.value.values;
     if (values === undefined) {
       throw new MuonError("not_found", `The audit log of ${name} has no version ${to}`, { id: BUCKET });
@@ -173,7 +195,7 @@ class KvConfigStore implements ConfigStore {
     name: string,
     { before, limit = PAGE }: Parameters<ConfigStore["auditLog"]>[1] = {},
   ): Promise<AuditEntry[]> {
-    checkName("config", name);
+    checkLayer(name);
     return await this.#log.list({
       prefix: `${name}/`,
       after: before === undefined ? undefined : logKey(name, before),
@@ -185,7 +207,7 @@ class KvConfigStore implements ConfigStore {
     name: string,
     { signal }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<StoredConfig, void> {
-    checkName("config", name);
+    checkLayer(name);
     const key = `${BUCKET}/${name}`;
     const kv = await this.#store.use((kv) => Promise.resolve(kv));
     for await (const change of kv.watch(key, { signal })) {
@@ -201,8 +223,8 @@ class KvConfigStore implements ConfigStore {
     { author, comment = "", version: expected }: ChangeOptions,
     edit: (old: Tree) => Tree,
   ): Promise<StoredConfig> {
-    checkName("config", name);
-    for (;;) {
+    checkLayer(name);
+    return await this.#store.turns.run(`${BUCKET}/${name}`, async () => {
       const found = await this.#configs.get(name);
       const old = parseStored(found?.value ?? unset(name));
       if (expected !== undefined && expected !== old.version) {
@@ -224,8 +246,8 @@ class KvConfigStore implements ConfigStore {
       const change = { name, version: stored.version, time, author, comment, paths: [...paths] };
       await validate(configChanged.schema, change, `change of ${name}`);
       checkSize(stored);
-      if (await this.#commit(stored, change, found?.revision ?? 0)) return stored;
-    }
+      return await this.#commit(stored, change, found?.revision ?? 0) ? stored : CONFLICT;
+    });
   }
 
   /** Writes the settings, the audit log and the event in one commit. Returns `false` if another change was faster. */

@@ -49,6 +49,8 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   "time passes": (run) => run.meanwhile = () => run.printed(/\n/, 10),
   "MUON_AUTH_TOKEN is wrong": (run) =>
     run.options = run.shop.options({ seed: 99, env: { MUON_AUTH_TOKEN: "wrong" } }),
+  "the environment is staging": (run) =>
+    run.options = run.shop.options({ seed: 99, env: { MICRO_ENVIRONMENT: "staging" } }),
   "narrow terminal": (run) => run.width = 50,
   "stdin has a line of 5 MiB": (run) => run.stdin = "x".repeat(5 * 2 ** 20),
   "as another user": (run) => Object.assign(run.options.system.platform, { stateDirectory: "/home/other" }),

@@ -28,23 +28,30 @@ export default defineCommand({
   examples: [
     "config",
     "config set shop discount=0.2 --comment sale",
+    "config set shop@staging discount=0.9",
     "config unset shop discount",
     "config log shop",
     "config rollback shop 1",
   ],
   details: "ACTION is get, set, unset, log or rollback.\n" +
     "set takes PATH=VALUE, with VALUE as JSON or else as text; or one JSON object, @FILE, or - for stdin.\n" +
-    "A service ignores a change that does not fit its schema: muon get SERVICE shows what it uses.\n" +
-    "set does not check the schema. A wrong value fails the next start: repair it with set, unset or rollback.\n" +
+    "NAME@ENVIRONMENT overrides NAME in one environment. With MICRO_ENVIRONMENT, NAME means that, unless --shared is set.\n" +
+    "A service ignores a change that does not fit its schema, also at its start: muon get SERVICE shows what it uses.\n" +
     "Values with names like password are hidden, except with --json.",
   flags: {
     comment: { type: "string", help: "Why, for the audit log" },
     author: { type: "string", help: "Who, for the audit log; your user name by default" },
+    shared: {
+      type: "boolean",
+      help: "Use the settings of all environments, although MICRO_ENVIRONMENT is set",
+    },
   },
   needs: "mesh",
   changes: true,
   async run(io, line) {
-    const [action, name, ...words] = line.words;
+    const [action, given, ...words] = line.words;
+    const environment = line.flags.shared ? undefined : line.setting("environment");
+    const name = environment && given?.includes("@") === false ? `${given}@${environment}` : given;
     const { platform } = line.system;
     const { comment, author = platform.env("USER") || platform.env("USERNAME") || platform.hostname } =
       line.flags;
@@ -67,6 +74,10 @@ export default defineCommand({
         throw wrongUse("Write an action and the name of a config", "muon config get shop");
       }
       if (action === "log" && words.length === 0) return await printLog(io, store, name);
+      if (action === "get" && words.length === 0 && name !== given) {
+        const own = await store.read(name);
+        return printConfigs(io, [await store.read(given!), ...own.version > 0 ? [own] : []]);
+      }
       printConfigs(io, [await perform(store, { action, name, words, io, options: { author, comment } })]);
     }, HELP);
     return 0;
@@ -89,7 +100,10 @@ async function perform(store: ConfigStore, { action, name, words, io, options }:
     const patch = words.reduce<Tree>((all, path) => {
       const keys = keysOf(values, path);
       if (keys === undefined) {
-        throw wrongUse(`The store has no setting ${path} for ${name}`, `muon config get ${name}`);
+        throw wrongUse(
+          `The store has no setting ${path} for ${name}`,
+          `muon config get ${name.split("@")[0]}`,
+        );
       }
       return merge(all, treeOf(keys, null));
     }, {});
