@@ -65,6 +65,7 @@ export const COMMANDS: readonly CommandEntry[] = [
   },
   { name: "events", group: "Use", aliases: [], remote: true, load: () => import("./commands/events.ts") },
   { name: "config", group: "Use", aliases: [], load: () => import("./commands/config.ts") },
+  { name: "store", group: "Use", aliases: [], load: () => import("./commands/store.ts") },
   { name: "token", group: "Use", aliases: [], load: () => import("./commands/token.ts") },
   { name: "new", group: "Build", aliases: [], load: () => import("./commands/new.ts") },
   { name: "dev", group: "Build", aliases: ["run"], load: () => import("./commands/dev.ts") },

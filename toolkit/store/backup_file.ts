@@ -1,0 +1,158 @@
+/**
+ * Backups of a store, as lines of JSON: a header, the entries, and a last line that proves that none is missing or changed.
+ *
+ * @module
+ */
+
+import { createHash } from "node:crypto";
+import { type FileHandle, open, rename, rm } from "node:fs/promises";
+import { checkFormat } from "../../runtime/model/stored_format.ts";
+import { concat, fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
+import { fileReason } from "../file_error.ts";
+import { type Copied, refusal, type Source } from "./transfer.ts";
+
+const START = '{"muon_backup":';
+/** Number of bytes or characters that are read or written at a time. */
+const CHUNK = 2 ** 20;
+
+/**
+ * Writes a backup that only this user can read. The file appears when it is complete, and on the disk.
+ *
+ * @param about `store` and `time` are for people. `progress` is told the number of entries.
+ * @returns The number of entries.
+ * @throws {MuonError} `failed_precondition`, if it cannot be written, or another kind of file is at the path.
+ */
+export async function writeBackup(
+  path: string,
+  source: Source,
+  about: { readonly store: string; readonly time: number; readonly progress: (done: number) => void },
+): Promise<number> {
+  const failed = (error: NodeJS.ErrnoException): never => {
+    throw refusal(`Cannot write ${path}: ${fileReason(error)}`);
+  };
+  const start = await startOf(path).catch((error) => error.code === "ENOENT" ? "" : failed(error));
+  if (start !== "" && start !== START) throw refusal(`${path} exists, and is no backup: choose another file`);
+  const partial = `${path}.${about.time}.partial`;
+  const file = await open(partial, "wx", 0o600).catch(failed);
+  try {
+    const hash = createHash("sha256");
+    let lines = `${START}1,${JSON.stringify({ store: about.store, time: new Date(about.time) }).slice(1)}\n`;
+    const flush = async () => {
+      hash.update(lines);
+      await file.appendFile(lines).catch(failed);
+      lines = "";
+    };
+    let entries = 0;
+    for await (const entry of source.entries()) {
+      lines += lineOf(entry);
+      about.progress(++entries);
+      if (lines.length >= CHUNK) await flush();
+    }
+    lines += `${JSON.stringify({ entries, revision: await source.revision() })}\n`;
+    await flush();
+    await file.appendFile(`${JSON.stringify({ sha256: hash.digest("hex") })}\n`).catch(failed);
+    await file.sync().catch(failed);
+    await rename(partial, path).catch(failed);
+    return entries;
+  } finally {
+    await file.close();
+    await rm(partial, { force: true });
+  }
+}
+
+/**
+ * Opens a backup. Reading its entries fails with `failed_precondition` if it is damaged, at the latest after the last one.
+ * Its revision is known after that.
+ */
+export function backupSource(path: string): Source {
+  let revision = 0;
+  const unreadable = (error: NodeJS.ErrnoException): never => {
+    throw refusal(`Cannot read ${path}: ${fileReason(error)}`);
+  };
+  return {
+    revision: () => Promise.resolve(revision),
+    async *entries() {
+      if (await startOf(path).catch(unreadable) !== START) {
+        throw refusal(`${path} is no backup of muon store`);
+      }
+      const file = await open(path).catch(unreadable);
+      try {
+        const hash = createHash("sha256");
+        let whole = false;
+        for await (const bytes of linesOf(file)) {
+          const line: Line | undefined = whole ? undefined : parseLine(bytes);
+          whole = line?.sha256 !== undefined && line.sha256 === hash.digest("hex");
+          if (line === undefined || line.sha256 !== undefined && !whole) break;
+          if (whole) continue;
+          hash.update(bytes);
+          checkFormat(`the backup ${path}`, line.muon_backup);
+          if (line.entry !== undefined) yield line.entry;
+          else revision = line.revision ?? revision;
+        }
+        if (!whole) throw refusal(`The backup ${path} is damaged or incomplete`);
+      } finally {
+        await file.close();
+      }
+    },
+  };
+}
+
+/** A value that is UTF-8 stays readable. */
+function lineOf({ key, value, revision, expires }: Copied): string {
+  let readable: string | undefined;
+  try {
+    readable = text(value);
+  } catch {
+    // It is written as base64.
+  }
+  // Decoding drops a byte order mark.
+  const content = readable !== undefined && value[0] !== 0xef
+    ? { text: readable }
+    : { base64: toBase64(value) };
+  return `${JSON.stringify({ key, revision, expires, ...content })}\n`;
+}
+
+interface Line {
+  readonly muon_backup?: number;
+  readonly entry?: Copied;
+  readonly revision?: number;
+  readonly sha256?: string;
+}
+
+function parseLine(bytes: Uint8Array): Line | undefined {
+  try {
+    const line = JSON.parse(text(bytes));
+    if (line.key === undefined) return line;
+    const { key, revision, expires } = line;
+    const value = typeof line.text === "string" ? utf8(line.text) : fromBase64(line.base64);
+    const fits = typeof key === "string" && Number.isFinite(revision) && Number.isFinite(expires ?? 0);
+    return fits ? { entry: { key, revision, expires, value } } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function startOf(path: string): Promise<string> {
+  const file = await open(path);
+  try {
+    const { buffer, bytesRead } = await file.read(new Uint8Array(START.length), 0, START.length, 0);
+    return String.fromCharCode(...buffer.subarray(0, bytesRead));
+  } finally {
+    await file.close();
+  }
+}
+
+/** Returns the lines with their ends, and then what follows the last one. */
+async function* linesOf(file: FileHandle): AsyncGenerator<Uint8Array, void> {
+  const parts: Uint8Array[] = [];
+  for (;;) {
+    const { buffer, bytesRead } = await file.read(new Uint8Array(CHUNK), 0, CHUNK, null);
+    if (bytesRead === 0) break;
+    let rest = buffer.subarray(0, bytesRead);
+    for (let end; (end = rest.indexOf(0x0a) + 1) > 0; rest = rest.subarray(end)) {
+      yield concat([...parts.splice(0), rest.subarray(0, end)]);
+    }
+    if (rest.length > 0) parts.push(rest);
+  }
+  if (parts.length > 0) yield concat(parts);
+}

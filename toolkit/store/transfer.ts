@@ -1,0 +1,279 @@
+/**
+ * Reads all entries of a store, and writes them to another.
+ *
+ * @module
+ */
+
+import { LOCKS } from "../../os/kv/fence.ts";
+import type { Kv, KvDumped, KvStep } from "../../os/kv/kv.ts";
+import { QUEUE } from "../../os/sync/lock_queue.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { deadlineIn } from "../../runtime/service/phases.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { uuid } from "../../runtime/system/entropy.ts";
+import type { System } from "../../runtime/system/platform.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+
+/** The keys with which a store's revision is learned. */
+const PROBES = "muon.probe/";
+/** Events are published in the order of their revisions. */
+const EVENTS = "muon.outbox";
+/** Limits of the writes that are under way at a time: their number, and their bytes. */
+const BATCH = { writes: 128, bytes: 8 * 2 ** 20 } as const;
+/** How long a store may take to respond, in ms. */
+const PATIENCE = 60_000;
+/** Most stores count in µs since 1970. A target that is behind by no more than this is waited for. */
+const CLOCKS = { since: 1e15, skew: 5_000_000, pause: 150 } as const;
+
+/** An entry on its way. */
+export interface Copied {
+  /** Its key. */
+  readonly key: string;
+  /** Its value. */
+  readonly value: Uint8Array;
+  /** The revision that it had. */
+  readonly revision: number;
+  /** When it expires, in ms since the epoch; `undefined`: never. */
+  readonly expires: number | undefined;
+}
+
+/** A store or a backup. */
+export interface Source {
+  /** Reads its entries, each time anew. */
+  entries(): AsyncIterable<Copied>;
+  /** Returns a revision above all fencing tokens that it has granted. */
+  revision(): Promise<number>;
+}
+
+/** An open store. */
+export interface OpenStore {
+  /** The store. */
+  readonly kv: Kv;
+  /** Its URL without the password. */
+  readonly url: string;
+}
+
+/** What all steps need. */
+export interface TransferContext {
+  /** Clock and ids. */
+  readonly system: Pick<System, "clock" | "entropy">;
+  /** Ends the transfer. */
+  readonly signal: AbortSignal;
+  /** Told what people should know. */
+  readonly note: (text: string) => void;
+}
+
+/**
+ * Returns the entries of a store, without locks: their holders' tokens would not be valid in another store.
+ *
+ * @throws {MuonError} `failed_precondition`, if the store cannot tell when entries expire, unless `withoutExpiries` is set.
+ */
+export function storeSource(
+  store: OpenStore,
+  context: TransferContext & { readonly withoutExpiries: boolean },
+): Source {
+  const { kv, url } = store;
+  const { system: { clock }, signal, note } = context;
+  if (kv.dump === undefined && !context.withoutExpiries) {
+    throw refusal(
+      `The store ${url} cannot tell when its entries expire. Name the store behind it, or add --without_expiries to keep them for ever`,
+    );
+  }
+  let highest = 0;
+  return {
+    async *entries() {
+      const entries: AsyncIterable<KvDumped> = kv.dump?.({ signal }) ?? kv.list("", { signal });
+      for await (const { key, value, revision, ttl } of entries) {
+        highest = Math.max(highest, revision);
+        if (isData(key)) yield { key, value, revision, expires: ttl && Math.ceil(clock.wall() + ttl) };
+      }
+    },
+    revision: () =>
+      probe(store, context).catch((error) => {
+        signal.throwIfAborted();
+        note(
+          `${url} takes no write, so tokens of locks that are released may be higher than is known: ${
+            MuonError.from(error).detail
+          }`,
+        );
+        return highest;
+      }),
+  };
+}
+
+/** Options of {@link transfer}. */
+export interface TransferOptions extends TransferContext {
+  /** What to do if the target has entries: refuse, overwrite those with the same keys, or also delete all others. */
+  readonly existing: "refuse" | "overwrite" | "replace";
+  /** Whether the target may grant lower fencing tokens than the source has. */
+  readonly allowLowerTokens: boolean;
+  /** Told how many entries are written, of how many. */
+  readonly progress: (done: number, total: number) => void;
+}
+
+/** What {@link transfer} has done, in entries. */
+export interface Transferred {
+  /** Written to the target. */
+  readonly entries: number;
+  /** Left out, because they have expired. */
+  readonly expired: number;
+  /** Deleted from the target. */
+  readonly deleted: number;
+}
+
+/**
+ * Writes all entries of a source to a store. It reads the source twice, and makes all checks before the first write.
+ *
+ * @throws {MuonError} `failed_precondition`, if a check fails.
+ */
+export async function transfer(
+  source: Source,
+  target: OpenStore,
+  options: TransferOptions,
+): Promise<Transferred> {
+  const { system: { clock }, existing, progress, signal } = options;
+  if (existing === "refuse") await checkEmpty(target, options);
+  let total = 0;
+  for await (const { key, value } of source.entries()) {
+    total++;
+    if (value.length <= target.kv.can.maxValue) continue;
+    throw refusal(
+      `The value of ${key} has ${value.length} bytes, and ${target.url} takes at most ${target.kv.can.maxValue}`,
+    );
+  }
+  if (total === 0 && existing === "replace") {
+    throw refusal(`The source has no entries: --replace would only empty ${target.url}`);
+  }
+  await checkTokens(await source.revision(), target, options);
+
+  const result = { entries: 0, expired: 0, deleted: 0 };
+  const writer = new Writer(target.kv, options);
+  const kept = new Set<string>();
+  const write = async ({ key, value, expires }: Copied) => {
+    const ttl = expires === undefined ? undefined : expires - clock.wall();
+    if (ttl !== undefined && ttl <= 0) return void result.expired++;
+    if (existing === "replace") kept.add(key);
+    await writer.add({ key, value, ...(ttl === undefined ? {} : { ttl }) });
+    progress(++result.entries, total);
+  };
+  const events: Copied[] = [];
+  try {
+    for await (const entry of source.entries()) {
+      if (entry.key.startsWith(EVENTS)) events.push(entry);
+      else await write(entry);
+    }
+    // After the values that they tell of, and one by one.
+    for (const event of events.sort((a, b) => a.revision - b.revision)) {
+      await writer.flush().then(() => write(event));
+    }
+    await writer.flush();
+    if (existing !== "replace") return result;
+    for await (const { key } of target.kv.list("", { signal })) {
+      if (!isData(key) || kept.has(key)) continue;
+      await writer.add({ key, value: null });
+      result.deleted++;
+    }
+    await writer.flush();
+    return result;
+  } catch (cause) {
+    if (!(cause instanceof MuonError)) throw cause;
+    const message =
+      `${cause.detail}. ${target.url} has only a part of the entries: repeat the command with --force`;
+    throw new MuonError(cause.status, message, { id: "muon.kv", cause });
+  }
+}
+
+/** Returns how many locks are held in a store. */
+export async function heldLocks({ kv }: OpenStore, { signal }: TransferContext): Promise<number> {
+  return (await Array.fromAsync(kv.list(`${LOCKS}/`, { signal }))).filter(({ key }) => !key.endsWith(QUEUE))
+    .length;
+}
+
+/** Each write is a commit of its own, which every store can do. Stores combine those that arrive together. */
+class Writer {
+  readonly #kv: Kv;
+  readonly #context: TransferContext;
+  #steps: KvStep[] = [];
+  #bytes = 0;
+
+  constructor(kv: Kv, context: TransferContext) {
+    this.#kv = kv;
+    this.#context = context;
+  }
+
+  async add(step: KvStep): Promise<void> {
+    this.#bytes += step.value?.length ?? 0;
+    if (this.#steps.push(step) >= BATCH.writes || this.#bytes >= BATCH.bytes) await this.flush();
+  }
+
+  async flush(): Promise<void> {
+    const steps = this.#steps.splice(0);
+    this.#bytes = 0;
+    // A signal for each: Node warns of more than ten listeners on one.
+    await inTime(
+      this.#context,
+      (signal) =>
+        Promise.all(steps.map((step) => this.#kv.commit([step], { signal: AbortSignal.any([signal]) }))),
+    );
+  }
+}
+
+function checkEmpty({ kv, url }: OpenStore, context: TransferContext): Promise<void> {
+  return inTime(context, async (signal) => {
+    for await (const { key } of kv.list("", { signal })) {
+      if (!isData(key)) continue;
+      throw refusal(
+        `${url} has entries already, such as in ${
+          key.split("/", 1)[0]
+        }. --force overwrites those with the same keys; --replace also deletes the others`,
+      );
+    }
+  });
+}
+
+async function checkTokens(granted: number, target: OpenStore, options: TransferOptions): Promise<void> {
+  let next = await probe(target, options);
+  if (next <= granted && next > CLOCKS.since && granted - next < CLOCKS.skew) {
+    await sleep(options.system.clock, (granted - next) / 1_000 + CLOCKS.pause, options);
+    next = await probe(target, options);
+  }
+  if (next >= granted) return;
+  const problem = `Fencing tokens and revisions would go back from ${granted} to ${next} in ${target.url}`;
+  if (!options.allowLowerTokens) {
+    throw refusal(`${problem}. Reset those that your own databases keep, and add --allow_lower_tokens`);
+  }
+  options.note(problem);
+}
+
+/** Returns the revision of a write to a store. */
+function probe({ kv }: OpenStore, context: TransferContext): Promise<number> {
+  const key = PROBES + uuid(context.system.entropy);
+  return inTime(context, async (signal) => {
+    const revision = await kv.commit([{ key, value: new Uint8Array(), ttl: PATIENCE }], { signal });
+    await kv.commit([{ key, value: null }], { signal });
+    return revision!;
+  });
+}
+
+async function inTime<T>(
+  { system, signal }: TransferContext,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  using deadline = deadlineIn(system.clock, PATIENCE);
+  const either = AbortSignal.any([signal, deadline.signal]);
+  try {
+    return await untilAborted(work(either), either);
+  } catch (error) {
+    if (!deadline.signal.aborted) throw error;
+    throw new MuonError("unavailable", `A store has not responded within ${PATIENCE} ms`, { id: "muon.kv" });
+  }
+}
+
+function isData(key: string): boolean {
+  return !key.startsWith(`${LOCKS}/`) && !key.startsWith(PROBES);
+}
+
+/** Returns the error for a check that has failed. */
+export function refusal(message: string): MuonError {
+  return new MuonError("failed_precondition", message, { id: "muon.kv" });
+}

@@ -1,0 +1,144 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { MemoryKv } from "../../os/kv/drivers/memory.ts";
+import { SqliteKv } from "../../os/kv/drivers/sqlite.ts";
+import { seeded } from "../../runtime/system/random.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import { manualWall } from "../../tests/support/stores.ts";
+import { backupSource, writeBackup } from "./backup_file.ts";
+import { storeSource, transfer } from "./transfer.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "muon-transfer-"));
+after(() => rmSync(folder, { recursive: true, force: true }));
+let files = 0;
+const newPath = () => join(folder, `${files++}`);
+
+function setUp() {
+  const { system, advance } = manualWall();
+  const notes: string[] = [];
+  const context = { system, signal: new AbortController().signal, note: (text: string) => notes.push(text) };
+  const options = { ...context, existing: "refuse", allowLowerTokens: false, progress() {} } as const;
+  const stack = new AsyncDisposableStack();
+  const sqlite = () => ({ kv: stack.use(new SqliteKv(newPath(), system)), url: "sqlite:" });
+  const sourceOf = (store, withoutExpiries = false) => storeSource(store, { ...context, withoutExpiries });
+  const backUp = async (store, path = newPath()) => {
+    await writeBackup(path, sourceOf(store), { store: "", time: 0, progress() {} });
+    return path;
+  };
+  return {
+    system,
+    advance,
+    notes,
+    options,
+    sqlite,
+    sourceOf,
+    backUp,
+    [Symbol.asyncDispose]: () => stack.disposeAsync(),
+  };
+}
+
+const keysOf = ({ kv }) => Array.fromAsync(kv.list(""), ({ key }) => key);
+const one = (key: string, ttl?: number) => ({ key, value: utf8("1"), ttl });
+
+test("a restore has all values, their times of expiry and the order of events, and no locks", async () => {
+  await using world = setUp();
+  const [from, to] = [world.sqlite(), world.sqlite()];
+  const values = [[], [0xff, 0], [0xef, 0xbb, 0xbf, 49], [...utf8('"ü\u2028"\n')]].map((bytes) =>
+    Uint8Array.from(bytes)
+  );
+  values.push(new Uint8Array(1_500_000).fill(97));
+  await from.kv.commit(values.map((value, n) => ({ key: `v/${n}`, value })));
+  await from.kv.commit([one("s/short", 1_000), one("s/long", 5_000), one("muon.locks/a", 9_000)]);
+  for (const id of "cab") await from.kv.commit([one(`muon.outbox/${id}`)]);
+  const path = await world.backUp(from);
+  assert.equal(statSync(path).mode & 0o077, 0);
+  await world.advance(2_000);
+  assert.deepEqual(await transfer(backupSource(path), to, world.options), {
+    entries: 9,
+    expired: 1,
+    deleted: 0,
+  });
+  assert.deepEqual(
+    await Array.fromAsync(to.kv.list("v/"), ({ value }) => Buffer.from(value).toString("hex")),
+    values.map((value) => Buffer.from(value).toString("hex")),
+  );
+  const events = (await Array.fromAsync(to.kv.list("muon."))).sort((a, b) => a.revision - b.revision);
+  assert.equal(events.map(({ key }) => key.slice(12)).join(""), "cab");
+  await world.advance(2_999);
+  assert.ok(await to.kv.get("s/long"));
+  await world.advance(2);
+  assert.equal(await to.kv.get("s/long"), undefined);
+});
+
+test("a backup that is cut or changed anywhere is refused before anything is written", async () => {
+  await using world = setUp();
+  const [from, to] = [world.sqlite(), world.sqlite()];
+  await from.kv.commit([one("a"), one("b", 1_000), { key: "c", value: Uint8Array.of(255) }]);
+  const path = await world.backUp(from);
+  const whole = readFileSync(path);
+  const random = seeded(3);
+  const damaged = Array.from({ length: 120 }, (_, n) => {
+    const at = Math.floor(random.next() * (whole.length - 1));
+    return n % 2 === 0
+      ? whole.subarray(0, at)
+      : whole.map((byte, index) => index === at ? byte ^ 1 << n % 7 : byte);
+  });
+  for (const bytes of [...damaged, Buffer.concat([whole, whole])]) {
+    writeFileSync(path, bytes);
+    await assert.rejects(transfer(backupSource(path), to, world.options), { status: "failed_precondition" });
+  }
+  assert.deepEqual(await keysOf(to), []);
+});
+
+test("a backup replaces only a backup, and one that fails leaves the last one", async () => {
+  await using world = setUp();
+  const from = world.sqlite();
+  await from.kv.commit([one("a")]);
+  await assert.rejects(world.backUp(from, join(folder, `${files - 1}`)), /exists, and is no backup/);
+  const path = await world.backUp(from, await world.backUp(from));
+  const before = readFileSync(path, "utf8");
+  await from.kv[Symbol.asyncDispose]();
+  await assert.rejects(world.backUp(from, path), /is closed/);
+  assert.equal(readFileSync(path, "utf8"), before);
+  assert.deepEqual(readdirSync(folder).filter((name) => name.endsWith(".partial")), []);
+});
+
+test("a target with entries is refused, overwritten or replaced", async () => {
+  await using world = setUp();
+  const [from, to] = [world.sqlite(), world.sqlite()];
+  const copy = (existing) => transfer(world.sourceOf(from), to, { ...world.options, existing });
+  await to.kv.commit([one("other/1"), one("muon.locks/a")]);
+  await assert.rejects(copy("replace"), /The source has no entries/);
+  await from.kv.commit([one("a/1")]);
+  await assert.rejects(copy("refuse"), /has entries already, such as in other\./);
+  await copy("overwrite");
+  assert.deepEqual(await keysOf(to), ["a/1", "muon.locks/a", "other/1"]);
+  assert.equal((await copy("replace")).deleted, 1);
+  assert.deepEqual(await keysOf(to), ["a/1", "muon.locks/a"]);
+});
+
+test("lower tokens, lost expiries and values that do not fit are refused before anything is written", async () => {
+  await using world = setUp();
+  const from = world.sqlite();
+  await from.kv.commit([one("a"), { key: "b", value: new Uint8Array(10) }]);
+  // It counts from 1, as etcd does.
+  const kv = new MemoryKv({ ...world.system, clock: { ...world.system.clock, wall: () => 0 } });
+  const to = { kv, url: "counting:" };
+  await assert.rejects(
+    transfer(world.sourceOf(from), to, world.options),
+    /would go back from \d{16} to 1 in counting:/,
+  );
+  const allowed = { ...world.options, allowLowerTokens: true };
+  kv.can.maxValue = 9;
+  await assert.rejects(transfer(world.sourceOf(from), to, allowed), /The value of b has 10 bytes/);
+  assert.deepEqual(await keysOf(to), []);
+  kv.can.maxValue = 10;
+  Object.assign(from.kv, { dump: undefined });
+  assert.throws(() => world.sourceOf(from), /cannot tell when its entries expire/);
+  await transfer(world.sourceOf(from, true), to, allowed);
+  assert.deepEqual(await keysOf(to), ["a", "b"]);
+  assert.match(world.notes.join(), /^Fencing tokens and revisions would go back/);
+});
