@@ -144,10 +144,15 @@ describe("jetstream broker", () => {
     await broker.subscribe("t", () => {}, { queue: "q".repeat(253) });
   });
 
-  test("keeps an event for later through a crash of the server", { skip }, async () => {
+  test("keeps its queue and an event for later through a crash of the server", { skip }, async () => {
     await using own = await startServer("nats");
     const nats = await connectNats({ address: own.address, clock: system.clock, log: SILENT });
-    await using broker = await createJetStreamBroker({ nats, system });
+    const lines = [];
+    await using broker = await createJetStreamBroker({
+      nats,
+      system,
+      log: lineLogger((line) => lines.push(line)),
+    });
     const times = [];
     await broker.subscribe("t", () => void times.push(Date.now()), { queue: "q" });
     const at = Date.now() + 1_500;
@@ -157,6 +162,7 @@ describe("jetstream broker", () => {
     await own.restart();
     await until(() => times.length === 1);
     assert.ok(times[0] >= at);
+    assert.doesNotMatch(lines.join(), /was gone/);
   });
 
   run(

@@ -20,6 +20,8 @@ import { type JetStream, nameOf, NANOS, REDELIVERY } from "./streams.ts";
 const CHECK = 60_000;
 /** Pause before a check after a failure, in ms. A stream that is created while its name is being deleted can get lost. */
 const SETTLE = 250;
+/** By how much the time at which something was created may differ after a restart of the server, in ms. */
+const RESTART = 2_000;
 /** How long a request for events that are delivered again waits on the server, in ms. */
 const RARE = 30_000;
 
@@ -137,8 +139,11 @@ export class JetStreamMember implements Member<Reservation> {
 
   /** Ends the requests. What has arrived since goes to other members. */
   #stop(): Promise<unknown> {
-    const { events, copies } = this.#joined!;
+    const { events, copies, source: { stream, name } } = this.#joined!;
+    const { jetstream: { manager }, nats } = this.#options;
     return this.#stopping ??= Promise.all([events.stop(), copies.stop()]).then(async () => {
+      // This makes the server drop the request. NATS 2.9 delivers the newest event twice if a retry meets a dead one.
+      if (nats.connected) await manager.consumers.info(stream, name).catch(() => {});
       await Promise.all(this.#arriving);
       // If this fails, the server delivers them again after a while.
       await Promise.allSettled(this.#arrived.splice(0).map((reserved) => reserved.release({ begun: false })));
@@ -166,7 +171,9 @@ export class JetStreamMember implements Member<Reservation> {
       });
       if (stream !== undefined && !added) await this.#warnOfRetention(stream, info);
       const created = { stream: stream?.created, consumer: info.created };
-      if (before?.created.consumer === created.consumer || this.#stopping !== undefined) return;
+      if ((!added && isSame(before?.created.consumer, created.consumer)) || this.#stopping !== undefined) {
+        return;
+      }
       this.lease = info.config.ack_wait! / NANOS;
       this.#last = info.ack_floor.stream_seq;
       this.#joined = this.#pull({ ...this.#options, ...place, gone: false }, created);
@@ -187,7 +194,7 @@ export class JetStreamMember implements Member<Reservation> {
   /** Where the queue begins if it is missing. Everything in a new stream was published since the old one was lost. */
   #start(stream: StreamInfo | undefined): ReadFrom {
     if (this.#joined === undefined) return this.#options.from;
-    const same = stream?.created === this.#joined.created.stream &&
+    const same = isSame(stream?.created, this.#joined.created.stream) &&
       (stream?.state.last_seq ?? Infinity) >= this.#last;
     return same ? { after: `${this.#last}` } : "first";
   }
@@ -261,4 +268,9 @@ export class JetStreamMember implements Member<Reservation> {
       waiting: info.num_pending + info.num_ack_pending,
     });
   }
+}
+
+/** Whether two times of creation are those of one stream or consumer. Two that are unknown count as the same. */
+function isSame(one: string | undefined, other: string | undefined): boolean {
+  return one === other || Math.abs(Date.parse(one ?? "") - Date.parse(other ?? "")) < RESTART;
 }
