@@ -295,7 +295,6 @@ export class RedisLink implements AsyncDisposable {
       connectTimeout: BRIEF,
       socketTimeout: BRIEF,
       disconnectTimeout: 0,
-      enableReadyCheck: false,
     };
     return new Primary({
       nodes,

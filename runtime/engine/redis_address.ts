@@ -94,6 +94,8 @@ export class RedisAddress {
       connectionName: "muon",
       disableClientInfo: true,
       lazyConnect: true,
+      // It prints a warning if the user may not run INFO. A command that meets LOADING is sent again.
+      enableReadyCheck: false,
       // The callers open the next connection.
       retryStrategy: null,
     };

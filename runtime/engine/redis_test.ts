@@ -30,6 +30,16 @@ test("the options of ioredis's addresses apply", { skip }, async () => {
   await assert.rejects(ask(`:wrong@${redis.address}`), { status: "failed_precondition", id: "muon.redis" });
 });
 
+test("a user who may not run INFO works, and nothing is printed", { skip }, async () => {
+  await using redis = await startServer("redis");
+  await ask(redis.url, (redis) => redis.call(..."ACL SETUSER app on >pw ~* &* +@all -@dangerous".split(" ")));
+  const { warn } = console;
+  const printed = [];
+  console.warn = (line) => printed.push(line);
+  await ask(`app:pw@${redis.address}`).finally(() => console.warn = warn);
+  assert.deepEqual(printed, []);
+});
+
 test("TLS names the server", { skip }, async (t) => {
   await using redis = await startServer("redis");
   const names = [];
