@@ -11,6 +11,7 @@ import { retryProblem } from "../model/definition.ts";
 import { textOf, valueText } from "../model/errors.ts";
 import { interceptorsProblem } from "../model/interceptor.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../system/log.ts";
+import { isNamespace, NAMESPACE_RULE } from "../system/namespace.ts";
 import { checkNames, limitsOf } from "../model/policy.ts";
 import { fixedPolicy, isProvider } from "../model/policy_provider.ts";
 import { usesProblem } from "../model/resource.ts";
@@ -43,6 +44,7 @@ const INTERCEPTORS = ["interceptors", "callInterceptors", "attemptInterceptors"]
 const TYPES: Readonly<
   Partial<Record<keyof ServiceOptions, "string" | "number" | "boolean" | "function" | "object">>
 > = {
+  namespace: "string",
   registryAddress: "string",
   brokerAddress: "string",
   transportAddress: "string",
@@ -212,7 +214,8 @@ function checkValues(options: MeshOptions, of: string): void {
     if (given[name] === undefined || (values as readonly unknown[]).includes(given[name])) continue;
     throw wrong(name, values.map((value) => `"${value}"`).join(" or "));
   }
-  const { policy, limits, ejection, subset, tls, system } = options;
+  const { namespace, policy, limits, ejection, subset, tls, system } = options;
+  if (namespace !== undefined && !isNamespace(namespace)) throw wrong("namespace", NAMESPACE_RULE);
   if (system !== undefined && typeof system?.platform !== "object") {
     throw wrong("system", "what `await system()` gives");
   }

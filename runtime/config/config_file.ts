@@ -76,6 +76,8 @@ export function checkConfig(content: Config, { flags }: PluginCatalog): Map<stri
       if (isSection(name, value)) continue;
       throw new UsageError(unknown(from, name, [...Object.keys(FLAGS), ...flags.keys()]));
     }
+    // A released program may have a section with the name of a newer flag.
+    if (plugin === undefined && FLAGS[name]!.yields && isSection(name, value)) continue;
     found.set(name, { values: configValues(flag, entry), from });
   }
   return found;

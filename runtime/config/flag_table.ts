@@ -56,6 +56,8 @@ export interface Flag {
   readonly yields?: boolean;
   /** Another variable that sets it: the spelling in the help text of early versions of Go Micro. */
   readonly alias?: string;
+  /** For a flag whose `MICRO_*` variable is not read: the reason, for the log. */
+  readonly foreign?: string;
   /** For a flag of Go Micro that has no effect in muon: the reason, for the log. */
   readonly unused?: string;
   /** Values of Go Micro that are accepted but have no effect, each with the reason for the log. */
@@ -130,6 +132,15 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: "duration",
     help: "How long a stop waits for calls",
     initial: seconds(SERVICE_DEFAULTS.stopTimeout),
+  },
+  namespace: {
+    sets: "namespace",
+    yields: true,
+    kind: "namespace",
+    mesh: true,
+    foreign: "it means something else to Go Micro; set MUON_NAMESPACE for a namespace of muon",
+    help: "Keeps services, topics and data apart from others",
+    initial: "none",
   },
   registry: { sets: "registry", chosen: true, kind: "text", names: "registry", mesh: true, help: "Registry" },
   registry_address: {

@@ -10,6 +10,7 @@ import { isHostPort } from "../system/host_port.ts";
 import { ejectionOf, type EjectionPolicy } from "../selector/ejection.ts";
 import { EVERY_ADDRESS } from "./address.ts";
 import { parseAddress } from "../system/host_port.ts";
+import { isNamespace, NAMESPACE_RULE } from "../system/namespace.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { UsageError } from "./usage_error.ts";
 import { parseFilters, parseWeights } from "./selector_flags.ts";
@@ -20,6 +21,7 @@ export type FlagKind =
   | "texts"
   | "name"
   | "names"
+  | "namespace"
   | "address"
   | "place"
   | "boolean"
@@ -70,6 +72,11 @@ export function parseValue(kind: FlagKind, values: readonly string[], from: stri
       return checked(() => checkServiceName(value), { value, from });
     case "names":
       return values.map((name) => checked(() => checkServiceName(name), { value: name, from }));
+    case "namespace":
+      // `--namespace=` overrides the namespace of a variable, a file or the code.
+      if (value === "") return undefined;
+      if (!isNamespace(value)) throw wrong(from, NAMESPACE_RULE, value);
+      return value;
     case "address":
       return checked(() => void parseAddress(value, from), { value, from });
     case "place":

@@ -115,7 +115,11 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   for (const [name, flag] of Object.entries(FLAGS)) {
     if (flag.chosen === true || !isRead(name)) continue;
     const given = line.given.get(name) ?? fromEnvironment(variables, name) ?? file?.get(name);
-    if (given === undefined) continue;
+    if (given === undefined) {
+      const foreign = flag.foreign && fromVariable(variables, "MICRO_", name);
+      if (foreign) notes.push(`${foreign.from} has no effect: ${flag.foreign}`);
+      continue;
+    }
     const value = parseValue(flag.kind, given.values, given.from);
     if (flag.unused !== undefined) notes.push(`${given.from} has no effect: ${flag.unused}`);
     else {
@@ -293,9 +297,10 @@ function withoutStores(lookup: Lookup): Lookup {
 }
 
 function fromEnvironment(platform: Variables, name: string): Given | undefined {
-  const { alias } = FLAGS[name]!;
-  const found = fromVariables(platform, name) ??
-    (alias === undefined ? undefined : variable(platform, alias));
+  const { alias, foreign } = FLAGS[name]!;
+  const found =
+    (foreign === undefined ? fromVariables(platform, name) : fromVariable(platform, "MUON_", name)) ??
+      (alias === undefined ? undefined : variable(platform, alias));
   return found === undefined ? undefined : given(FLAGS[name]!, found.value, found.from);
 }
 

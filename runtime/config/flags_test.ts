@@ -131,6 +131,7 @@ describe("each flag", () => {
       "enable_tls",
       "event_credentials",
       "kv",
+      "namespace",
       "selector_filter",
       "selector_weight",
       "server",
@@ -140,6 +141,27 @@ describe("each flag", () => {
       "tls_client_ca_file",
       "tls_key_file",
     ]);
+  });
+
+  test("--namespace is checked, and Go Micro's MICRO_NAMESPACE moves nobody's data", async () => {
+    const env = { MUON_NAMESPACE: "shop-2" };
+    assert.deepEqual((await line("--namespace", "a")).options, { namespace: "a" });
+    assert.deepEqual((await read({ env })).options, { namespace: "shop-2" });
+    assert.deepEqual((await read({ env, args: ["--namespace="] })).options, { namespace: undefined });
+    const inFile = (namespace) =>
+      read({ args: ["--config_file=/etc/a.json"], content: { "a.json": JSON.stringify({ namespace }) } });
+    assert.deepEqual((await inFile("a")).options, { namespace: "a" });
+    assert.deepEqual((await inFile({ of: "a section" })).options, {});
+    const micro = await read({ env: { MICRO_NAMESPACE: "micro" } });
+    assert.deepEqual(micro.options, {});
+    assert.match(micro.notes.join(), /MICRO_NAMESPACE has no effect.*MUON_NAMESPACE/);
+    const own = await read({ env, args: ["--namespace=A.b"] }, {
+      own: { namespace: { type: "string", help: "x" } },
+    });
+    assert.deepEqual([own.options, own.own], [{}, { namespace: "A.b" }]);
+    for (const name of ["A", "a.b", "a_b", "a-", "1a", "..", "a/b", "a\n", "nul", "key", "a".repeat(33)]) {
+      await refused([`--namespace=${name}`], /--namespace must be up to 32 lower-case/);
+    }
   });
 
   test("flags for calls change the policy, also one that is set in code", async () => {

@@ -96,6 +96,7 @@ const PLACEHOLDERS: Readonly<Record<Exclude<FlagKind, readonly string[]> | "stri
   string: "TEXT",
   name: "TEXT",
   names: "NAME",
+  namespace: "NAME",
   address: "HOST:PORT",
   place: "HOST:PORT",
   boolean: "",

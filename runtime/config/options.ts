@@ -57,6 +57,13 @@ export type Hook = (service: Service) => unknown;
 /** Options of `connect`. */
 export interface MeshOptions {
   /**
+   * Keeps the registry, topics, stores and locks apart from those of other namespaces, and of processes without one: up
+   * to 32 lower-case letters, digits and `-`.
+   *
+   * @default {none}
+   */
+  readonly namespace?: string | undefined;
+  /**
    * Plugins that flags, variables and options can choose by name. Their own flags become available, too. Codec plugins
    * are always in use, as if they were listed in `codecs`.
    *
@@ -294,6 +301,7 @@ export const SERVICE_DEFAULTS = {
 
 /** Names of all options of a mesh. Any other name is an error. */
 export const MESH_OPTIONS: Readonly<Record<keyof MeshOptions, true>> = {
+  namespace: true,
   registry: true,
   registryAddress: true,
   broker: true,

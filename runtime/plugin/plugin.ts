@@ -55,6 +55,8 @@ export interface Advertised {
 export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKind = PluginKind> {
   /** Where its server is, as `--registry_address` says or in the URL after the plugin's name. @default {not said} */
   readonly address: string | undefined;
+  /** As `--namespace` says: up to 32 lower-case letters, digits and `-`. @default {none} */
+  readonly namespace?: string | undefined;
   /** Values of the plugin's flags. */
   readonly options: OwnFlagValues<F>;
   /** The service's logger. */
@@ -91,6 +93,13 @@ export interface PluginDefinition<K extends PluginKind = PluginKind, F extends O
   readonly flags?: F;
   /** `false`: the plugin has no server, and an address is an error. @default {true} */
   readonly takesAddress?: boolean;
+  /**
+   * `true`: what it creates for one `namespace` sees nothing of another, nor of what has none, and the other way round.
+   * Without it, a registry, broker, kv or db is refused if a namespace is set.
+   *
+   * @default {false}
+   */
+  readonly namespaces?: boolean;
   /** What a broker can do; errors recommend it to programs that need it. @default {not said} */
   readonly can?: Partial<BrokerAbilities>;
   /**
@@ -155,6 +164,7 @@ export function definePlugin<const K extends PluginKind, const F extends OwnFlag
     kind: definition.kind,
     flags,
     ...(definition.takesAddress === undefined ? {} : { takesAddress: definition.takesAddress }),
+    ...(definition.namespaces === undefined ? {} : { namespaces: definition.namespaces }),
     ...(definition.can === undefined ? {} : { can: definition.can }),
     create: (context: PluginContext<F, K>) => definition.create(context),
   }) as unknown as Plugin<K, F>;

@@ -44,6 +44,8 @@ export interface WatchOptions {
 export interface Registry extends AsyncDisposable {
   /** Name of the implementation, as `--registry` takes it. */
   readonly name: string;
+  /** The namespace that it keeps to. Only an object that is passed in code must say it. @default {none} */
+  readonly namespace?: string | undefined;
   /** Its directory or URL, for messages. @default {none} */
   readonly address?: string | undefined;
   /**

@@ -37,13 +37,16 @@ const MEMBERS: Readonly<Record<PluginKind, readonly string[]>> = {
   auth: [],
 };
 
+/** The kinds that hold what a namespace separates. */
+const SEPARATED: readonly PluginKind[] = ["registry", "broker", "kv", "db"];
+
 /** For a process that only makes calls. */
 const UNREACHABLE: Advertised = { address: () => undefined, secure: false, cors: [] };
 
 /** What plugins are created with, in addition to their own options. `signal` ends the wait for them. */
 export type PartContext =
   & Pick<PluginContext, "system" | "log" | "tls" | "limits">
-  & Partial<Pick<PluginContext, "registry" | "advertised" | "codecs" | "chosen" | "caller">>
+  & Partial<Pick<PluginContext, "registry" | "advertised" | "codecs" | "chosen" | "caller" | "namespace">>
   & {
     readonly signal?: AbortSignal | undefined;
     /** Methods that the implementation must have. @default {those of its kind} */
@@ -63,7 +66,7 @@ export interface Created<K extends PluginKind> {
  *
  * @param configured The plugin and its options.
  * @param using What plugins are created with. `signal` ends the wait.
- * @throws {StartError} If the plugin throws or takes longer than 30 seconds.
+ * @throws {StartError} If the plugin throws, takes longer than 30 seconds, or cannot keep the namespace apart.
  * @throws {TypeError} That names the members that the implementation lacks.
  */
 export async function createPart<K extends PluginKind>(
@@ -73,6 +76,12 @@ export async function createPart<K extends PluginKind>(
   const { signal, methods = METHODS[plugin.kind], ...given } = using;
   const { log, system: { clock } } = given;
   const what = `The ${plugin.kind} plugin "${plugin.name}"`;
+  if (given.namespace !== undefined && plugin.namespaces !== true && SEPARATED.includes(plugin.kind)) {
+    throw new StartError(
+      `${what} does not keep namespaces apart, and the namespace is "${given.namespace}": choose another, or leave ` +
+        "out the namespace. A plugin that does says namespaces: true",
+    );
+  }
   const { address, ...options } = settings;
   const context = {
     registry: undefined,
@@ -110,6 +119,22 @@ export async function createPart<K extends PluginKind>(
     throw new TypeError(`${what} created an object without ${missing.join(", ")}`);
   }
   return { part, closing: closerOf(part, { what, using }) };
+}
+
+/**
+ * Checks a registry or broker that was passed in code. It exists already, so it cannot be told the namespace.
+ *
+ * @throws {StartError} If a namespace is set, and the object does not say that it is in it.
+ */
+export function checkNamespaceOf(
+  part: { readonly name: string; readonly namespace?: string | undefined },
+  namespace: string | undefined,
+): void {
+  if (namespace === undefined || part.namespace === namespace) return;
+  throw new StartError(
+    `The object "${part.name}" that is passed in code is not in the namespace "${namespace}": pass a name or a ` +
+      "plugin, or an object that keeps to that namespace and has it as its property namespace",
+  );
 }
 
 function missingOf(kind: PluginKind, part: unknown, methods: readonly string[]): readonly string[] {

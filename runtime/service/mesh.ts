@@ -115,6 +115,7 @@ export class MeshCore implements Mesh, Outgoing {
       plugins: {
         system,
         log,
+        namespace: options.namespace,
         registry: components.registry,
         tls: options.tls,
         limits: limitsOf(options.limits),

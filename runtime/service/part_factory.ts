@@ -18,7 +18,7 @@ import {
 import type { Registry } from "../registry/registry.ts";
 import { type Logger, loggerFor, type LogLine } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
-import { createPart } from "./create_plugin.ts";
+import { checkNamespaceOf, createPart } from "./create_plugin.ts";
 
 /** Context in which implementations are created. */
 export interface PartOptions {
@@ -74,6 +74,7 @@ export class PartFactory {
       const created = await createPart(choice as ConfiguredPlugin<K>, {
         system,
         log: this.log,
+        namespace: this.#options.namespace,
         tls: this.#options.tls,
         limits: this.limits,
         registry: this.#registry,
@@ -84,7 +85,12 @@ export class PartFactory {
       });
       this.own(created.closing);
       part = created.part;
-    } else part = choice as PluginKinds[K];
+    } else {
+      part = choice as PluginKinds[K];
+      if (kind === "registry" || kind === "broker") {
+        checkNamespaceOf(part as Registry, this.#options.namespace);
+      }
+    }
     if (kind === "registry") this.#registry = part as Registry;
     if (kind === "codec") this.#codecs.push(part as Codec);
     return part;

@@ -1,0 +1,32 @@
+/**
+ * Namespaces keep environments and projects apart on the same servers and on the same machine.
+ *
+ * @module
+ */
+
+/** What a namespace must be, for errors. */
+export const NAMESPACE_RULE =
+  'up to 32 lower-case letters, digits and "-", from a letter to a letter or digit, and not "key" or a device of Windows';
+
+/**
+ * Whether a text is a namespace. One is safe as it is in a file name, a label of DNS, a subject or stream of NATS and a
+ * key of Redis. It has no `_`, so SQL can write `-` as that. `key` is a file beside the folders of namespaces.
+ */
+export function isNamespace(text: string): boolean {
+  return /^(?!(key|con|prn|aux|nul|com\d|lpt\d)$)[a-z]([a-z\d-]{0,30}[a-z\d])?$/.test(text);
+}
+
+/**
+ * Returns the path of a file in a namespace. SQLite's `:memory:` is no file, and stays.
+ *
+ * @example
+ * ```ts
+ * fileIn("staging", "data/kv.db"); // "data/staging/kv.db"
+ * fileIn(undefined, "data/kv.db"); // "data/kv.db"
+ * ```
+ */
+export function fileIn(namespace: string | undefined, path: string): string {
+  if (namespace === undefined || path === ":memory:") return path;
+  const name = Math.max(path.lastIndexOf("/"), path.lastIndexOf("\\")) + 1;
+  return `${path.slice(0, name)}${namespace}/${path.slice(name)}`;
+}
