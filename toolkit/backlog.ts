@@ -26,6 +26,9 @@ type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
 /** How long the broker and the store have to count, if no timeout is given, in ms. */
 const PATIENCE = 30_000;
 
+/** Nodes of earlier releases, for each command. They log each request for their backlog as an error. */
+const LACKING = new WeakMap<Line, Set<string>>();
+
 /** The events that wait. */
 export interface Backlog {
   /** The queues, by topic and name. */
@@ -55,6 +58,11 @@ export async function readBacklog(
   { patience = PATIENCE, ...how }: Asking & { readonly patience?: number | undefined },
 ): Promise<Backlog> {
   const broker = await line.broker();
+  const lacking = LACKING.get(line) ?? new Set();
+  const records = how.records.map((record) => ({
+    ...record,
+    nodes: record.nodes.filter(({ id }) => !lacking.has(id)),
+  }));
   using deadline = deadlineIn(line.system.clock, patience);
   const inTime = <T>(what: string, work: Promise<T>) =>
     until(AbortSignal.any([deadline.signal, how.signal]), work).catch((error) => {
@@ -65,13 +73,16 @@ export async function readBacklog(
     });
   const [[stored, scheduled = []], nodes, own, left] = await Promise.all([
     inTime("broker", Promise.all([broker.can.durable ? broker.queues?.() : undefined, broker.scheduled?.()])),
-    askNodes(line, { ...how, endpoint: "Debug.Backlog", read: asBacklog }),
+    askNodes(line, { ...how, records, endpoint: "Debug.Backlog", read: asBacklog }),
     inTime("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
       { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
     ]),
     // It is only a hint, and the file may be another program's.
     inTime("broker", leftBehind(line, broker)).catch(() => undefined),
   ]);
+  for (const { node, error } of nodes.unread) {
+    if (lacksEndpoint(error)) LACKING.set(line, lacking.add(node.id));
+  }
   // All nodes of a service, and all users of a store, see the same outbox.
   const all = [...nodes.results.flatMap(({ outboxes }) => outboxes), ...own ?? []]
     .map(({ store, name, ...state }) => ({ name: store === undefined ? name : `kv ${store}`, ...state }))

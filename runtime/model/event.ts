@@ -111,7 +111,9 @@ export function dueTime(
 /** @throws {TypeError} If the id of an event cannot be sent in a header. */
 export function checkEventId(id: unknown, what: string): void {
   if (typeof id === "string" && /^[\x21-\x7e]{1,255}$/.test(id)) return;
-  throw new TypeError(`${what} must be 1 to 255 printable characters: current value is ${valueText(id)}`);
+  throw new TypeError(
+    `${what} must be 1 to 255 printable characters of ASCII: current value is ${valueText(id)}`,
+  );
 }
 
 /** Stands for the broker of events in an outbox that name none. Every process publishes them. */

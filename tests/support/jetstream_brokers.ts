@@ -6,7 +6,7 @@
 import { system as machine } from "../../mod.ts";
 import type { DeadLetter } from "../../runtime/broker/broker.ts";
 import { createJetStreamBroker } from "../../runtime/broker/jetstream/jetstream.ts";
-import { openJetStream } from "../../runtime/broker/jetstream/streams.ts";
+import { nameOf, openJetStream } from "../../runtime/broker/jetstream/streams.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { connectNats } from "../../runtime/engine/nats.ts";
@@ -16,7 +16,7 @@ import { breakableLink } from "./breakable_link.ts";
 /** Connects brokers to a NATS server. Disposing them deletes all its streams. */
 export async function jetStreamHarness(
   address: string,
-  { attempts }: { readonly attempts: number },
+  { attempts, namespace }: { readonly attempts: number; readonly namespace?: string },
 ): Promise<BrokerHarness> {
   const system = await machine();
   const retry = { attempts, backoff: 5, maxBackoff: 20 };
@@ -24,9 +24,9 @@ export async function jetStreamHarness(
     // Each has its own clock, and so its own connection.
     connectNats({ address, clock: { ...system.clock }, log: SILENT });
   const nats = await connect();
-  const { manager } = await openJetStream(nats);
+  const { manager, layout } = await openJetStream(nats, namespace);
   const broker = async () =>
-    await createJetStreamBroker({ nats: await connect(), system, retry, lease: 2_000 });
+    await createJetStreamBroker({ nats: await connect(), system, namespace, retry, lease: 2_000 });
   const [here, there, other, operator] = [await broker(), await broker(), await broker(), await broker()];
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
@@ -41,12 +41,18 @@ export async function jetStreamHarness(
     minute: 4_500,
     tooLarge: 1_048_576,
     empty,
-    block: async (topic) => void await manager.streams.update(topic, { max_msgs: 1 }),
+    block: async (topic) => void await manager.streams.update(nameOf(layout.prefix + topic), { max_msgs: 1 }),
     async start() {
       const link = await breakableLink(Number(address.split(":").at(-1)));
       const clock = { ...system.clock };
       const nats = await connectNats({ address: link.address, clock, log: SILENT });
-      const broker = await createJetStreamBroker({ nats, system: { ...system, clock }, retry, lease: 1_000 });
+      const broker = await createJetStreamBroker({
+        nats,
+        system: { ...system, clock },
+        retry,
+        namespace,
+        lease: 1_000,
+      });
       started.push({ ...link, broker });
       return started.at(-1)!;
     },

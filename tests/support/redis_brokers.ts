@@ -33,13 +33,16 @@ export async function flush(address: string): Promise<void> {
 }
 
 /** Creates three brokers of an empty server. */
-export async function redisHarness(address: string, { attempts }: BrokerSettings): Promise<BrokerHarness> {
+export async function redisHarness(
+  address: string,
+  { attempts, namespace }: BrokerSettings & { readonly namespace?: string },
+): Promise<BrokerHarness> {
   await flush(address);
   const retry = { attempts, backoff: 40, maxBackoff: 200 };
   const [here, there, other] = [
-    await open(address, { retry, maxMessage: 50_000 }),
-    await open(address, { retry }),
-    await open(address, { retry }),
+    await open(address, { namespace, retry, maxMessage: 50_000 }),
+    await open(address, { namespace, retry }),
+    await open(address, { namespace, retry }),
   ];
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
@@ -52,12 +55,16 @@ export async function redisHarness(address: string, { attempts }: BrokerSettings
     empty: () => flush(address),
     async block(topic) {
       const client = new Redis(address);
-      await client.set(`muon:events:${topic}`, "no stream");
+      await client.set(`${namespace ? `{muon@${namespace}}` : "muon"}:events:${topic}`, "no stream");
       client.disconnect();
     },
     async start() {
       const link = await breakableLink(Number(new URL(address).port));
-      const broker = await open(link.address, { retry, system: { ...system, clock: { ...system.clock } } });
+      const broker = await open(link.address, {
+        namespace,
+        retry,
+        system: { ...system, clock: { ...system.clock } },
+      });
       started.push({ ...link, broker });
       return started.at(-1)!;
     },

@@ -59,6 +59,8 @@ const TOO_LARGE = [10054, 10097];
 export interface JetStreamBrokerOptions {
   /** The connection. The broker disposes it. */
   readonly nats: Nats;
+  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
   /** Clock, random numbers, and the end of the turn. */
   readonly system: BrokerContext["system"];
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
@@ -101,7 +103,7 @@ export interface JetStreamBroker extends Broker {
  */
 export async function createJetStreamBroker(options: JetStreamBrokerOptions): Promise<JetStreamBroker> {
   try {
-    const jetstream = await openJetStream(options.nats);
+    const jetstream = await openJetStream(options.nats, options.namespace);
     await checkStreams(jetstream, options.nats);
     const driver = jetStreamDriver(jetstream, options);
     const { letters } = driver;
@@ -122,6 +124,7 @@ function jetStreamDriver(
   options: JetStreamBrokerOptions,
 ): QueueDriver & { readonly letters: JetStreamLetters } {
   const { nats, system: { clock }, log = SILENT, retention, replicas, lease } = options;
+  const { prefix } = jetstream.layout;
   checkLease(lease);
   if (retention !== undefined) checkRetention(retention);
   const api = new JetStreamApi(nats, { clock, log });
@@ -145,7 +148,7 @@ function jetStreamDriver(
     for (const deadline = clock.now() + PATIENCE;; await sleep(clock, PAUSE, { signal })) {
       try {
         await streams.of(topic);
-        return void await jetstream.client.publish(topic, data, { msgID: id, timeout: RESPONSE });
+        return void await jetstream.client.publish(prefix + topic, data, { msgID: id, timeout: RESPONSE });
       } catch (error) {
         signal?.throwIfAborted();
         if (isCode(error, ...TOO_LARGE)) {
@@ -190,7 +193,7 @@ function jetStreamDriver(
     address: nats.servers,
     checkTopic(topic) {
       checkSubject(topic);
-      checkLength(topic);
+      checkLength(prefix + topic);
     },
     letters,
     schedule: jetStreamSchedule({ nats, jetstream, streams, clock, publish }),
@@ -206,7 +209,7 @@ function jetStreamDriver(
 
     join(topic, { queue, from }) {
       checkSequence(from, "jetstream");
-      checkLength(topic, queue ?? ids);
+      checkLength(prefix + topic, queue ?? ids);
       return JetStreamMember.join({
         nats,
         jetstream,
@@ -227,7 +230,7 @@ function jetStreamDriver(
       streams.forget(topic);
       const stream = await streams.of(topic);
       await checkStored(stream, topic, options.from);
-      for await (const stored of readStream(jetstream, stream, { ...options, subject: topic })) {
+      for await (const stored of readStream(jetstream, stream, { ...options, subject: prefix + topic })) {
         const position = `${stored.seq}`;
         yield {
           position,
@@ -239,7 +242,9 @@ function jetStreamDriver(
 
     queues: () => queuesOf(jetstream).catch(failing("list the queues")),
     deleteQueue: (topic, queue) =>
-      streams.of(topic).then((stream) => deleteConsumers(jetstream, placeOf(stream, { topic, queue })))
+      streams.of(topic).then((stream) =>
+        deleteConsumers(jetstream, placeOf(stream, { subject: prefix + topic, queue }))
+      )
         .catch(failing("delete the queue")),
 
     async [Symbol.asyncDispose]() {

@@ -1,4 +1,4 @@
-import { testBrokerBacklog, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { testBroker, testBrokerBacklog, testBrokerOutages } from "../../../testing/conformance/broker.ts";
 import { jetStreamHarness } from "../../../tests/support/jetstream_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 
@@ -8,3 +8,9 @@ const suite = { name: "jetstream", skip, create: (settings) => jetStreamHarness(
 
 testBrokerBacklog(suite, 100_000);
 testBrokerOutages(suite);
+testBroker({
+  name: "jetstream in a namespace",
+  skip,
+  bounded: false,
+  create: (settings) => jetStreamHarness(address, { ...settings, namespace: "staging" }),
+});

@@ -15,16 +15,7 @@ import { retryDelay } from "../delivery_policy.ts";
 import { checkSize } from "../nats/message.ts";
 import type { ScheduleStore } from "../scheduler.ts";
 import { encodeStored, HEADERS } from "./stored_message.ts";
-import {
-  isCode,
-  isMissing,
-  type JetStream,
-  LATER,
-  nameOf,
-  NANOS,
-  type Streams,
-  textOfName,
-} from "./streams.ts";
+import { isCode, isMissing, type JetStream, nameOf, NANOS, type Streams, textOfName } from "./streams.ts";
 
 /** In place of a time: the event is being published, and cannot be canceled any more. */
 const DUE = 0;
@@ -63,8 +54,8 @@ export interface JetStreamScheduleOptions {
  * back with a delay, so the server is the timer.
  */
 export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleStore {
-  const { nats, jetstream: { client, manager }, streams, clock, publish } = options;
-  const subjectOf = (topic: string, id: string): string => `muon.later.${nameOf(topic)}.${nameOf(id) || "="}`;
+  const { nats, jetstream: { client, manager, layout: { later } }, streams, clock, publish } = options;
+  const subjectOf = (topic: string, id: string): string => `${nameOf(topic)}.${nameOf(id) || "="}`;
 
   /** Until when each topic is left to other processes, as this one may not publish there. */
   const denied = new Map<string, number>();
@@ -86,7 +77,11 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       });
     } else {
       // Either this or `cancel` succeeds.
-      await streams.send(LATER, { subject, data: timed(DUE, data), after: seq }).catch((error) => {
+      await streams.send(later, {
+        subject: subject.slice(later.prefix.length),
+        data: timed(DUE, data),
+        after: seq,
+      }).catch((error) => {
         if (!isCode(error, CODES.wrongSequence)) throw error;
       });
     }
@@ -94,7 +89,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
   }
 
   async function addConsumer(): Promise<void> {
-    await manager.consumers.add(LATER.name, {
+    await manager.consumers.add(later.name, {
       durable_name: CONSUMER,
       ack_policy: "explicit",
       ack_wait: LOOK * NANOS,
@@ -115,7 +110,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       try {
         // The topic gets the retention of its publisher.
         await streams.of(topic);
-        await streams.send(LATER, { subject: subjectOf(topic, message.id), data: timed(at, data) });
+        await streams.send(later, { subject: subjectOf(topic, message.id), data: timed(at, data) });
       } catch (error) {
         throw nats.error("store the event", error);
       }
@@ -124,9 +119,11 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     async cancel(topic, id) {
       if (nameOf(id).length > MAX_ID) return false;
       try {
-        const found = await manager.streams.getMessage(LATER.name, { last_by_subj: subjectOf(topic, id) });
+        const found = await manager.streams.getMessage(later.name, {
+          last_by_subj: later.prefix + subjectOf(topic, id),
+        });
         return found !== null && readTimed(found.data).at !== DUE &&
-          await manager.streams.deleteMessage(LATER.name, found.seq, false);
+          await manager.streams.deleteMessage(later.name, found.seq, false);
       } catch (error) {
         if (isMissing(error)) return false;
         throw nats.error("cancel the event", error);
@@ -135,13 +132,15 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
 
     async release(signal, refused) {
       // Anyone who may publish may list names.
-      if ((await manager.streams.names(LATER.subjects[0]).next()).every((name) => name !== LATER.name)) {
+      if (
+        (await manager.streams.names(later.config.subjects[0]).next()).every((name) => name !== later.name)
+      ) {
         return LOOK;
       }
-      const consumer = await client.consumers.get(LATER.name, CONSUMER).catch(async (error) => {
+      const consumer = await client.consumers.get(later.name, CONSUMER).catch(async (error) => {
         if (!isMissing(error)) throw error;
         await addConsumer();
-        return await client.consumers.get(LATER.name, CONSUMER);
+        return await client.consumers.get(later.name, CONSUMER);
       });
       const messages = await consumer.fetch({ max_messages: 256, expires: LOOK });
       const stop = (): void => void messages.close();
@@ -169,7 +168,9 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     async list() {
       const counts = new Map<string, number>();
       try {
-        const { state } = await manager.streams.info(LATER.name, { subjects_filter: LATER.subjects[0] });
+        const { state } = await manager.streams.info(later.name, {
+          subjects_filter: later.config.subjects[0],
+        });
         for (const subject of Object.keys(state.subjects ?? {})) {
           const topic = topicOf(subject);
           counts.set(topic, (counts.get(topic) ?? 0) + 1);
@@ -183,7 +184,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
 }
 
 function topicOf(subject: string): string {
-  return textOfName(subject.split(".")[2]!);
+  return textOfName(subject.split(".").at(-2)!);
 }
 
 /** Puts a line with its time, in ms since the epoch, before an encoded event. */

@@ -10,7 +10,7 @@ import type { LetterStore, StoredLetter } from "../stored_letters.ts";
 import type { Notes, NotesOptions } from "./notes.ts";
 import { readStream } from "./read.ts";
 import { readStored } from "./stored_message.ts";
-import { DEAD_LETTERS, isMissing, REDELIVERY } from "./streams.ts";
+import { isMissing, type Layout } from "./streams.ts";
 
 /** Header with the letter as JSON, without its message. */
 const LETTER = "Muon-Dead-Letter";
@@ -47,9 +47,11 @@ export class JetStreamLetters implements LetterStore {
   /** Number of letters when this process last read or changed them. */
   size = 0;
   readonly #options: JetStreamLettersOptions;
+  readonly #layout: Layout;
 
   constructor(options: JetStreamLettersOptions) {
     this.#options = options;
+    this.#layout = options.jetstream.layout;
   }
 
   /** Stores a letter. */
@@ -60,7 +62,7 @@ export class JetStreamLetters implements LetterStore {
     const { streams, notes, clock } = this.#options;
     const header = { [LETTER]: JSON.stringify({ ...letter, time: clock.wall() }) };
     const data = await notes.pack(letter.topic, message, { header });
-    await streams.send(DEAD_LETTERS, { subject: `muon.dead.${stream}.${consumer}`, data, id });
+    await streams.send(this.#layout.dead, { subject: `${stream}.${consumer}`, data, id });
     await this.count();
   }
 
@@ -68,13 +70,14 @@ export class JetStreamLetters implements LetterStore {
   async count(): Promise<void> {
     const { streams } = this.#options.jetstream.manager;
     this.size =
-      (await this.#ifThere("count the dead letters", streams.info(DEAD_LETTERS.name)))?.state.messages ?? 0;
+      (await this.#ifThere("count the dead letters", streams.info(this.#layout.dead.name)))?.state.messages ??
+        0;
   }
 
   async remove(id: string): Promise<boolean> {
     const { jetstream: { manager }, notes } = this.#options;
     const place: Place = JSON.parse(id);
-    const deleting = manager.streams.deleteMessage(DEAD_LETTERS.name, place.position);
+    const deleting = manager.streams.deleteMessage(this.#layout.dead.name, place.position);
     if (await this.#ifThere("delete the dead letter", deleting) === null) return false;
     for (const note of place.notes) notes.forget(note);
     await this.count();
@@ -88,16 +91,21 @@ export class JetStreamLetters implements LetterStore {
     const { nats, jetstream: { manager }, streams, notes } = this.#options;
     const { position, queue }: Place = JSON.parse(id);
     const doing = "deliver the dead letter";
-    if (!await this.#ifThere(doing, manager.streams.getMessage(DEAD_LETTERS.name, { seq: position }))) {
+    if (!await this.#ifThere(doing, manager.streams.getMessage(this.#layout.dead.name, { seq: position }))) {
       return "missing";
     }
-    if (!await this.#ifThere(doing, manager.consumers.info(REDELIVERY.name, queue.replace(".", "+")))) {
+    if (
+      !await this.#ifThere(
+        doing,
+        manager.consumers.info(this.#layout.redelivery.name, queue.replace(".", "+")),
+      )
+    ) {
       return "closed";
     }
     try {
       // Two operators may do this at the same time.
-      const again = { subject: `muon.redelivery.${queue}`, id: `${position}.${time}` };
-      await streams.send(REDELIVERY, { ...again, data: await notes.pack(topic, message) });
+      const again = { subject: queue, id: `${position}.${time}` };
+      await streams.send(this.#layout.redelivery, { ...again, data: await notes.pack(topic, message) });
     } catch (error) {
       throw nats.error(doing, error);
     }
@@ -109,12 +117,12 @@ export class JetStreamLetters implements LetterStore {
     const { jetstream, notes } = this.#options;
     await this.count();
     if (this.size === 0) return;
-    for await (const stored of readStream(jetstream, DEAD_LETTERS.name, { from: "first" })) {
+    for await (const stored of readStream(jetstream, this.#layout.dead.name, { from: "first" })) {
       const { header: { [LETTER]: about = "{}", ...header }, ...rest } = readStored(stored, "").message;
       const whole = await notes.unpack({ ...rest, header });
       const place: Place = {
         position: stored.seq,
-        queue: stored.subject.slice("muon.dead.".length),
+        queue: stored.subject.slice(this.#layout.dead.prefix.length),
         notes: whole.notes,
       };
       yield { id: JSON.stringify(place), letter: { ...JSON.parse(about), message: whole.message } };

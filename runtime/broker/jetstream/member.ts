@@ -14,7 +14,7 @@ import { LEASE, type Member } from "../member.ts";
 import { Puller } from "./puller.ts";
 import { addConsumers, deleteConsumers, oldestOf, placeOf } from "./queues.ts";
 import { Reservation, type Source } from "./reservation.ts";
-import { type JetStream, nameOf, NANOS, REDELIVERY } from "./streams.ts";
+import { type JetStream, nameOf, NANOS } from "./streams.ts";
 
 /** How often a member checks that its queue exists, and that retention deletes none of its events, in ms. */
 const CHECK = 60_000;
@@ -153,13 +153,14 @@ export class JetStreamMember implements Member<Reservation> {
   /** Creates the streams and consumers that are missing. */
   async #check(): Promise<void> {
     const { jetstream, streams, nats, topic, queue, lease, clock, log } = this.#options;
+    const { prefix, redelivery } = jetstream.layout;
     const before = this.#joined;
     try {
       if (!nats.connected) throw new Error("the connection is lost");
       this.#checkAt = clock.now() + CHECK;
-      if (before !== undefined) streams.forget(topic, REDELIVERY.name);
-      const [name] = await Promise.all([streams.of(topic), streams.own(REDELIVERY)]);
-      const place = placeOf(name, { topic, queue: this.#group });
+      if (before !== undefined) streams.forget(topic, redelivery.name);
+      const [name] = await Promise.all([streams.of(topic), streams.own(redelivery)]);
+      const place = placeOf(name, { subject: prefix + topic, queue: this.#group });
       // An account may lack the right to this.
       const stream = await jetstream.manager.streams.info(name).catch((): undefined => undefined);
       const { info, added } = await addConsumers(jetstream, {
@@ -221,7 +222,7 @@ export class JetStreamMember implements Member<Reservation> {
     const events = puller({ stream, consumer: name, expires: Math.min(this.lease, LEASE) });
     // This request is also open while all handlers are busy: it counts the member.
     const copies: Puller = puller(
-      { stream: REDELIVERY.name, consumer: `${stream}+${name}`, expires: RARE },
+      { stream: source.streams.layout.redelivery.name, consumer: `${stream}+${name}`, expires: RARE },
       () => copies.request(1),
     );
     return { source, created, events, copies };
@@ -250,7 +251,9 @@ export class JetStreamMember implements Member<Reservation> {
     const advice =
       `keep them longer with "nats stream edit ${config.name} --max-age", and --broker_retention for new topics`;
     // In a stream of several topics, the deleted events may be of others.
-    const events = config.name === nameOf(topic) ? state.first_seq - 1 - info.delivered.stream_seq : 0;
+    const events = config.name === nameOf(jetstream.layout.prefix + topic)
+      ? state.first_seq - 1 - info.delivered.stream_seq
+      : 0;
     if (events > 0 && this.#joined === undefined) {
       return log.warn(`retention has deleted events that the queue had not handled: ${advice}`, {
         topic,
@@ -272,5 +275,5 @@ export class JetStreamMember implements Member<Reservation> {
 
 /** Whether two times of creation are those of one stream or consumer. Two that are unknown count as the same. */
 function isSame(one: string | undefined, other: string | undefined): boolean {
-  return one === other || Math.abs(Date.parse(one ?? "") - Date.parse(other ?? "")) < RESTART;
+  return one === other || Math.abs(new Date(one ?? "").getTime() - new Date(other ?? "").getTime()) < RESTART;
 }

@@ -10,7 +10,7 @@ import type { Logger } from "../../system/log.ts";
 import { text, utf8 } from "../../util/bytes.ts";
 import type { Message } from "../broker.ts";
 import { encodeStored, HEADERS, readStored } from "./stored_message.ts";
-import { isMissing, type JetStream, NOTES, type Streams } from "./streams.ts";
+import { isMissing, type JetStream, type Streams } from "./streams.ts";
 
 /** Header of a message that stands for a larger one: the name of its parts, and their number. */
 const PARTS = "Muon-Parts";
@@ -65,7 +65,8 @@ export class Notes {
 
   /** Deletes a note. If that fails, it expires. */
   forget(note: number): void {
-    this.#options.jetstream.manager.streams.deleteMessage(NOTES.name, note, false).catch(() => {});
+    const { manager, layout } = this.#options.jetstream;
+    manager.streams.deleteMessage(layout.notes.name, note, false).catch(() => {});
   }
 
   /**
@@ -113,8 +114,8 @@ export class Notes {
 
   async #get(name: string): Promise<{ readonly seq: number; readonly data: Uint8Array } | null> {
     try {
-      const { streams } = this.#options.jetstream.manager;
-      return await streams.getMessage(NOTES.name, { last_by_subj: `muon.notes.${name}` });
+      const { manager: { streams }, layout: { notes } } = this.#options.jetstream;
+      return await streams.getMessage(notes.name, { last_by_subj: notes.prefix + name });
     } catch (error) {
       if (isMissing(error)) return null;
       throw error;
@@ -122,7 +123,8 @@ export class Notes {
   }
 
   #put(name: string, data: Uint8Array): Promise<number> {
-    return this.#options.streams.send(NOTES, { subject: `muon.notes.${name}`, data });
+    const { streams } = this.#options;
+    return streams.send(streams.layout.notes, { subject: name, data });
   }
 
   /** Without notes on attempts, events are still delivered, and each delivery counts. */
@@ -136,7 +138,7 @@ export class Notes {
       this.#forbidden = /permissions violation/i.test(messageOf(error));
       if (!this.#failing && this.#options.nats.connected) {
         this.#options.log.warn(
-          `the stream ${NOTES.name} cannot be used: an event that crashes the process may use up the attempts of others`,
+          `the stream ${this.#options.streams.layout.notes.name} cannot be used: an event that crashes the process may use up the attempts of others`,
           { error },
         );
       }

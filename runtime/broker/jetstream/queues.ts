@@ -7,7 +7,7 @@
 import type { ConsumerConfig, ConsumerInfo } from "@nats-io/jetstream";
 import type { QueueState, ReadFrom } from "../broker.ts";
 import { startOf } from "./read.ts";
-import { isMissing, type JetStream, nameOf, NANOS, REDELIVERY, textOfName } from "./streams.ts";
+import { isMissing, type JetStream, nameOf, NANOS, textOfName } from "./streams.ts";
 
 /** A subscription without a queue is deleted after so long without its process, in ms. */
 const NAMELESS = 300_000;
@@ -25,9 +25,9 @@ export interface Place {
 /** Returns the place of a queue. A stream that somebody else created may have several topics. */
 export function placeOf(
   stream: string,
-  { topic, queue }: { readonly topic: string; readonly queue: string },
+  { subject, queue }: { readonly subject: string; readonly queue: string },
 ): Place {
-  return { stream, name: nameOf(queue) + (stream === nameOf(topic) ? "" : `+${nameOf(topic)}`) };
+  return { stream, name: nameOf(queue) + (stream === nameOf(subject) ? "" : `+${nameOf(subject)}`) };
 }
 
 /** Options of {@link addConsumers}. */
@@ -44,7 +44,7 @@ export interface ConsumersOptions extends Place {
 
 /** Adds what is missing of a queue's consumers. Returns that of its topic, and whether it is new. */
 export async function addConsumers(
-  { manager: { consumers } }: JetStream,
+  { manager: { consumers }, layout: { prefix, redelivery } }: JetStream,
   { stream, name, topic, durable, from, lease }: ConsumersOptions,
 ): Promise<{ readonly info: ConsumerInfo; readonly added: boolean }> {
   const ack_wait = Math.round(lease.ms) * NANOS;
@@ -70,19 +70,22 @@ export async function addConsumers(
     });
     return { info, added: true };
   };
-  await add(REDELIVERY.name, {
+  await add(redelivery.name, {
     name: `${stream}+${name}`,
-    filter_subject: `muon.redelivery.${stream}.${name}`,
+    filter_subject: `${redelivery.prefix}${stream}.${name}`,
     deliver_policy: "all",
   });
-  return await add(stream, { name, filter_subject: topic, ...startOf(from) });
+  return await add(stream, { name, filter_subject: prefix + topic, ...startOf(from) });
 }
 
 /** Deletes a queue's consumers, and what waits for another delivery. */
-export async function deleteConsumers({ manager }: JetStream, { stream, name }: Place): Promise<void> {
+export async function deleteConsumers(
+  { manager, layout: { redelivery } }: JetStream,
+  { stream, name }: Place,
+): Promise<void> {
   await manager.consumers.delete(stream, name).catch(nullIfMissing);
-  await manager.consumers.delete(REDELIVERY.name, `${stream}+${name}`).catch(nullIfMissing);
-  await manager.streams.purge(REDELIVERY.name, { filter: `muon.redelivery.${stream}.${name}` }).catch(
+  await manager.consumers.delete(redelivery.name, `${stream}+${name}`).catch(nullIfMissing);
+  await manager.streams.purge(redelivery.name, { filter: `${redelivery.prefix}${stream}.${name}` }).catch(
     nullIfMissing,
   );
 }
@@ -98,10 +101,10 @@ export async function oldestOf({ manager }: JetStream, info: ConsumerInfo): Prom
 
 /** Returns the queues with a name. Each member has one request open at the second consumer. */
 export async function queuesOf(jetstream: JetStream): Promise<QueueState[]> {
-  const { consumers } = jetstream.manager;
-  const all = await Array.fromAsync(consumers.list(REDELIVERY.name)).catch(nullIfMissing) ?? [];
+  const { manager: { consumers }, layout: { prefix, redelivery } } = jetstream;
+  const all = await Array.fromAsync(consumers.list(redelivery.name)).catch(nullIfMissing) ?? [];
   const states = await Promise.all(all.map(async (again): Promise<QueueState[]> => {
-    const [, , stream, name] = again.config.filter_subject?.split(".") ?? [];
+    const [stream, name] = again.config.filter_subject?.slice(redelivery.prefix.length).split(".") ?? [];
     if (!again.config.durable_name || name === undefined) return [];
     const info = await consumers.info(stream!, name).catch(nullIfMissing);
     if (info === null) return [];
@@ -109,7 +112,7 @@ export async function queuesOf(jetstream: JetStream): Promise<QueueState[]> {
       [info, again].map(async (one) => await oldestOf(jetstream, one) ?? Infinity),
     );
     return [{
-      topic: info.config.filter_subject!,
+      topic: info.config.filter_subject!.slice(prefix.length),
       queue: textOfName(name.split("+")[0]!),
       members: again.num_waiting,
       waiting: info.num_pending + info.num_ack_pending + again.num_pending + again.num_ack_pending,

@@ -14,7 +14,7 @@ import type { JetStreamLetters } from "./letters.ts";
 import type { Notes } from "./notes.ts";
 import type { Place } from "./queues.ts";
 import { readStored } from "./stored_message.ts";
-import { NANOS, REDELIVERY, type Streams } from "./streams.ts";
+import { NANOS, type Streams } from "./streams.ts";
 
 /**
  * Delay before another subscriber gets an event whose handler was interrupted, in ms. When services are replaced, members
@@ -73,7 +73,7 @@ export class Reservation implements Reserved {
     this.#delivery = this.attempt = Number(parts[at + 2]);
     this.topic = source.topic;
     this.position = `${parts[at + 3]}-${parts[at + 5]}`;
-    this.sequence = parts[at] === REDELIVERY.name ? undefined : Number(parts[at + 3]);
+    this.sequence = parts[at] === source.streams.layout.redelivery.name ? undefined : Number(parts[at + 3]);
     const id = `${source.stream}:${parts[at + 3]}`;
     try {
       const { message, before } = readStored(raw, id);
@@ -132,8 +132,8 @@ export class Reservation implements Reserved {
     // The server has counted this delivery. Without a handler it is none, so the event begins anew.
     const { stream, name, streams, notes } = this.#source;
     const data = await notes.pack(this.topic, this.message, { before: this.attempt - 1 });
-    await streams.send(REDELIVERY, {
-      subject: `muon.redelivery.${stream}.${name}`,
+    await streams.send(streams.layout.redelivery, {
+      subject: `${stream}.${name}`,
       data,
       id: this.#raw.reply!,
     });

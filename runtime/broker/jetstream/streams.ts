@@ -14,6 +14,7 @@ import { failureOf } from "../../engine/errors.ts";
 import { CODES, type JetStreamApi } from "../../engine/jetstream.ts";
 import { type Nats } from "../../engine/nats.ts";
 import { checkFormat, markerIn } from "../../model/stored_format.ts";
+import { prefixOf } from "../nats/message.ts";
 import { DISK_RETENTION } from "../retention.ts";
 
 /** Nanoseconds in a millisecond: JetStream counts in nanoseconds. */
@@ -28,35 +29,44 @@ const [SHORTEST, LONGEST] = [100, 200 * 365 * 86_400_000];
 export const MAX_NAME = 255;
 
 /** One of muon's own streams. */
-export type OwnStream = Partial<StreamConfig> & { readonly name: string; readonly subjects: [string] };
+export interface OwnStream {
+  /** Its name. */
+  readonly name: string;
+  /** What its subjects begin with, up to the last dot. */
+  readonly prefix: string;
+  /** Its settings. */
+  readonly config: Partial<StreamConfig> & { readonly subjects: [string] };
+}
 
-/** Stores the dead letters of all queues, each with its own subject. */
-export const DEAD_LETTERS: OwnStream = {
-  name: "muon_dead_letters",
-  subjects: ["muon.dead.*.*"],
-  max_age: MONTH,
-};
-/** Stores dead letters that are to be delivered again, until their queue has handled them. */
-export const REDELIVERY: OwnStream = {
-  name: "muon_redelivery",
-  subjects: ["muon.redelivery.*.*"],
-  max_age: MONTH,
-  retention: "workqueue",
-};
-/** Stores the attempts of events that were delivered more than once, and the parts of letters that are too large. */
-export const NOTES: OwnStream = {
-  name: "muon_notes",
-  subjects: ["muon.notes.>"],
-  max_age: MONTH,
-  max_msgs_per_subject: 1,
-};
-/** Stores events until they are due. */
-export const LATER: OwnStream = {
-  name: "muon_later",
-  subjects: ["muon.later.*.*"],
-  retention: "workqueue",
-  max_msgs_per_subject: 1,
-};
+/** Where the events of one namespace are. */
+export interface Layout {
+  /** What the subject of a topic begins with. */
+  readonly prefix: string;
+  /** Stores the dead letters of all queues, each with its own subject. */
+  readonly dead: OwnStream;
+  /** Stores dead letters that are to be delivered again, until their queue has handled them. */
+  readonly redelivery: OwnStream;
+  /** Stores the attempts of events that were delivered more than once, and the parts of letters that are too large. */
+  readonly notes: OwnStream;
+  /** Stores events until they are due. */
+  readonly later: OwnStream;
+}
+
+function layoutOf(namespace: string | undefined): Layout {
+  const prefix = prefixOf(namespace);
+  const own = (name: string, pattern: string, config: Partial<StreamConfig>): OwnStream => ({
+    name: nameOf(prefix) + name,
+    prefix: prefix + pattern.replace(/[*>].*/, ""),
+    config: { ...config, subjects: [prefix + pattern] },
+  });
+  return {
+    prefix,
+    dead: own("muon_dead_letters", "muon.dead.*.*", { max_age: MONTH }),
+    redelivery: own("muon_redelivery", "muon.redelivery.*.*", { max_age: MONTH, retention: "workqueue" }),
+    notes: own("muon_notes", "muon.notes.>", { max_age: MONTH, max_msgs_per_subject: 1 }),
+    later: own("muon_later", "muon.later.*.*", { retention: "workqueue", max_msgs_per_subject: 1 }),
+  };
+}
 
 /** How new streams store events. */
 export interface Storage {
@@ -74,6 +84,8 @@ export interface JetStream {
   readonly client: JetStreamClient;
   /** Creates streams and consumers. */
   readonly manager: JetStreamManager;
+  /** Names of the streams and subjects. */
+  readonly layout: Layout;
 }
 
 /**
@@ -81,13 +93,14 @@ export interface JetStream {
  *
  * @throws {StartError} If the package is not installed, or the server has no JetStream.
  */
-export async function openJetStream(nats: Nats): Promise<JetStream> {
+export async function openJetStream(nats: Nats, namespace?: string): Promise<JetStream> {
   const library = await loadPackage<typeof import("@nats-io/jetstream")>("@nats-io/jetstream", {
     neededBy: "NATS",
     load: () => import("@nats-io/jetstream").catch(rethrow),
   });
   try {
     return {
+      layout: layoutOf(namespace),
       client: library.jetstream(nats.connection),
       manager: await library.jetstreamManager(nats.connection),
     };
@@ -105,8 +118,8 @@ export async function openJetStream(nats: Nats): Promise<JetStream> {
  *
  * @throws {MuonError} `failed_precondition`, if it is a newer one.
  */
-export async function checkStreams({ manager }: JetStream, nats: Nats): Promise<void> {
-  const names = await manager.streams.names("muon.format").next().catch((error): string[] => {
+export async function checkStreams({ manager, layout }: JetStream, nats: Nats): Promise<void> {
+  const names = await manager.streams.names(`${layout.prefix}muon.format`).next().catch((error): string[] => {
     if (/permissions violation/i.test(messageOf(error))) return [];
     throw nats.error("list the streams", error);
   });
@@ -144,7 +157,7 @@ export function textOfName(name: string): string {
 
 /** A message for one of muon's own streams. */
 export interface OwnMessage {
-  /** Its subject. */
+  /** Its subject, after the prefix of the stream. */
   readonly subject: string;
   /** Its bytes. */
   readonly data: Uint8Array;
@@ -156,6 +169,8 @@ export interface OwnMessage {
 
 /** Finds the stream of each topic, and creates those that are missing. */
 export class Streams {
+  /** Names of the streams and subjects. */
+  readonly layout: Layout;
   readonly #manager: JetStreamManager;
   readonly #client: JetStreamClient;
   readonly #api: JetStreamApi;
@@ -163,7 +178,8 @@ export class Streams {
   readonly #compared = new Set<string>();
   readonly #names = new Map<string, Promise<string>>();
 
-  constructor({ manager, client }: JetStream, api: JetStreamApi, storage: Storage) {
+  constructor({ manager, client, layout }: JetStream, api: JetStreamApi, storage: Storage) {
+    this.layout = layout;
     this.#api = api;
     this.#client = client;
     this.#manager = manager;
@@ -176,28 +192,31 @@ export class Streams {
    */
   of(topic: string): Promise<string> {
     return this.#once(topic, async () => {
-      const [existing] = await this.#manager.streams.names(topic).next();
+      const subject = this.layout.prefix + topic;
+      const [existing] = await this.#manager.streams.names(subject).next();
       const { retention = DISK_RETENTION } = this.#storage;
       const max_age = retention > LONGEST ? 0 : Math.round(Math.max(SHORTEST, retention)) * NANOS;
-      if (existing === undefined) return await this.#add({ name: nameOf(topic), subjects: [topic], max_age });
+      if (existing === undefined) {
+        return await this.#add({ name: nameOf(subject), subjects: [subject], max_age });
+      }
       if (this.#storage.retention !== undefined) await this.#compare(existing, max_age);
       return existing;
     });
   }
 
   /** Returns the name of one of muon's own streams. */
-  own(stream: OwnStream): Promise<string> {
-    return this.#once(stream.name, () => this.#add(stream));
+  own({ name, config }: OwnStream): Promise<string> {
+    return this.#once(name, () => this.#add({ ...config, name }));
   }
 
   /** Stores a message in one of muon's own streams, which it creates if that is missing. Returns its position. */
   async send(stream: OwnStream, { subject, data, id, after }: OwnMessage): Promise<number> {
     for (let first = true;; first = false) {
       // An account may have few streams. Dead letters need theirs most.
-      await this.own(DEAD_LETTERS).catch(() => {});
+      await this.own(this.layout.dead).catch(() => {});
       await this.own(stream);
       try {
-        const { seq } = await this.#client.publish(subject, data, {
+        const { seq } = await this.#client.publish(stream.prefix + subject, data, {
           ...(id === undefined ? {} : { msgID: id }),
           ...(after === undefined ? {} : { expect: { lastSubjectSequence: after } }),
         });

@@ -12,6 +12,14 @@ import { NEW } from "../inbox.ts";
 /** The beginning of Go Micro's JSON for messages. */
 const ENVELOPE = new TextEncoder().encode('{"Header":');
 
+/** What the subjects of all namespaces begin with. */
+export const NAMESPACES = "muon.ns.";
+
+/** Returns what the subjects of a namespace begin with. Without one, the subject is the topic. */
+export function prefixOf(namespace: string | undefined): string {
+  return namespace === undefined ? "" : `${NAMESPACES}${namespace}.`;
+}
+
 /**
  * Checks that a topic can be a subject.
  *

@@ -17,7 +17,7 @@ import type { MemoryDeadLetters } from "../dead_letters.ts";
 import type { DeliveryPolicy } from "../delivery_policy.ts";
 import type { ListenDriver } from "../driver.ts";
 import { encodeMessage } from "../envelope.ts";
-import { checkSize, checkSubject, readMessage } from "./message.ts";
+import { checkSize, checkSubject, NAMESPACES, prefixOf, readMessage } from "./message.ts";
 
 /** How long a subscription that ends waits for a server that does not respond, in ms. */
 const STOP = 1_000;
@@ -26,6 +26,8 @@ const STOP = 1_000;
 export interface NatsBrokerOptions {
   /** The connection. The broker disposes it. */
   readonly nats: Nats;
+  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
   /** Clock, random numbers and the platform. */
   readonly system: Pick<System, "clock" | "random" | "platform">;
   /** Logs each dead letter, and events that cannot be read. @default {SILENT} */
@@ -56,7 +58,9 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
   return createBroker(natsDriver(options), options) as NatsBroker;
 }
 
-function natsDriver({ nats, system: { clock, platform }, log = SILENT }: NatsBrokerOptions): ListenDriver {
+function natsDriver(options: NatsBrokerOptions): ListenDriver {
+  const { nats, system: { clock, platform }, log = SILENT } = options;
+  const prefix = prefixOf(options.namespace);
   const { connection } = nats;
   let flushing: Promise<void> | undefined;
   /** Waits until the server has what was published. All publications of a turn of the event loop share one request. */
@@ -75,7 +79,7 @@ function natsDriver({ nats, system: { clock, platform }, log = SILENT }: NatsBro
       const payload = encodeMessage(topic, message);
       checkSize(topic, payload.length, connection);
       try {
-        connection.publish(topic, payload);
+        connection.publish(prefix + topic, payload);
         await flush();
       } catch (error) {
         throw nats.error("take the event", error);
@@ -87,13 +91,18 @@ function natsDriver({ nats, system: { clock, platform }, log = SILENT }: NatsBro
       let refusal: unknown;
       const callback = (error: Error | null, received: Msg): void => {
         if (error !== null) return void (refusal = error);
+        // A pattern may match the subjects of namespaces, too.
+        if (prefix === "" && received.subject.startsWith(NAMESPACES)) return;
         try {
-          deliver(received.subject, readMessage(received).message);
+          deliver(received.subject.slice(prefix.length), readMessage(received).message);
         } catch (error) {
           log.error("event dropped: it cannot be read", { topic: received.subject, error });
         }
       };
-      const subscribed = connection.subscribe(topic, { callback, ...(queue === undefined ? {} : { queue }) });
+      const subscribed = connection.subscribe(prefix + topic, {
+        callback,
+        ...(queue === undefined ? {} : { queue }),
+      });
       await connection.flush().catch((error) => refusal ??= error);
       const problem = (): Error | undefined => {
         const cause = nats.connected ? refusal : "the connection is lost";

@@ -4,19 +4,16 @@
  * @module
  */
 
-import type { RedisLink } from "../../engine/redis.ts";
 import { text } from "../../util/bytes.ts";
 import type { QueueState } from "../broker.ts";
-import { callerOf, groupKeys, keyOf, timeOf, TOPICS } from "./keys.ts";
+import { type Keyspace, timeOf } from "./keys.ts";
 
 /** Returns the queues with a name. */
-export async function queuesOf(link: RedisLink): Promise<QueueState[]> {
-  const call = callerOf(link);
-
+export async function queuesOf(space: Keyspace): Promise<QueueState[]> {
   /** Counts the events after a position. Redis knows their number only from version 7 on, and not always. */
   async function countAfter(topic: string, after: Uint8Array): Promise<number> {
     for (let total = 0;;) {
-      const [count, last] = await call("muonCount", [keyOf("events", topic), text(after)]) as [
+      const [count, last] = await space.call("muonCount", [space.key("events", topic), text(after)]) as [
         number,
         Uint8Array,
       ];
@@ -27,7 +24,7 @@ export async function queuesOf(link: RedisLink): Promise<QueueState[]> {
   }
 
   async function stateOf(topic: string, queue: string): Promise<QueueState[]> {
-    const reply = await call("muonState", [...groupKeys(topic, queue), queue]);
+    const reply = await space.call("muonState", [...space.groupKeys(topic, queue), queue]);
     if (reply === null) return [];
     const [members, pending, lag, delivered, first] = reply as [
       number,
@@ -40,9 +37,9 @@ export async function queuesOf(link: RedisLink): Promise<QueueState[]> {
     return [{ topic, queue, members, waiting, oldest: first.length === 0 ? undefined : timeOf(text(first)) }];
   }
 
-  const topics = (await link.run((client) => client.smembers(TOPICS))).toSorted();
+  const topics = (await space.link.run((client) => client.smembers(space.key("topics")))).toSorted();
   const states = await Promise.all(topics.map(async (topic) => {
-    const queues = (await link.run((client) => client.hkeys(keyOf("queues", topic)))).toSorted();
+    const queues = (await space.link.run((client) => client.hkeys(space.key("queues", topic)))).toSorted();
     return await Promise.all(queues.map((queue) => stateOf(topic, queue)));
   }));
   return states.flat(2);

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { argumentOf, type RedisLink, type RedisScript } from "../../engine/redis.ts";
+import { argumentOf, type RedisScript } from "../../engine/redis.ts";
 import { text } from "../../util/bytes.ts";
 import type { ScheduleStore } from "../scheduler.ts";
-import { BRIEF, callerOf, keyOf, TOPICS } from "./keys.ts";
+import { BRIEF, type Keyspace } from "./keys.ts";
 import { EVEN_IF_FULL } from "./queue_scripts.ts";
 
 /** How often to look for events that other processes have added, in ms. */
@@ -15,9 +15,6 @@ const LOOK = 1_000;
 
 /** How long a topic that has refused an event is left out, in ms. */
 const REFUSED = 5_000;
-
-/** The topics that have events for later. */
-const LATER = "muon:later";
 
 /** KEYS of all scripts but `muonLaterNext`: later, later-times, later-events, events, topics. ARGV begins with the topic. */
 const SHARED = `
@@ -104,39 +101,41 @@ return { first[1], first[2] - (t[1] * 1000 + math.floor(t[2] / 1000)) }`,
 };
 
 /** Keeps events in a hash for each topic, and adds them to its stream when they are due by the server's clock. */
-export function redisSchedule(link: RedisLink): ScheduleStore {
-  const call = callerOf(link);
+export function redisSchedule(space: Keyspace): ScheduleStore {
   const about = (topic: string): string[] => [
-    LATER,
-    ...["later-times", "later-events", "events"].map((kind) => keyOf(kind, topic)),
-    TOPICS,
+    space.key("later"),
+    ...["later-times", "later-events", "events"].map((kind) => space.key(kind, topic)),
+    space.key("topics"),
     topic,
   ];
   return {
     async add(topic, { id, header, body, key }, { at, signal }) {
       const event = [JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`];
-      await call("muonLaterAdd", [...about(topic), id, at, ...event], { signal });
+      await space.call("muonLaterAdd", [...about(topic), id, at, ...event], { signal });
     },
 
-    cancel: async (topic, id) => await call("muonLaterCancel", [...about(topic), id]) === 1,
+    cancel: async (topic, id) => await space.call("muonLaterCancel", [...about(topic), id]) === 1,
 
     async release(signal, refused) {
       const how = { ...BRIEF, signal };
-      const [topic, ms = Infinity] = await call("muonLaterNext", [LATER], how) as [Uint8Array?, number?];
+      const [topic, ms = Infinity] = await space.call("muonLaterNext", [space.key("later")], how) as [
+        Uint8Array?,
+        number?,
+      ];
       if (ms > 0) return Math.min(LOOK, ms);
-      const refusal = await call("muonLaterRelease", about(text(topic!)), how);
+      const refusal = await space.call("muonLaterRelease", about(text(topic!)), how);
       if (refusal !== null) refused(text(topic!), new Error(text(refusal as Uint8Array)));
       return 0;
     },
 
     list: () =>
-      link.run(async (client) => {
-        const found = await client.zrange(LATER, 0, "-1");
+      space.link.run(async (client) => {
+        const found = await client.zrange(space.key("later"), 0, "-1");
         return await Promise.all(
           found.toSorted().map(async (topic) => ({
             topic,
-            count: await client.zcard(keyOf("later-times", topic)),
-            next: Number((await client.zrange(keyOf("later-times", topic), 0, "0", "WITHSCORES"))[1]) ||
+            count: await client.zcard(space.key("later-times", topic)),
+            next: Number((await client.zrange(space.key("later-times", topic), 0, "0", "WITHSCORES"))[1]) ||
               undefined,
           })),
         );

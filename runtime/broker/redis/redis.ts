@@ -6,6 +6,7 @@
 
 import type { Redis as Client } from "ioredis";
 import { RedisLink } from "../../engine/redis.ts";
+import { RedisAddress } from "../../engine/redis_address.ts";
 import { MuonError } from "../../model/errors.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { uuid } from "../../system/entropy.ts";
@@ -21,6 +22,7 @@ import { checkLease, LEASE_FLAG } from "../member.ts";
 import { checkRetention, deletedError, RETENTION_FLAG } from "../retention.ts";
 import { queuesOf } from "./backlog.ts";
 import { Batches } from "./batches.ts";
+import { Keyspace } from "./keys.ts";
 import { redisSchedule } from "./later.ts";
 import { joinRedis, LOOK } from "./member.ts";
 import { SCRIPTS } from "./scripts.ts";
@@ -39,6 +41,8 @@ export interface RedisBrokerOptions {
    * @default {"127.0.0.1:6379"}
    */
   readonly address?: string | undefined;
+  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
   /** Certificates for `rediss://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
   /** Clock, random numbers, ids, and the end of the turn. */
@@ -85,11 +89,21 @@ export interface RedisBroker extends Broker {
  * ```
  */
 export async function createRedisBroker(options: RedisBrokerOptions): Promise<RedisBroker> {
-  const { address, tls, system, log = SILENT, retry, maxMessage } = options;
+  const { address, namespace, tls, system, log = SILENT, retry, maxMessage } = options;
+  // A script needs all its keys on one node. Each namespace has a slot of its own, so they spread over the shards.
+  const prefix = namespace !== undefined ? `{muon@${namespace}}` : isCluster(address) ? "{muon}" : "muon";
   const warned = new Set<string>();
-  const check = (client: Client) => checkServer(client, { log, warned });
-  const link = await RedisLink.load({ address, tls, scripts: SCRIPTS, check, clock: system.clock, log });
-  return createBroker(redisDriver(link, options), {
+  const check = (client: Client) => checkServer(client, { prefix, log, warned });
+  const link = await RedisLink.load({
+    address,
+    tls,
+    slot: prefix,
+    scripts: SCRIPTS,
+    check,
+    clock: system.clock,
+    log,
+  });
+  return createBroker(redisDriver(new Keyspace(link, prefix), options), {
     system,
     log,
     retry,
@@ -97,12 +111,18 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
   }) as RedisBroker;
 }
 
-function redisDriver(link: RedisLink, options: RedisBrokerOptions): QueueDriver {
+function isCluster(address: string | undefined): boolean {
+  if (address === undefined) return false;
+  const { nodes, masterName } = new RedisAddress(address, undefined);
+  return nodes.length > 1 && masterName === undefined;
+}
+
+function redisDriver(space: Keyspace, options: RedisBrokerOptions): QueueDriver {
   const { address = "127.0.0.1:6379", system, log = SILENT, retention } = options;
   if (retention !== undefined) checkRetention(retention);
-  const store = new RedisStore(link, checkLease(options.lease));
-  const sweeper = new Sweeper(link, { retention, system, log });
-  const schedule = redisSchedule(link);
+  const store = new RedisStore(space, checkLease(options.lease));
+  const sweeper = new Sweeper(space, { retention, system, log });
+  const schedule = redisSchedule(space);
   /** The events of a topic that are published in the same turn are sent together. */
   const topics = new Map<string, Batches<Message, number>>();
 
@@ -206,12 +226,12 @@ function redisDriver(link: RedisLink, options: RedisBrokerOptions): QueueDriver 
       }
     },
 
-    queues: () => queuesOf(link),
+    queues: () => queuesOf(space),
     deleteQueue: (topic, queue) => sweeper.drop(topic, queue),
 
     async [Symbol.asyncDispose]() {
       sweeper.stop();
-      await link[Symbol.asyncDispose]();
+      await space.link[Symbol.asyncDispose]();
     },
   };
 }

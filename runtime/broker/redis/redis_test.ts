@@ -272,7 +272,7 @@ describe("redis broker", { skip }, () => {
     });
   });
 
-  test("settings of the server with which events can be lost are logged, and a cluster is refused", async () => {
+  test("settings of the server with which events can be lost are logged, and one node of a cluster is refused", async () => {
     await using own = await startServer("redis", {
       args: ["--appendonly", "no", "--maxmemory-policy", "allkeys-lru"],
     });
@@ -285,7 +285,7 @@ describe("redis broker", { skip }, () => {
     await using refused = await open(cluster.url);
     await assert.rejects(refused.publish("t", messageOf("1")), {
       status: "failed_precondition",
-      detail: /Redis Cluster cannot keep events for muon: use a single server/,
+      detail: /node of a cluster: name several of its nodes in the address, or set --namespace/,
     });
   });
 

@@ -4,6 +4,8 @@
  * Each topic is a stream, and each queue is a consumer group of it. A subscription without a queue has a group of its
  * own. Redis knows which member holds which event, until the member acknowledges it.
  *
+ * In a namespace, or on a cluster, a hash tag stands in place of `muon`.
+ *
  * | key | type | holds |
  * | --- | --- | --- |
  * | `muon:events:TOPIC` | stream | the events; also the channel that announces changes |

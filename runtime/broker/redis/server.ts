@@ -24,21 +24,21 @@ const WARNINGS: readonly { readonly if: RegExp; readonly message: string }[] = [
 /**
  * Checks a server after it was connected. Logs settings with which events can be lost, each once.
  *
- * @throws {MuonError} `failed_precondition`, if the server is too old, part of a cluster, or has events of a newer format.
+ * @throws {MuonError} `failed_precondition`, if the server is too old, is part of a cluster while the keys have no hash tag, or has events of a newer format.
  */
 export async function checkServer(
   client: Redis,
-  { log, warned }: { readonly log: Logger; readonly warned: Set<string> },
+  { prefix, log, warned }: { readonly prefix: string; readonly log: Logger; readonly warned: Set<string> },
 ): Promise<void> {
   const info = await ifAllowed(client.info()) ?? "";
   const [, version = "", major, minor] = /^redis_version:((\d+)\.(\d+)\S*)/m.exec(info) ?? [];
   const problem = Number(major) < 6 || (Number(major) === 6 && Number(minor) < 2)
     ? `Redis ${version} is too old for events: it must be 6.2 or later`
-    : /^cluster_enabled:1/m.test(info)
-    ? "Redis Cluster cannot keep events for muon: use a single server, with replicas if you like"
+    : /^cluster_enabled:1/m.test(info) && !prefix.startsWith("{")
+    ? "This Redis is a node of a cluster: name several of its nodes in the address, or set --namespace"
     : undefined;
   if (problem !== undefined) throw new MuonError("failed_precondition", problem, { id: "muon.broker" });
-  checkFormat("the events in Redis", await ifAllowed(client.get("muon:format")));
+  checkFormat("the events in Redis", await ifAllowed(client.get(`${prefix}:format`)));
   for (const warning of WARNINGS) {
     if (!warning.if.test(info) || warned.has(warning.message)) continue;
     warned.add(warning.message);

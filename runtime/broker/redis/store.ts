@@ -4,23 +4,12 @@
  * @module
  */
 
-import { argumentOf, type RedisLink } from "../../engine/redis.ts";
+import { argumentOf } from "../../engine/redis.ts";
 import { plainBytes, text } from "../../util/bytes.ts";
 import type { DeadLetter, Message, StoredMessage } from "../broker.ts";
 import { storedHeader } from "../stored_header.ts";
 import type { LetterStore, StoredLetter } from "../stored_letters.ts";
-import {
-  BRIEF,
-  type Call,
-  callerOf,
-  DEAD,
-  DELETED,
-  groupKeys,
-  keyOf,
-  type Reply,
-  timeOf,
-  TOPICS,
-} from "./keys.ts";
+import { BRIEF, type Keyspace, type Reply, timeOf } from "./keys.ts";
 
 /** How long a member without events is counted, in ms. It asks for events more often than that. */
 export const MEMBER_TTL = 15_000;
@@ -77,39 +66,37 @@ export class RedisStore implements LetterStore {
   size = 0;
   /** How long a member's events stay reserved, in ms. */
   readonly lease: number;
-  readonly #link: RedisLink;
-  readonly #call: Call;
+  readonly #space: Keyspace;
 
-  constructor(link: RedisLink, lease: number) {
-    this.#link = link;
-    this.#call = callerOf(link);
+  constructor(space: Keyspace, lease: number) {
+    this.#space = space;
     this.lease = lease;
   }
 
   /** Calls back when a topic has changed. */
   listen(topic: string, changed: () => void): Promise<Disposable> {
-    return this.#link.listen(keyOf("events", topic), changed);
+    return this.#space.link.listen(this.#space.key("events", topic), changed);
   }
 
   /** Stores events of a topic. Returns the number of queues and subscriptions that get them. */
   async publish(topic: string, messages: readonly Message[], signal?: AbortSignal): Promise<number> {
     const args: unknown[] = [
-      keyOf("events", topic),
-      keyOf("queues", topic),
-      keyOf("alone", topic),
-      TOPICS,
+      this.#space.key("events", topic),
+      this.#space.key("queues", topic),
+      this.#space.key("alone", topic),
+      this.#space.key("topics"),
       topic,
     ];
     for (const { id, header, body, key } of messages) {
       args.push(id, JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`);
     }
-    return await this.#call("muonPublish", args, { signal }) as number;
+    return await this.#space.call("muonPublish", args, { signal }) as number;
   }
 
   /** Whether a topic has a queue of this name. */
   async hasQueue(topic: string, queue: string | undefined): Promise<boolean> {
     return queue !== undefined &&
-      await this.#link.run((client) => client.hexists(keyOf("queues", topic), queue)) === 1;
+      await this.#space.link.run((client) => client.hexists(this.#space.key("queues", topic), queue)) === 1;
   }
 
   /**
@@ -117,10 +104,10 @@ export class RedisStore implements LetterStore {
    * events are new.
    */
   async join(member: Place, start: string): Promise<string> {
-    const time = await this.#call("muonJoin", [
-      ...queueKeys(member),
-      listKey(member),
-      TOPICS,
+    const time = await this.#space.call("muonJoin", [
+      ...this.#keysOf(member),
+      this.#listOf(member),
+      this.#space.key("topics"),
       member.topic,
       groupOf(member),
       member.id,
@@ -140,10 +127,10 @@ export class RedisStore implements LetterStore {
       readonly signal?: AbortSignal;
     },
   ): Promise<Taken> {
-    const reply = await this.#call("muonTake", [
-      ...queueKeys(member),
-      listKey(member),
-      DEAD,
+    const reply = await this.#space.call("muonTake", [
+      ...this.#keysOf(member),
+      this.#listOf(member),
+      this.#space.key("dead"),
       groupOf(member),
       member.id,
       count,
@@ -167,19 +154,19 @@ export class RedisStore implements LetterStore {
 
   /** Number of connections so far. Call {@link recover} when it has changed. */
   get connections(): number {
-    return this.#link.connections;
+    return this.#space.link.connections;
   }
 
   /** Makes events due that the member has reserved without knowing, because the connection was lost. */
   async recover(member: Place, known: Iterable<string>): Promise<void> {
-    await this.#call("muonRecover", [...queueKeys(member), groupOf(member), member.id, ...known]);
+    await this.#space.call("muonRecover", [...this.#keysOf(member), groupOf(member), member.id, ...known]);
   }
 
   /** Counts the delivery of an event that was interrupted. */
   async count(member: Place, { position, attempt }: Claim): Promise<void> {
-    await this.#call(
+    await this.#space.call(
       "muonBegin",
-      [...queueKeys(member), groupOf(member), member.id, position, attempt],
+      [...this.#keysOf(member), groupOf(member), member.id, position, attempt],
       BRIEF,
     );
   }
@@ -187,22 +174,22 @@ export class RedisStore implements LetterStore {
   /** Lets others take over a member's events only after so many ms from now. */
   async renew(member: Place, ms: number): Promise<void> {
     const args = [groupOf(member), member.id, ms, MEMBER_TTL, named(member)];
-    await this.#call("muonRenew", [...queueKeys(member), listKey(member), ...args], BRIEF);
+    await this.#space.call("muonRenew", [...this.#keysOf(member), this.#listOf(member), ...args], BRIEF);
   }
 
   /** Acknowledges events without keys. */
   async acknowledge(member: Place, positions: readonly string[]): Promise<void> {
     const { topic } = member;
-    await this.#link.run(
-      (client) => client.xack(keyOf("events", topic), groupOf(member), ...positions),
+    await this.#space.link.run(
+      (client) => client.xack(this.#space.key("events", topic), groupOf(member), ...positions),
       BRIEF,
     );
   }
 
   /** Acknowledges an event with a key. Returns whether another event can be delivered now. */
   async done(member: Place, { position, message }: Claim): Promise<boolean> {
-    const args = [...queueKeys(member), groupOf(member), position, message.key];
-    return await this.#call("muonDone", args, BRIEF) === 1;
+    const args = [...this.#keysOf(member), groupOf(member), position, message.key];
+    return await this.#space.call("muonDone", args, BRIEF) === 1;
   }
 
   /** Delivers an event again after `delay` ms. `uncounted`: the last delivery does not count as an attempt. */
@@ -212,32 +199,46 @@ export class RedisStore implements LetterStore {
     { delay, uncounted }: { readonly delay: number; readonly uncounted: boolean },
   ): Promise<void> {
     const args = [groupOf(member), member.id, position, Math.round(delay), uncounted ? 0 : 1];
-    await this.#call("muonRetry", [...queueKeys(member), ...args], BRIEF);
+    await this.#space.call("muonRetry", [...this.#keysOf(member), ...args], BRIEF);
   }
 
   /** Turns an event into a dead letter. */
   async bury(member: Place, { position, attempt }: Claim, reason: string): Promise<void> {
     const { topic, queue = "", id } = member;
     const args = [groupOf(member), id, position, topic, queue, attempt, reason];
-    this.size = await this.#call("muonBury", [...queueKeys(member), DEAD, ...args], BRIEF) as number;
+    this.size = await this.#space.call("muonBury", [
+      ...this.#keysOf(member),
+      this.#space.key("dead"),
+      ...args,
+    ], BRIEF) as number;
   }
 
   /** Stops counting a subscription without a queue. Returns the position of the last event that it still gets. */
   async retire(member: Place): Promise<string> {
-    const args = [keyOf("events", member.topic), listKey(member), groupOf(member)];
-    return text(await this.#call("muonRetire", args, BRIEF) as Uint8Array);
+    const args = [this.#space.key("events", member.topic), this.#listOf(member), groupOf(member)];
+    return text(await this.#space.call("muonRetire", args, BRIEF) as Uint8Array);
   }
 
   /** Removes a member. Returns how many events a subscription without a queue had not handled. */
   async leave(member: Place, last = ""): Promise<number> {
-    const args = [...queueKeys(member), listKey(member), groupOf(member), member.id, named(member), last];
-    return await this.#call("muonLeave", args, BRIEF) as number;
+    const args = [
+      ...this.#keysOf(member),
+      this.#listOf(member),
+      groupOf(member),
+      member.id,
+      named(member),
+      last,
+    ];
+    return await this.#space.call("muonLeave", args, BRIEF) as number;
   }
 
   /** Returns the next events of a topic after a position. */
   async read(topic: string, after: string, count = 256): Promise<Read> {
-    const args = [keyOf("events", topic), DELETED, topic, after, count];
-    const [deleted, found] = await this.#call("muonRead", args) as [Uint8Array, [Uint8Array, Uint8Array[]][]];
+    const args = [this.#space.key("events", topic), this.#space.key("deleted"), topic, after, count];
+    const [deleted, found] = await this.#space.call("muonRead", args) as [
+      Uint8Array,
+      [Uint8Array, Uint8Array[]][],
+    ];
     const events: StoredMessage[] = [];
     let next = after;
     for (const [id, fields] of found) {
@@ -250,16 +251,19 @@ export class RedisStore implements LetterStore {
 
   /** Returns the position of the newest event of a topic. */
   async head(topic: string): Promise<string> {
-    const [last] = await this.#link.run((client) =>
-      client.xrevrange(keyOf("events", topic), "+", "-", "COUNT", 1)
+    const [last] = await this.#space.link.run((client) =>
+      client.xrevrange(this.#space.key("events", topic), "+", "-", "COUNT", 1)
     );
     return last?.[0] ?? "0-0";
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {
     for (let id = "0-0";;) {
-      const [found, size] = await this.#link.run((client) =>
-        Promise.all([client.xrangeBuffer(DEAD, `(${id}`, "+", "COUNT", 64), client.xlen(DEAD)])
+      const [found, size] = await this.#space.link.run((client) =>
+        Promise.all([
+          client.xrangeBuffer(this.#space.key("dead"), `(${id}`, "+", "COUNT", 64),
+          client.xlen(this.#space.key("dead")),
+        ])
       );
       this.size = size;
       if (found.length === 0) return;
@@ -274,33 +278,39 @@ export class RedisStore implements LetterStore {
   }
 
   async remove(id: string): Promise<boolean> {
-    const [removed, left] = await this.#link.run((client) =>
-      Promise.all([client.xdel(DEAD, id), client.xlen(DEAD)])
+    const [removed, left] = await this.#space.link.run((client) =>
+      Promise.all([client.xdel(this.#space.key("dead"), id), client.xlen(this.#space.key("dead"))])
     );
     this.size = left;
     return removed > 0;
   }
 
   async redrive(id: string, { topic }: DeadLetter): Promise<"missing" | "closed" | "delivered"> {
-    const keys = [keyOf("events", topic), keyOf("queues", topic), keyOf("alone", topic), DEAD];
-    const left = await this.#call("muonRedrive", [...keys, id]) as number;
+    const keys = [
+      this.#space.key("events", topic),
+      this.#space.key("queues", topic),
+      this.#space.key("alone", topic),
+      this.#space.key("dead"),
+    ];
+    const left = await this.#space.call("muonRedrive", [...keys, id]) as number;
     if (left < 0) return left === -1 ? "missing" : "closed";
     this.size = left;
     return "delivered";
   }
-}
 
-function queueKeys(member: Place): string[] {
-  return groupKeys(member.topic, groupOf(member));
+  #keysOf(member: Place): string[] {
+    return this.#space.groupKeys(member.topic, groupOf(member));
+  }
+
+  /** The key that lists the member's queue. */
+  #listOf({ topic, queue }: Place): string {
+    return this.#space.key(queue === undefined ? "alone" : "queues", topic);
+  }
 }
 
 /** The consumer group. No queue has a name that begins with `~` and a UUID. */
 function groupOf({ queue, id }: Place): string {
   return queue ?? `~${id}`;
-}
-
-function listKey({ topic, queue }: Place): string {
-  return keyOf(queue === undefined ? "alone" : "queues", topic);
 }
 
 function named({ queue }: Place): number {

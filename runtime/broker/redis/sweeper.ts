@@ -4,13 +4,12 @@
  * @module
  */
 
-import type { RedisLink } from "../../engine/redis.ts";
 import type { Timer } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { text } from "../../util/bytes.ts";
 import { DEFAULT_RETENTION, nextRetention, type Role } from "../retention.ts";
-import { type Call, callerOf, DELETED, groupKeys, keyOf } from "./keys.ts";
+import type { Keyspace } from "./keys.ts";
 
 /** The default retention, in ms. Redis holds events in memory. */
 const HOUR = 3_600_000;
@@ -20,8 +19,6 @@ const QUEUE_TTL = 30 * 86_400_000;
 const ALONE_TTL = 600_000;
 /** Shortest time between two runs, in ms. */
 const SHORTEST = 1_000;
-
-const RETENTION = "muon:retention";
 
 /** Options of {@link Sweeper}. */
 export interface SweeperOptions {
@@ -35,17 +32,15 @@ export interface SweeperOptions {
 
 /** Stores the retention of the topics that this process uses, and deletes what has expired in all topics. */
 export class Sweeper {
-  readonly #link: RedisLink;
-  readonly #call: Call;
+  readonly #space: Keyspace;
   readonly #options: SweeperOptions;
   readonly #retained = { publisher: new Set<string>(), subscriber: new Set<string>() };
   #timer: Timer | undefined;
   #relieved = -Infinity;
   #stopped = false;
 
-  constructor(link: RedisLink, options: SweeperOptions) {
-    this.#link = link;
-    this.#call = callerOf(link);
+  constructor(space: Keyspace, options: SweeperOptions) {
+    this.#space = space;
     this.#options = options;
   }
 
@@ -60,7 +55,8 @@ export class Sweeper {
 
   /** Returns how long the events of a topic are kept, in ms. */
   async retentionOf(topic: string): Promise<number> {
-    return Number(await this.#link.run((client) => client.hget(RETENTION, topic))) || HOUR;
+    return Number(await this.#space.link.run((client) => client.hget(this.#space.key("retention"), topic))) ||
+      HOUR;
   }
 
   /** Frees memory in a full server: deletes events that all queues have handled, unless somebody has set a retention. */
@@ -73,10 +69,10 @@ export class Sweeper {
 
   /** Deletes a queue with the events that it has not handled. */
   async drop(topic: string, group: string): Promise<void> {
-    await this.#call("muonDrop", [
-      ...groupKeys(topic, group),
-      keyOf("queues", topic),
-      keyOf("alone", topic),
+    await this.#space.call("muonDrop", [
+      ...this.#space.groupKeys(topic, group),
+      this.#space.key("queues", topic),
+      this.#space.key("alone", topic),
       group,
     ]);
   }
@@ -89,10 +85,10 @@ export class Sweeper {
 
   async #store(topic: string, role: Role): Promise<void> {
     const { retention: own, log } = this.#options;
-    const found = await this.#link.run((client) => client.hget(RETENTION, topic));
+    const found = await this.#space.link.run((client) => client.hget(this.#space.key("retention"), topic));
     const stored = found === null ? undefined : Number(found);
     const next = nextRetention(stored, { topic, role, own, usual: HOUR, log });
-    if (next !== stored) await this.#call("muonRetain", [RETENTION, topic, next]);
+    if (next !== stored) await this.#space.call("muonRetain", [this.#space.key("retention"), topic, next]);
   }
 
   /** Ten times in the time that events are kept, but at least each 10 minutes. */
@@ -108,18 +104,23 @@ export class Sweeper {
   async #sweep({ every, full }: { readonly every: number; readonly full: boolean }): Promise<void> {
     const { log } = this.#options;
     try {
-      const stored = new Map(Object.entries(await this.#link.run((client) => client.hgetall(RETENTION))));
+      const stored = new Map(
+        Object.entries(await this.#space.link.run((client) => client.hgetall(this.#space.key("retention")))),
+      );
       // The server may have lost its data.
       for (const role of ["publisher", "subscriber"] as const) {
         for (const topic of this.#retained[role]) if (!stored.has(topic)) await this.#store(topic, role);
       }
       // Of the processes with this interval, one is enough.
-      if (await this.#call("muonTurn", [keyOf("sweep", `${every}`), Math.ceil(every / 2)]) === null) return;
+      if (
+        await this.#space.call("muonTurn", [this.#space.key("sweep", `${every}`), Math.ceil(every / 2)]) ===
+          null
+      ) return;
       for (const [topic, value] of stored) {
         await this.#sweepTopic(topic, { retention: Number(value), full });
       }
     } catch (error) {
-      if (!this.#stopped) log.warn("old events not deleted", { server: this.#link.server, error });
+      if (!this.#stopped) log.warn("old events not deleted", { server: this.#space.link.server, error });
     }
   }
 
@@ -129,9 +130,14 @@ export class Sweeper {
   ): Promise<void> {
     const { log } = this.#options;
     const early = full && retention === DEFAULT_RETENTION;
-    const keys = [keyOf("events", topic), keyOf("queues", topic), keyOf("alone", topic), DELETED];
+    const keys = [
+      this.#space.key("events", topic),
+      this.#space.key("queues", topic),
+      this.#space.key("alone", topic),
+      this.#space.key("deleted"),
+    ];
     const args = [topic, Math.round(retention || HOUR), QUEUE_TTL, ALONE_TTL, early ? 1 : 0];
-    const reply = await this.#call("muonSweep", [...keys, ...args]);
+    const reply = await this.#space.call("muonSweep", [...keys, ...args]);
     const [queues, alone, events] = reply as [Uint8Array[], Uint8Array[], number];
     for (const group of [...queues, ...alone]) await this.drop(topic, text(group));
     for (const queue of queues.map(text)) {
