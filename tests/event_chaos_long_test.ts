@@ -8,3 +8,7 @@ testChaos({ events: 20_000, rounds: 1, pause: 200 }, [{
   cluster: "nats-cluster",
   ordered: false,
 }]);
+testChaos({ events: 20_000, rounds: 1, pause: 200 }, [
+  { broker: "redis", cluster: "redis-sentinel", query: "&wait=1", ordered: true },
+  { broker: "redis", cluster: "redis-cluster", query: "?wait=1", ordered: true },
+]);

@@ -84,6 +84,7 @@ interface Joining {
 class DriverBroker implements Broker {
   readonly name: string;
   readonly can: BrokerAbilities;
+  readonly namespace: string | undefined;
   // Users of a broker look whether these exist.
   declare readonly deadLetters?: DeadLetters;
   declare readonly read?: NonNullable<Broker["read"]>;
@@ -105,6 +106,7 @@ class DriverBroker implements Broker {
     const { schedule } = driver;
     this.name = driver.name;
     this.can = driver.can;
+    this.namespace = driver.namespace;
     this.#driver = driver;
     this.#context = context;
     this.#log = log;

@@ -35,6 +35,8 @@ export interface DriverBase extends AsyncDisposable {
   readonly can: BrokerAbilities;
   /** Where its server or file is, the same in all processes that use it. */
   readonly address?: string | undefined;
+  /** The namespace that it keeps its topics in. @default {none} */
+  readonly namespace?: string | undefined;
   /** Throws a `TypeError` if the server cannot have a topic of this name. */
   checkTopic?(topic: string): void;
   /**

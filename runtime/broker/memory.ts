@@ -59,7 +59,7 @@ export class MemoryBus {
   /** The queues of all topics. One exists while it has members. */
   get queues(): readonly QueueState[] {
     return [...this.#topics].flatMap(([topic, groups]) =>
-      [...groups.values()].flatMap(({ queue, members }) => {
+      [...groups.values()].flatMap(({ queue, members }): QueueState | QueueState[] => {
         if (queue === undefined) return [];
         const backlogs = members.map(({ inbox }) => inbox.backlog);
         const waiting = backlogs.reduce((sum, { waiting }) => sum + waiting, 0);

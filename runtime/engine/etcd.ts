@@ -226,7 +226,9 @@ export class EtcdClient {
       const lines = await this.#loggedIn(requestOf("watch", body, own), async (request) => {
         const lines = this.#cluster.lines<Streamed<Watched>>({ ...request, signal: own });
         try {
-          const { canceled, cancel_reason: reason = "" } = this.#resultOf((await lines.next()).value ?? {});
+          const { canceled, cancel_reason: reason = "" } = this.#resultOf(
+            (await lines.next()).value as Streamed<Watched> | undefined ?? {},
+          );
           if (canceled) throw this.#cluster.error(...failureIn(reason) ?? ["unreachable", reason]);
           return lines;
         } catch (error) {

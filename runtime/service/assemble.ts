@@ -80,9 +80,13 @@ export async function assemble(
         brokerName ??= made.name === "http"
           // Its subscribers are those in the registry. Each node of a gossip names other peers.
           ? `http+${
-            placeName(registry.name, registry.name === "gossip" ? undefined : addressOf(options.registry))
+            placeName(
+              registry.name,
+              registry.name === "gossip" ? undefined : addressOf(options.registry),
+              options.namespace,
+            )
           }`
-          : placeName(made.name, made.address ?? addressOf(broker)),
+          : placeName(made.name, made.address ?? addressOf(broker), options.namespace),
       codecs: createCodecs(codecs, limits),
       within: {
         neighbours: sharedBy(system.clock, "neighbours", () => new Neighbours()),

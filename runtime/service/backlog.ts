@@ -88,7 +88,7 @@ export class Backlog {
   async own(): Promise<NodeBacklog> {
     const queues = this.#subscriptions.backlogs;
     if (!this.#hasOutboxes) return { queues, outboxes: [] };
-    const late = { name: "outbox", lanes: [], refused: 0, problem: "it is not counted yet" };
+    const late: OutboxState = { name: "outbox", lanes: [], refused: 0, problem: "it is not counted yet" };
     return { queues, outboxes: await this.#outboxes.get() ?? [late] };
   }
 

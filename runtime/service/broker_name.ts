@@ -14,7 +14,7 @@ const PORTS: Readonly<Record<string, number>> = { redis: 6379, nats: 4222, jetst
 
 /**
  * Returns the name and address of a broker without credentials, options, spaces and quotes. Usual ways to write the same
- * servers have the same result.
+ * servers have the same result. A namespace follows after `#`.
  *
  * @example
  * ```ts
@@ -22,13 +22,16 @@ const PORTS: Readonly<Record<string, number>> = { redis: 6379, nats: 4222, jetst
  * placeName("sqlite", "/var/lib/events.db"); // "sqlite:/var/lib/events.db"
  * ```
  */
-export function placeName(name: string, address: string | undefined): string {
+export function placeName(name: string, address: string | undefined, namespace?: string): string {
   const isFile = name === "sqlite" || name === "file";
   const servers = isFile || !(address ?? PORTS[name])
     ? undefined
     : serversIn(address ?? "127.0.0.1", PORTS[name]);
   const whole = servers !== undefined ? `${name}://${servers}` : address ? `${name}:${address}` : name;
-  const plain = whole.toWellFormed().replaceAll(/[^!#-[\]-~]/gu, encodeURIComponent);
+  const plain = (namespace === undefined ? whole : `${whole}#${namespace}`).toWellFormed().replaceAll(
+    /[^!#-[\]-~]/gu,
+    encodeURIComponent,
+  );
   if (plain.length <= LONGEST) return plain;
   return `${plain.slice(0, LONGEST - 9)}~${rankOf(0, plain).toString(16)}`;
 }

@@ -26,7 +26,7 @@ export async function warnOfMesh(
 ): Promise<void> {
   for (const { name } of own.filter(losesEvents)) log.warn(UNSTORED_QUEUES, { service: name });
   // The parts that need the registry log its failure.
-  const all = await servicesOf(registry, signal).catch(() => []);
+  const all = await servicesOf(registry, signal).catch((): ServiceRecord[] => []);
   for (const service of withSeparateStores([...own, ...all])) {
     if (own.some(({ name }) => name === service)) log.warn(SEPARATE_STORES, { service });
   }

@@ -49,7 +49,7 @@ export function losesEvents({ nodes }: ServiceRecord): boolean {
 export function withSeparateStores(records: readonly ServiceRecord[]): readonly string[] {
   return [...Map.groupBy(records, ({ name }) => name)].flatMap(([name, versions]) => {
     const files = versions.flatMap(({ nodes }) =>
-      nodes.flatMap(({ metadata }) => metadata?.muon_local_store ?? [])
+      nodes.flatMap(({ metadata }): string | string[] => metadata?.muon_local_store ?? [])
     );
     return new Set(files).size > 1 ? [name] : [];
   });

@@ -42,7 +42,11 @@ export class Outboxes implements Disposable {
     return Promise.all(Array.from(this.#open, async ({ name, store, backlog }) => ({
       name,
       ...store === undefined ? {} : { store },
-      ...await backlog().catch((error) => ({ lanes: [], refused: 0, problem: MuonError.from(error).detail })),
+      ...await backlog().catch((error): Omit<OutboxState, "name"> => ({
+        lanes: [],
+        refused: 0,
+        problem: MuonError.from(error).detail,
+      })),
     })));
   }
 

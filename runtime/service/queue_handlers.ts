@@ -34,7 +34,7 @@ export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
       return last?.status === "fulfilled" && retryOf(last) === undefined ? last.value : handle(delivery);
     }));
     const failure = results.find((result) => result.status === "rejected");
-    const delays = results.flatMap((result) => retryOf(result) ?? []);
+    const delays = results.flatMap((result): number | number[] => retryOf(result) ?? []);
     if (failure === undefined && delays.length === 0) {
       return results.map((result) => (result as PromiseFulfilledResult<DeliveryResult>).value).find(Boolean);
     }

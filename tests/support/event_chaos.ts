@@ -36,6 +36,8 @@ export interface Setup {
   readonly server?: ServerName;
   /** Its servers, of which one at a time fails. @default {one} */
   readonly cluster?: ClusterName;
+  /** Options after the address of the cluster. @default {none} */
+  readonly query?: string;
   /** Whether it promises the order of a key. */
   readonly ordered: boolean;
 }
@@ -92,7 +94,8 @@ async function run(kind: Setup, { events, rounds, pause, old }: Chaos, seed: num
   const env = {
     MICRO_REGISTRY: "memory",
     MICRO_BROKER: kind.broker,
-    MICRO_BROKER_ADDRESS: cluster?.url ?? servers[0]?.address ?? join(folder, "events.db"),
+    MICRO_BROKER_ADDRESS: (cluster && cluster.url + (kind.query ?? "")) ?? servers[0]?.address ??
+      join(folder, "events.db"),
     ...(rounds > 0 && { MICRO_BROKER_LEASE: `${LEASE}ms`, FAILING: "1" }),
   };
 

@@ -190,6 +190,7 @@ function jetStreamDriver(
   return {
     name: "jetstream",
     can: BROKER_ABILITIES.jetstream!,
+    namespace: options.namespace,
     address: nats.servers,
     checkTopic(topic) {
       checkSubject(topic);
@@ -270,6 +271,7 @@ function checkLength(topic: string, queue?: string): void {
 export default definePlugin({
   kind: "broker",
   name: "jetstream",
+  namespaces: true,
   flags: {
     broker_retention: RETENTION_FLAG,
     broker_lease: LEASE_FLAG,
@@ -279,9 +281,10 @@ export default definePlugin({
       help: "How many servers of a cluster store the events of a new topic; 0: three, if it has as many",
     },
   },
-  create: async ({ address, system, log, tls, options }) =>
+  create: async ({ address, namespace, system, log, tls, options }) =>
     await createJetStreamBroker({
       nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
+      namespace,
       system,
       log,
       retention: options.broker_retention,

@@ -144,6 +144,25 @@ describe("jetstream broker", () => {
     await broker.subscribe("t", () => {}, { queue: "q".repeat(253) });
   });
 
+  test(
+    "starts although the server is silent for a while, and says if it has no JetStream",
+    { skip },
+    async () => {
+      await using own = await startServer("nats");
+      const connect = (address) => connectNats({ address, clock: { ...system.clock }, log: SILENT });
+      const nats = await connect(own.address);
+      const frozen = own.freeze();
+      system.clock.after(5_500, () => frozen[Symbol.dispose]());
+      await using broker = await createJetStreamBroker({ nats, system });
+      await broker.publish("t", messageOf("1"));
+      await using plain = await startServer("nats", { args: ["-js=false"] });
+      await assert.rejects(
+        createJetStreamBroker({ nats: await connect(plain.address), system }),
+        /has no JetStream/,
+      );
+    },
+  );
+
   test("keeps its queue and an event for later through a crash of the server", { skip }, async () => {
     await using own = await startServer("nats");
     const nats = await connectNats({ address: own.address, clock: system.clock, log: SILENT });

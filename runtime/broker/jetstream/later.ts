@@ -10,7 +10,7 @@ import { CODES } from "../../engine/jetstream.ts";
 import type { Nats } from "../../engine/nats.ts";
 import type { Clock } from "../../system/clock.ts";
 import { text, utf8 } from "../../util/bytes.ts";
-import { RefusedMessage } from "../broker.ts";
+import { RefusedMessage, type ScheduledState } from "../broker.ts";
 import { retryDelay } from "../delivery_policy.ts";
 import { checkSize } from "../nats/message.ts";
 import type { ScheduleStore } from "../scheduler.ts";
@@ -178,7 +178,7 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
       } catch (error) {
         if (!isMissing(error)) throw nats.error("list the events for later", error);
       }
-      return Array.from(counts, ([topic, count]) => ({ topic, count, next: undefined }));
+      return Array.from(counts, ([topic, count]): ScheduledState => ({ topic, count, next: undefined }));
     },
   };
 }

@@ -99,17 +99,26 @@ export async function openJetStream(nats: Nats, namespace?: string): Promise<Jet
     load: () => import("@nats-io/jetstream").catch(rethrow),
   });
   try {
-    return {
-      layout: layoutOf(namespace),
-      client: library.jetstream(nats.connection),
-      manager: await library.jetstreamManager(nats.connection),
-    };
+    const manager = await patiently(() => library.jetstreamManager(nats.connection));
+    return { layout: layoutOf(namespace), client: library.jetstream(nats.connection), manager };
   } catch (cause) {
+    if (!/not enabled/i.test(messageOf(cause))) throw nats.error("open JetStream", cause);
     throw new StartError(
       `The server at ${nats.servers} has no JetStream, which stores the events: start it with "nats-server -js", or ` +
         "choose a broker that does not store them, such as --broker nats",
       { cause },
     );
+  }
+}
+
+/** Repeats a request that got no response: the server may restart, or elect a leader, while a process starts. */
+async function patiently<T>(request: () => Promise<T>): Promise<T> {
+  for (let tries = 1;; tries++) {
+    try {
+      return await request();
+    } catch (error) {
+      if (tries === 4 || !/timeout|disconnected/i.test(messageOf(error))) throw error;
+    }
   }
 }
 
@@ -119,10 +128,12 @@ export async function openJetStream(nats: Nats, namespace?: string): Promise<Jet
  * @throws {MuonError} `failed_precondition`, if it is a newer one.
  */
 export async function checkStreams({ manager, layout }: JetStream, nats: Nats): Promise<void> {
-  const names = await manager.streams.names(`${layout.prefix}muon.format`).next().catch((error): string[] => {
-    if (/permissions violation/i.test(messageOf(error))) return [];
-    throw nats.error("list the streams", error);
-  });
+  const names = await patiently(() => manager.streams.names(`${layout.prefix}muon.format`).next()).catch(
+    (error): string[] => {
+      if (/permissions violation/i.test(messageOf(error))) return [];
+      throw nats.error("list the streams", error);
+    },
+  );
   for (const name of names) checkFormat(`the events in NATS at ${nats.servers}`, markerIn(name));
 }
 

@@ -72,6 +72,7 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
   return {
     name: "nats",
     can: BROKER_ABILITIES.nats!,
+    namespace: options.namespace,
     address: nats.servers,
     checkTopic: checkSubject,
 
@@ -131,9 +132,11 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
 export default definePlugin({
   kind: "broker",
   name: "nats",
-  create: async ({ address, system, log, tls }) =>
+  namespaces: true,
+  create: async ({ address, namespace, system, log, tls }) =>
     createNatsBroker({
       nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
+      namespace,
       system,
       log,
     }),

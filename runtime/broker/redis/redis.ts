@@ -173,6 +173,7 @@ function redisDriver(space: Keyspace, options: RedisBrokerOptions): QueueDriver 
   return {
     name: "redis",
     can: BROKER_ABILITIES.redis!,
+    namespace: options.namespace,
     address,
     letters: store,
     schedule: {
@@ -247,11 +248,13 @@ function isAfter(one: string, other: string): boolean {
 export default definePlugin({
   kind: "broker",
   name: "redis",
+  namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
-  create: ({ address, options, system, log, limits, tls }) =>
+  create: ({ address, namespace, options, system, log, limits, tls }) =>
     createRedisBroker({
       address,
       tls,
+      namespace,
       system,
       log,
       maxMessage: limits.maxMessage,

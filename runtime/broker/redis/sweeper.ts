@@ -50,7 +50,7 @@ export class Sweeper {
     if (retained.has(topic)) return undefined;
     retained.add(topic);
     this.#timer ??= this.#later();
-    return this.#store(topic, role).catch(() => void retained.delete(topic));
+    return this.#store(topic, role).catch((): void => void retained.delete(topic));
   }
 
   /** Returns how long the events of a topic are kept, in ms. */

@@ -7,6 +7,7 @@
 import { definePlugin } from "../../plugin/plugin.ts";
 import type { Registry } from "../../registry/registry.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
+import { fileIn } from "../../system/namespace.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
@@ -27,6 +28,8 @@ export interface SqliteBrokerOptions {
   readonly system: Pick<System, "clock" | "random" | "platform">;
   /** Path of the file. The file and its directory are created when they are first needed. */
   readonly path: string | (() => string);
+  /** Puts the file into a folder of this name, where `path` would have it. @default {none} */
+  readonly namespace?: string | undefined;
   /** Logs each dead letter, and errors of the file. @default {SILENT} */
   readonly log?: Logger;
   /**
@@ -66,15 +69,17 @@ export interface SqliteBroker extends Broker {
  * ```
  */
 export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
-  const { system, path, log = SILENT, retention, retry, maxMessage } = options;
+  const { system, path: given, namespace, log = SILENT, retention, retry, maxMessage } = options;
   const { clock } = system;
   const lease = checkLease(options.lease);
   if (retention !== undefined) checkRetention(retention);
+  const path = (): string => fileIn(namespace, typeof given === "string" ? given : given());
   const file = new EventsFile({ system, path, log, retention });
   const letters = new SqliteLetters(file, clock);
   const broker = createBroker({
     name: "sqlite",
     can: BROKER_ABILITIES.sqlite!,
+    namespace: options.namespace,
     get address(): string {
       return system.platform.files!.absolute?.(file.path) ?? file.path;
     },
@@ -118,9 +123,11 @@ export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
 export default definePlugin({
   kind: "broker",
   name: "sqlite",
+  namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
-  create: ({ address, options, system, log, limits, registry }) =>
+  create: ({ address, namespace, options, system, log, limits, registry }) =>
     createSqliteBroker({
+      namespace,
       system,
       log,
       // Looked up with the first event: on Deno, reading the home directory needs a permission.
