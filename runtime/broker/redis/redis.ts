@@ -97,7 +97,7 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
   const link = await RedisLink.load({
     address,
     tls,
-    slot: prefix,
+    ...prefix !== "muon" && { slot: prefix },
     scripts: SCRIPTS,
     check,
     clock: system.clock,
