@@ -186,15 +186,18 @@ describe("the installed package", () => {
     const registry = await mkdtemp(join(folder, "registry-"));
     const start = runtime === "deno" ? ["run", "-A", "--quiet"] : [];
     const env = { MICRO_REGISTRY_ADDRESS: registry, TSX_TSCONFIG_PATH: join(app, "tsconfig.json") };
+    let cwd = app;
     const muon = (...args: readonly string[]) =>
       exec(binaryOf(runtime), [...start, join(app, "node_modules", ".bin", "muon"), ...args], {
-        cwd: app,
+        cwd,
         env: { ...process.env, ...env },
       });
     await muon("new", "shop.hello-world", "--runtime", runtime);
     const where = join(app, "shop.hello-world");
     await using service = spawnOn(runtime, join(where, "main.ts"), { cwd: where, env });
     await service.ready(/muon: shop\.hello-world 0\.1\.0/);
+    assert.equal((await muon("list")).stdout, "", "the project has a namespace");
+    cwd = where;
     assert.equal((await muon("list")).stdout, "shop.hello-world\n");
     const { stdout } = await muon("call", "shop.hello-world", "hello", "name=John");
     assert.equal(stdout, `{"greeting":"Hello John"}\n`);

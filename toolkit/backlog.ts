@@ -18,6 +18,7 @@ import {
 } from "../runtime/model/event.ts";
 import { type Outboxes, outboxes } from "../runtime/service/outboxes.ts";
 import { deadlineIn, until } from "../runtime/service/phases.ts";
+import { fileIn } from "../runtime/system/namespace.ts";
 import { type CommandLine, MuonError } from "./command_line.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";
 
@@ -149,8 +150,9 @@ async function leftBehind(line: Line, { name }: Broker): Promise<Backlog["left"]
   return queues.length === 0 ? undefined : { path, queues };
 }
 
-async function defaultFile({ system: { platform } }: Line, name: string): Promise<string | undefined> {
-  const path = `${platform.stateDirectory}/muon/${name}`;
+async function defaultFile(line: Line, name: string): Promise<string | undefined> {
+  const [{ platform }, { namespace }] = [line.system, (await line.mesh()).registry];
+  const path = fileIn(namespace, `${platform.stateDirectory}/muon/${name}`);
   return await platform.files?.stat(path) === undefined ? undefined : path;
 }
 

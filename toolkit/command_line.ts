@@ -40,7 +40,7 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   readonly words: readonly string[];
   /** The words after `--`. */
   readonly afterDashes: readonly string[];
-  /** muon's flags on this command line, as variables for another process: `MUON_REGISTRY`. */
+  /** muon's flags on this command line and the namespace, as variables for another process: `MUON_REGISTRY`. */
   readonly variables: Readonly<Record<string, string>>;
   /** The options that flags, variables and the config file set. */
   readonly options: ServiceOptions;
@@ -169,7 +169,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     flags: settings.own as OwnFlagValues<F>,
     words: settings.words,
     afterDashes: args.includes("--") ? args.slice(args.indexOf("--") + 1) : [],
-    variables: asVariables(args),
+    variables: { ...asVariables(args), ...options.namespace && { MUON_NAMESPACE: options.namespace } },
     options,
     tlsEnabled: settings.tls.enabled,
     notes: settings.notes,
@@ -185,9 +185,9 @@ export async function readCommandLine<const F extends OwnFlags>(
     mesh: (own) => mesh ??= openMesh(own),
     async caller() {
       if (mesh !== undefined || !isConfigured(options.broker)) return await (caller ??= mesh ??= openMesh());
-      const { createMemoryBroker } = await import("../runtime/broker/memory.ts");
+      const { default: memory } = await import("../runtime/broker/memory.ts");
       return await (caller ??= openMesh({
-        broker: createMemoryBroker({ system }),
+        broker: memory(),
         brokerAddress: undefined,
       }));
     },
@@ -255,6 +255,7 @@ export {
 } from "../runtime/service/event_credentials.ts";
 export { listenTls } from "../runtime/service/tls.ts";
 export { type Clock, sleep } from "../runtime/system/clock.ts";
+export { isNamespace } from "../runtime/system/namespace.ts";
 export { redact } from "../runtime/system/redact.ts";
 export { StartError } from "../runtime/system/start_error.ts";
 export { pathOf, routeOf } from "../runtime/transport/http/paths.ts";

@@ -211,6 +211,8 @@ class ServiceDb extends ServiceKv implements Db {
 export default definePlugin({
   kind: "db",
   name: "muon",
+  // It finds its service in the registry, so both have the same namespace.
+  namespaces: true,
   takesAddress: false,
   async create({ caller, system: { clock }, limits }) {
     const client = caller.client(dbDefinition, { credentials: caller.use(osCredentials) });

@@ -26,6 +26,8 @@ import { Snapshots } from "./snapshots.ts";
 
 /** A record to register. */
 export interface Registration {
+  /** The caller's namespace, which must be that of the service. @default {none} */
+  readonly namespace?: string;
   /** The record, in Go Micro's form. */
   readonly service: ServiceRecord;
   /** Time after which its nodes expire, in ms. @default {60_000} */
@@ -39,7 +41,7 @@ export interface DiscoveryMethods {
   /** Keeps the nodes of a record alive, and registers them again if the registry has lost them. */
   renew(input: Registration, ctx: Context): Promise<object>;
   /** Removes the nodes of a record. */
-  deregister(input: Pick<Registration, "service">, ctx: Context): Promise<object>;
+  deregister(input: Pick<Registration, "service" | "namespace">, ctx: Context): Promise<object>;
   /** Returns the records of a service, one for each version. */
   getService(
     input: { readonly service: string },
@@ -63,7 +65,11 @@ const NAMES: Field = {
   accepts: (names) => Array.isArray(names) && names.length <= MOST_NAMES && names.every(TEXT.accepts),
 };
 const writes = { readOnly: false, idempotent: true };
-const registers = { ...writes, input: fields<Registration>({ service: RECORD, ttl: optional(numberIn(1)) }) };
+const namespace = optional(TEXT);
+const registers = {
+  ...writes,
+  input: fields<Registration>({ service: RECORD, ttl: optional(numberIn(1)), namespace }),
+};
 
 /** Definition of the service `muon.discovery`. */
 export const discoveryDefinition: ServiceDefinition<DiscoveryMethods> = defineService<DiscoveryMethods>(
@@ -73,11 +79,13 @@ export const discoveryDefinition: ServiceDefinition<DiscoveryMethods> = defineSe
     endpoints: {
       register: registers,
       renew: registers,
-      deregister: { ...writes, input: fields({ service: RECORD }) },
+      deregister: { ...writes, input: fields({ service: RECORD, namespace }) },
       getService: { input: fields({ service: TEXT }) },
       listServices: {},
       watch: { kind: "server", input: fields({ service: optional(TEXT) }) },
-      snapshot: { input: fields<SnapshotRequest>({ services: optional(NAMES), tag: optional(ANY_TEXT) }) },
+      snapshot: {
+        input: fields<SnapshotRequest>({ services: optional(NAMES), tag: optional(ANY_TEXT), namespace }),
+      },
     },
   },
 );
@@ -92,22 +100,37 @@ export function discoveryService(host: { readonly registry: Registry }): Discove
     name: "discovery",
     open: ({ system }) => new Snapshots(host.registry, system),
   };
+  const checkNamespace = (theirs: string | undefined): void => {
+    const own = host.registry.namespace;
+    if (theirs === own) return;
+    const [service, caller] = [own, theirs].map((name) => name ? `the namespace "${name}"` : "no namespace");
+    throw new MuonError(
+      "invalid_argument",
+      `${DISCOVERY} has ${service}, and the caller ${caller}: start both with the same --namespace`,
+    );
+  };
   const register = async ({ service, ttl = SERVICE_DEFAULTS.registerTtl }: Registration, ctx: Context) => {
     checkNotReserved(ctx, service.name);
     await host.registry.register(checkRegistration(service, ttl), { ttl });
     ctx.use(snapshots).changed(service.name);
   };
   return {
-    register: (input, ctx) => write(() => register(input, ctx)),
-    renew: ({ service, ttl = SERVICE_DEFAULTS.registerTtl }, ctx) =>
+    register: (input, ctx) =>
+      write(() => {
+        checkNamespace(input.namespace);
+        return register(input, ctx);
+      }),
+    renew: ({ service, namespace, ttl = SERVICE_DEFAULTS.registerTtl }, ctx) =>
       write(async () => {
+        checkNamespace(namespace);
         checkNotReserved(ctx, service.name);
         if (!await host.registry.renew?.(checkRegistration(service, ttl), { ttl })) {
           await register({ service, ttl }, ctx);
         }
       }),
-    deregister: ({ service }, ctx) =>
+    deregister: ({ service, namespace }, ctx) =>
       write(async () => {
+        checkNamespace(namespace);
         checkNotReserved(ctx, service.name);
         await host.registry.deregister(checkDeregistration(service));
         ctx.use(snapshots).changed(service.name);
@@ -115,7 +138,10 @@ export function discoveryService(host: { readonly registry: Registry }): Discove
     getService: async ({ service }, ctx) => ({ services: await host.registry.getService(service, ctx) }),
     listServices: async (_, ctx) => ({ services: await host.registry.listServices(ctx) }),
     watch: ({ service }, ctx) => untilStopped(ctx, (signal) => host.registry.watch({ service, signal })),
-    snapshot: (input, ctx) => ctx.use(snapshots).get(input),
+    snapshot: async (input, ctx) => {
+      checkNamespace(input.namespace);
+      return await ctx.use(snapshots).get(input);
+    },
   };
 }
 

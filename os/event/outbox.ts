@@ -18,6 +18,7 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/service/outboxes.ts";
 import { FURTHER_METHODS } from "../../runtime/service/queue_handlers.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
+import { nameIn } from "../../runtime/system/namespace.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { PostgresOutbox, type PostgresPool, type PostgresTransaction } from "./postgres_outbox.ts";
 import { Relay } from "./relay.ts";
@@ -98,10 +99,10 @@ export function outbox(database: Resource<unknown>): Resource<unknown> {
 }
 
 function openOutbox(resource: Resource<unknown>, context: ResourceContext): Events {
-  const { system: { clock, entropy, platform }, log } = context;
+  const { system: { clock, entropy, platform }, log, namespace } = context;
   const database = context.use(resource);
   const codecs = createCodecs([], LIMITS);
-  const how = { clock, log, platform, owner: uuid(entropy) };
+  const how = { clock, log, platform, namespace, owner: uuid(entropy) };
   const isSqlite = typeof (database as Partial<SqliteDatabase>)?.prepare === "function";
   const store = isSqlite
     ? new SqliteOutbox(database as SqliteDatabase, how)
@@ -201,7 +202,7 @@ class Events {
     if (typeof eventId !== "string" || eventId === "") {
       throw new TypeError("first needs the id of an event: pass ctx.eventId in a handler of events");
     }
-    const handler = handlerOf(this.#call);
+    const handler = nameIn(this.#parts.context.namespace, handlerOf(this.#call));
     return store instanceof SqliteOutbox
       ? store.first(eventId, handler)
       : store.first(transaction, eventId, handler);

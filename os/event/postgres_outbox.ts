@@ -110,9 +110,14 @@ export class PostgresOutbox extends SqlOutbox {
   /** @param how `owner`: any text that no other process uses. */
   constructor(
     pool: Promise<PostgresPool>,
-    how: { readonly clock: Clock; readonly log: Logger; readonly owner: string },
+    how: {
+      readonly clock: Clock;
+      readonly log: Logger;
+      readonly owner: string;
+      readonly namespace?: string | undefined;
+    },
   ) {
-    super(how.clock, MARK);
+    super(how.clock, MARK, how.namespace);
     this.#pool = pool;
     this.#log = how.log;
     this.#owner = how.owner;
@@ -141,7 +146,7 @@ export class PostgresOutbox extends SqlOutbox {
       `WITH event AS (${insert}) SELECT pg_notify('${CHANNEL}', '')`,
       ...values,
     ]];
-    if (at !== undefined) statements.unshift(cancellation(topic, id));
+    if (at !== undefined) statements.unshift(cancellation(topic, id, this.namespace));
     if (key !== undefined) {
       statements.unshift([`SELECT pg_advisory_xact_lock(${LOCKS.key}, hashtext($1))`, key]);
     }
@@ -152,7 +157,7 @@ export class PostgresOutbox extends SqlOutbox {
   /** Deletes an event that is not due yet, in a transaction. Returns whether there was one. */
   async cancel(transaction: PostgresTransaction, topic: string, id: string): Promise<boolean> {
     await this.#prepareIn(transaction);
-    return (await query(transaction, cancellation(topic, id))).length > 0;
+    return (await query(transaction, cancellation(topic, id, this.namespace))).length > 0;
   }
 
   /** Notes that an event is handled. Returns `false` if that was noted before. */

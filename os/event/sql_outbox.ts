@@ -67,22 +67,28 @@ export function insertion(
 }
 
 /** Returns the statement that deletes an event that is not due yet, and returns its row. */
-export function cancellation(topic: string, id: string): Statement {
+export function cancellation(topic: string, id: string, namespace: string | undefined): Statement {
+  // The name of a broker ends with its namespace.
+  const [like, pattern] = namespace === undefined ? ["NOT LIKE", "%#%"] : ["LIKE", `%#${namespace} until %`];
   return [
-    `DELETE FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${IS_SCHEDULED} RETURNING position`,
+    `DELETE FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${IS_SCHEDULED} AND refused ${like} $3 RETURNING position`,
     id,
     topic,
+    pattern,
   ];
 }
 
 /** What the outboxes in SQL databases share. */
 export abstract class SqlOutbox implements OutboxStore {
+  /** The namespace of the process. Others may use the same table. */
+  protected readonly namespace: string | undefined;
   readonly #clock: Clock;
   /** The column `refused`, compared byte by byte. */
   readonly #mark: string;
   #adopted = false;
 
-  constructor(clock: Clock, mark: string) {
+  constructor(clock: Clock, mark: string, namespace: string | undefined) {
+    this.namespace = namespace;
     this.#clock = clock;
     this.#mark = mark;
   }
@@ -117,9 +123,11 @@ export abstract class SqlOutbox implements OutboxStore {
           ${from("$1")} AS shared, ${from("$2")} AS own, ${from("$3")} AS next`,
         ...[markOf(ANY_BROKER), lane, after],
       ]);
+      // Events for any broker were written without a namespace.
+      const takesShared = shared === markOf(ANY_BROKER) && this.namespace === undefined;
       return {
         unmarked: unmarked !== null,
-        lanes: [...shared === markOf(ANY_BROKER) ? [ANY_BROKER] : [], ...own === lane ? [broker] : []],
+        lanes: [...takesShared ? [ANY_BROKER] : [], ...own === lane ? [broker] : []],
         next: String(next).startsWith(after) && new Date(String(next).slice(after.length)).getTime() ||
           Infinity,
       };

@@ -82,9 +82,14 @@ export class SqliteOutbox extends SqlOutbox {
   /** @param how `owner`: any text that no other process uses. */
   constructor(
     database: SqliteDatabase,
-    how: { readonly clock: Clock; readonly owner: string; readonly platform: Pick<Platform, "endOfTurn"> },
+    how: {
+      readonly clock: Clock;
+      readonly owner: string;
+      readonly namespace?: string | undefined;
+      readonly platform: Pick<Platform, "endOfTurn">;
+    },
   ) {
-    super(how.clock, "refused");
+    super(how.clock, "refused", how.namespace);
     this.#database = database;
     this.#clock = how.clock;
     this.#owner = how.owner;
@@ -109,7 +114,7 @@ export class SqliteOutbox extends SqlOutbox {
   /** Deletes an event that is not due yet, in the open transaction. Returns whether there was one. */
   cancel(topic: string, id: string): boolean {
     this.#prepareIn();
-    return this.#run(cancellation(topic, id)).length > 0;
+    return this.#run(cancellation(topic, id, this.namespace)).length > 0;
   }
 
   /** Notes that an event is handled. Returns `false` if that was noted before. */

@@ -64,6 +64,8 @@ async function write(step: KvStep, ctx: Context): Promise<void> {
 export default definePlugin({
   kind: "kv",
   name: "muon",
+  // It finds its service in the registry, so both have the same namespace.
+  namespaces: true,
   takesAddress: false,
   async create({ caller, system: { clock }, limits }) {
     const client = caller.client(kvDefinition, { credentials: caller.use(osCredentials) });

@@ -226,7 +226,7 @@ export interface StoredMessage {
 export interface Broker extends AsyncDisposable {
   /** Name of the implementation, as in `--broker`. */
   readonly name: string;
-  /** The namespace that it keeps to. Only an object that is passed in code must say it. @default {none} */
+  /** The namespace that it keeps to. muon sets it on what a plugin creates. @default {none} */
   readonly namespace?: string | undefined;
   /** Where its server or file is, the same in all processes that use it. It may have credentials. @default {nowhere} */
   readonly address?: string | undefined;

@@ -28,6 +28,7 @@ import { type Handed, type History, Inbox } from "./inbox.ts";
 import { MemorySchedule } from "./memory_schedule.ts";
 import { definePlugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
+import { nameIn } from "../system/namespace.ts";
 
 /** The members of a queue, or one subscription without a queue. One of them receives each message. */
 interface Group {
@@ -320,7 +321,12 @@ class Memory implements MemoryBroker {
 export default definePlugin({
   kind: "broker",
   name: "memory",
+  namespaces: true,
   takesAddress: false,
-  create: ({ system, log }) =>
-    createMemoryBroker({ system, log, bus: sharedBy(system.clock, "bus", () => new MemoryBus()) }),
+  create: ({ system, log, namespace }) =>
+    createMemoryBroker({
+      system,
+      log,
+      bus: sharedBy(system.clock, nameIn(namespace, "bus"), () => new MemoryBus()),
+    }),
 });

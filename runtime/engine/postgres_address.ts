@@ -110,6 +110,8 @@ type Parameters = Readonly<Record<string, string | undefined>>;
 
 /** Options of {@link readPostgresAddress}. */
 export interface PostgresAddressOptions {
+  /** The only schema of the search path. It is not sent to a pooler, which would refuse it. @default {as the address says} */
+  readonly schema?: string | undefined;
   /** Has the variables and the files. */
   readonly platform: Environment | undefined;
   /** Certificates for `verify-ca` and `verify-full`, if the address names none. */
@@ -143,6 +145,12 @@ export async function readPostgresAddress(
     ...(given.schema === undefined ? {} : { search_path: `"${given.schema.replaceAll('"', '""')}"` }),
     ...settings,
   };
+  const pooled = given.pgbouncer === "true" || (given.prepare ?? "true") !== "true";
+  // A search path in the address stays, so that the store can refuse one that contradicts.
+  const hasPath = "search_path" in connection || /search[_-]path/i.test(given.options ?? "");
+  if (options.schema !== undefined && !pooled && !hasPath) {
+    Object.assign(connection, { search_path: options.schema });
+  }
   const target = given.target_session_attrs ?? "any";
   const timeout = Number(given.connect_timeout) || 4;
   const servers = Array.from({ length: count }, (_, at): PostgresServer => {
@@ -175,7 +183,7 @@ export async function readPostgresAddress(
   return {
     servers,
     target: /only|^standby/.test(target) ? "standby" : /write|primary/.test(target) ? "primary" : "any",
-    pooled: given.pgbouncer === "true" || (given.prepare ?? "true") !== "true",
+    pooled,
     max: Number(given.max ?? given.connection_limit ?? 3),
     timeout: timeout * 1_000,
   };

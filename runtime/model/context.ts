@@ -189,6 +189,8 @@ export interface PluginChoice {
   readonly url: string;
   /** Plugins that are always known, as `{ redis: () => import("./redis.ts") }`. */
   readonly builtIn: Readonly<Record<string, () => Promise<{ readonly default: unknown }>>>;
+  /** Another namespace than that of the process, for tools that move data; `""`: none. @default {that of the process} */
+  readonly namespace?: string | undefined;
   /** Methods that the result must have. */
   readonly methods: readonly string[];
 }
@@ -215,6 +217,8 @@ export interface ResourceContext {
   readonly caller: Caller;
   /** Returns the name and address of the broker that `caller` publishes to, without credentials. */
   brokerName(): string;
+  /** As `--namespace` says, for a resource that keeps data of its own apart. @default {none} */
+  readonly namespace?: string | undefined;
   /** Finds the nodes of services. */
   readonly registry: RecordReader;
   /** Logger of the mesh or service. */

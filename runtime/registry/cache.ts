@@ -51,6 +51,7 @@ export function createCachedRegistry(options: CachedRegistryOptions): CachedRegi
 
 class Cache implements CachedRegistry {
   readonly name: string;
+  readonly namespace: string | undefined;
   readonly #options: CachedRegistryOptions;
   readonly #hub = new RecordHub();
   #watch: RecordWatch | undefined;
@@ -60,6 +61,7 @@ class Cache implements CachedRegistry {
 
   constructor(options: CachedRegistryOptions) {
     this.name = options.registry.name;
+    this.namespace = options.registry.namespace;
     this.#options = options;
   }
 

@@ -15,6 +15,7 @@ import { checkDeregistration, checkRegistration, SHARED_ID } from "./registratio
 import type { Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 import { definePlugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
+import { nameIn } from "../system/namespace.ts";
 
 /** The longest delay a {@link Clock} takes. */
 const MAX_DELAY = 2 ** 31 - 1;
@@ -307,8 +308,13 @@ function nodeKeyOf({ name, version }: ServiceRecord, { id }: Node): string {
 export default /* @__PURE__ */ definePlugin({
   kind: "registry",
   name: "memory",
-  create({ system, log }) {
-    const store = sharedBy(system.clock, "store", () => new MemoryRegistryStore(system.clock));
+  namespaces: true,
+  create({ system, log, namespace }) {
+    const store = sharedBy(
+      system.clock,
+      nameIn(namespace, "store"),
+      () => new MemoryRegistryStore(system.clock),
+    );
     return createMemoryRegistry({ system, log, store });
   },
 });

@@ -60,6 +60,8 @@ export interface PolledBackend {
 
 /** Options of {@link createPolledRegistry}. */
 export interface PolledRegistryOptions {
+  /** The namespace that the backend keeps to. @default {none} */
+  readonly namespace?: string | undefined;
   /** Time. */
   readonly clock: Clock;
   /** Time between two reads while somebody watches, in ms. @default {1000} */
@@ -87,6 +89,7 @@ export function createPolledRegistry(backend: PolledBackend, options: PolledRegi
 
 class PolledRegistry implements Registry {
   readonly name: string;
+  readonly namespace: string | undefined;
   readonly #backend: PolledBackend;
   readonly #clock: Clock;
   readonly #poll: number;
@@ -104,11 +107,15 @@ class PolledRegistry implements Registry {
   #failing = false;
   #awaySince: number | undefined;
 
-  constructor(backend: PolledBackend, { clock, poll = 1_000, log = SILENT }: PolledRegistryOptions) {
+  constructor(
+    backend: PolledBackend,
+    { namespace, clock, poll = 1_000, log = SILENT }: PolledRegistryOptions,
+  ) {
     if (!(poll > 0 && Number.isFinite(poll))) {
       throw new RangeError(`Poll interval must be above 0 ms and finite: current value is ${poll}`);
     }
     this.name = backend.name;
+    this.namespace = namespace;
     this.#backend = backend;
     this.#clock = clock;
     this.#poll = poll;

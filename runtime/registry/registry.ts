@@ -44,7 +44,7 @@ export interface WatchOptions {
 export interface Registry extends AsyncDisposable {
   /** Name of the implementation, as `--registry` takes it. */
   readonly name: string;
-  /** The namespace that it keeps to. Only an object that is passed in code must say it. @default {none} */
+  /** The namespace that it keeps to. muon sets it on what a plugin creates. @default {none} */
   readonly namespace?: string | undefined;
   /** Its directory or URL, for messages. @default {none} */
   readonly address?: string | undefined;

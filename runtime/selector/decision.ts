@@ -19,6 +19,8 @@ export interface RegistryState {
   readonly name: string;
   /** Its address, if it has one. */
   readonly address: string | undefined;
+  /** Its namespace, if it has one. */
+  readonly namespace?: string | undefined;
   /** For how long it has been unreachable, in ms; 0: it is reachable. */
   readonly away: number;
   /** Names of the services that it listed last; `undefined`: not asked. */
@@ -58,11 +60,13 @@ export function nobodyKnown(
   return refusal(
     `No node of service "${service}" is known to the ${registry.name} registry${
       registry.address === undefined ? "" : ` at ${registry.address}`
-    }${awayText(registry)}${others}${guess || "."} ` +
+    }${registry.namespace === undefined ? "" : ` in the namespace "${registry.namespace}"`}${
+      awayText(registry)
+    }${others}${guess || "."} ` +
       (unreadable !== undefined
         ? `Cannot read its record ${unreadable}`
         : expired === undefined
-        ? `Start the service, or check its name and that both sides use the same registry`
+        ? `Start the service, or check its name and that both sides use the same registry and namespace`
         : `Start the service; if it is running, compare the clocks of both machines`),
     {
       service,

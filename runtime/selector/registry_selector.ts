@@ -366,6 +366,7 @@ class RegistrySelector implements Selector {
     return {
       name: registry.name,
       address: registry.address,
+      namespace: registry.namespace,
       away: watch?.away ?? 0,
       services: fresh ? this.#names : undefined,
       strategy: this.name,

@@ -12,6 +12,7 @@ import type { MeshOptions } from "../config/options.ts";
 import { isConfigured } from "../plugin/plugin.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { createStrategy } from "../selector/strategies.ts";
+import { nameIn } from "../system/namespace.ts";
 import type { Transport } from "../transport/transport.ts";
 import { sharedBy } from "../util/shared.ts";
 import { placeName } from "./broker_name.ts";
@@ -89,7 +90,7 @@ export async function assemble(
           : placeName(made.name, made.address ?? addressOf(broker), options.namespace),
       codecs: createCodecs(codecs, limits),
       within: {
-        neighbours: sharedBy(system.clock, "neighbours", () => new Neighbours()),
+        neighbours: sharedBy(system.clock, nameIn(options.namespace, "neighbours"), () => new Neighbours()),
         transport: async () =>
           (await import("../transport/memory/memory.ts")).createMemoryTransport({ system, limits }),
       },

@@ -19,6 +19,8 @@ export interface Banner {
   readonly publicAddress?: string | undefined;
   /** Protocols at `address`. */
   readonly protocols: readonly string[];
+  /** The namespace, if there is one. */
+  readonly namespace?: string | undefined;
   /** Registry, and its address if one was given. */
   readonly registry: string;
   /** Broker, and its address if one was given. */
@@ -38,6 +40,7 @@ export function banner(what: Banner): string {
     `muon: ${what.definitions.map(({ name, version }) => `${name} ${version}`).join(", ")}`,
     `  address   ${what.address} (${what.protocols.join(", ")})`,
     ...(what.publicAddress === undefined ? [] : [`  public    ${what.publicAddress} (routes alone)`]),
+    ...(what.namespace === undefined ? [] : [`  namespace ${what.namespace}`]),
     `  registry  ${what.registry}`,
     `  broker    ${what.broker}`,
   ];
@@ -64,6 +67,7 @@ export function bannerOf(parts: ServiceRuntime, options: ServiceOptions): string
     address: parts.address!,
     publicAddress: parts.publicAddress,
     protocols: parts.protocols,
+    namespace: options.namespace,
     registry: withAddress(registry.name, options.registryAddress),
     broker: withAddress(broker.name, options.brokerAddress),
   });

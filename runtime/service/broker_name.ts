@@ -28,12 +28,12 @@ export function placeName(name: string, address: string | undefined, namespace?:
     ? undefined
     : serversIn(address ?? "127.0.0.1", PORTS[name]);
   const whole = servers !== undefined ? `${name}://${servers}` : address ? `${name}:${address}` : name;
-  const plain = (namespace === undefined ? whole : `${whole}#${namespace}`).toWellFormed().replaceAll(
-    /[^!#-[\]-~]/gu,
-    encodeURIComponent,
-  );
-  if (plain.length <= LONGEST) return plain;
-  return `${plain.slice(0, LONGEST - 9)}~${rankOf(0, plain).toString(16)}`;
+  const plain = whole.toWellFormed().replaceAll(/[^!$-[\]-~]/gu, encodeURIComponent);
+  // Outboxes find the events of a namespace by this ending.
+  const end = namespace === undefined ? "" : `#${namespace}`;
+  const room = LONGEST - end.length;
+  return (plain.length <= room ? plain : `${plain.slice(0, room - 9)}~${rankOf(0, plain).toString(16)}`) +
+    end;
 }
 
 function serversIn(address: string, port: number | undefined): string {

@@ -118,6 +118,10 @@ export async function createPart<K extends PluginKind>(
     await close(part);
     throw new TypeError(`${what} created an object without ${missing.join(", ")}`);
   }
+  if (given.namespace !== undefined && (plugin.kind === "registry" || plugin.kind === "broker")) {
+    // For messages, and so that it can be passed to another service in code.
+    Reflect.set(part, "namespace", given.namespace);
+  }
   return { part, closing: closerOf(part, { what, using }) };
 }
 

@@ -40,6 +40,7 @@ import type { Components } from "./components.ts";
 import { NOTHING_SERVED, servesNothing } from "./served.ts";
 import { notFoundLogger } from "./not_found.ts";
 import { MeshCore } from "./mesh.ts";
+import { checkNamespaceOf } from "./create_plugin.ts";
 import type { MeshOptions } from "../config/options.ts";
 import { recordOf } from "./records.ts";
 
@@ -47,6 +48,7 @@ import { recordOf } from "./records.ts";
 export interface EdgeOptions extends
   Pick<
     MeshOptions,
+    | "namespace"
     | "filters"
     | "policy"
     | "limits"
@@ -99,6 +101,7 @@ export interface EdgeOptions extends
 }
 
 const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
+  namespace: true,
   registry: true,
   broker: true,
   selector: true,
@@ -184,7 +187,8 @@ export class EdgeCore {
     const { services } = what;
     const options = withoutNull(what.options);
     checkOptions(options, { of: "edge", names: EDGE_OPTIONS });
-    const { registerTtl } = options;
+    const { registerTtl, registry, broker, namespace } = options;
+    for (const part of [registry, broker]) if (part !== undefined) checkNamespaceOf(part, namespace);
     if (!((registerTtl ?? REGISTER_TTL) > 0 && registerTtl !== Infinity)) {
       throw new RangeError(`registerTtl must be above 0 ms and finite: current value is ${registerTtl}`);
     }

@@ -198,6 +198,7 @@ export class Lifecycle {
     phases.done("started", {
       services: [...new Set(handled.map(({ definition: { name, version } }) => `${name} ${version}`))],
       address: parts.address,
+      ...(options.namespace === undefined ? {} : { namespace: options.namespace }),
       ...(parts.publicAddress === undefined ? {} : { public: parts.publicAddress }),
     });
     // Only for people: with JSON logs, the line above has the same facts.

@@ -72,6 +72,7 @@ export class Resources implements AsyncDisposable {
       use: (resource) => this.use(resource),
       caller,
       brokerName: options.brokerName,
+      namespace: options.plugins.namespace,
       registry: options.plugins.registry!,
       log,
       system,
@@ -201,12 +202,17 @@ export class Resources implements AsyncDisposable {
     await resource.ready?.(opened);
   }
 
-  async #plugin<T>(kind: ResourcePluginKind, { url, builtIn, methods }: PluginChoice): Promise<T> {
+  async #plugin<T>(kind: ResourcePluginKind, { url, builtIn, methods, namespace }: PluginChoice): Promise<T> {
     const { settings, plugins } = this.#options;
     const tables = builtIn as Readonly<Record<string, PluginLoader>>;
     const { part, closing } = await createPart(
       await settings.plugin({ kind, url, builtIn: tables }),
-      { ...plugins, caller: this.#options.caller, methods },
+      {
+        ...plugins,
+        namespace: (namespace ?? plugins.namespace) || undefined,
+        caller: this.#options.caller,
+        methods,
+      },
     );
     if (this.#closed) {
       await closing[Symbol.asyncDispose]();

@@ -145,6 +145,7 @@ function notThere(
     `Waited ${waitTimeout / 1_000} s in vain for ${reasons.join(", ")}. Start ${
       missing.size === 1 ? "it" : "them"
     }, or check that both sides use the same registry: this one is the ${registry.name} registry${where}` +
+      (registry.namespace === undefined ? "" : ` in the namespace "${registry.namespace}"`) +
       (known.length === 0 ? "" : `, and it knows ${known.join(", ")}`),
     {
       id: "muon.service",

@@ -16,6 +16,11 @@ export function isNamespace(text: string): boolean {
   return /^(?!(key|con|prn|aux|nul|com\d|lpt\d)$)[a-z]([a-z\d-]{0,30}[a-z\d])?$/.test(text);
 }
 
+/** Returns the name of something that each namespace has for itself: `muon.kv@staging`. */
+export function nameIn(namespace: string | undefined, name: string): string {
+  return namespace === undefined ? name : `${name}@${namespace}`;
+}
+
 /**
  * Returns the path of a file in a namespace. SQLite's `:memory:` is no file, and stays.
  *

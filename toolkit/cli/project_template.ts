@@ -4,7 +4,9 @@
  * @module
  */
 
+import { isNamespace } from "../command_line.ts";
 import type { OwnPackage } from "./own_package.ts";
+import { PROJECT_FILE } from "./project.ts";
 import { VERSION } from "./version.ts";
 
 /** Texts by the names of their files. */
@@ -78,7 +80,13 @@ function json(value: object): string {
   return `${JSON.stringify(value, null, 2)}\n`;
 }
 
-/** Returns a service of this name, and its test. */
+/** Returns the namespace of a project. The services `shop.orders` and `shop.users` share `shop`. */
+function namespaceOf(name: string): string {
+  const word = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
+  return [word, `app-${word}`].map((one) => one.slice(0, 32).replace(/-+$/, "")).find(isNamespace)!;
+}
+
+/** Returns a service of this name, its test, and the file with its namespace. */
 export function sourcesOf(name: string): Files {
   const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
   const pascal = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
@@ -86,8 +94,9 @@ export function sourcesOf(name: string): Files {
   const type = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascal) ? `The${pascal}` : pascal;
   const handler = /^\d|^Debug$/.test(pascal) ? `, handler: "The${pascal}"` : "";
   return {
-    "main.ts": `import { Method, run, Service } from "@muon/muon";
+    "main.ts": `import { createService, Method, Service } from "@muon/muon";
 import { z } from "zod";
+import project from "./${PROJECT_FILE}" with { type: "json" };
 
 const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
@@ -100,7 +109,7 @@ export class ${type} {
   }
 }
 
-if (import.meta.main) await run(${type});
+if (import.meta.main) await createService({ namespace: project.namespace }).handle(${type}).run();
 `,
     "main_test.ts": `import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -117,5 +126,6 @@ test("hello greets by name", async () => {
   assert.deepEqual(await client.hello({ name: "John" }), { greeting: "Hello John" });
 });
 `,
+    [PROJECT_FILE]: json({ namespace: namespaceOf(name) }),
   };
 }

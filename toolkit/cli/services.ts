@@ -59,7 +59,7 @@ export async function findService(
   if (meant !== undefined) throw new CommandError(`${detail}. Did you mean ${meant}?`, { next: "muon list" });
   throw new CommandError(names.length === 0 ? `${detail}, which is empty` : detail, {
     next: names.length === 0
-      ? "start the service, or name the registry that it uses: --registry, --registry_address"
+      ? "start the service, or name the registry that it uses: --registry, --registry_address, --namespace"
       : "muon list",
   });
 }
@@ -88,8 +88,8 @@ export function nothingIn(registry: Registry): string {
 }
 
 /** A registry for messages: `file registry`. */
-export function placeOf({ name }: Registry): string {
-  return `${name} registry`;
+export function placeOf({ name, namespace }: Registry): string {
+  return `${name} registry${namespace === undefined ? "" : ` of the namespace "${namespace}"`}`;
 }
 
 /** Go Micro writes `get service greeter` where muon writes `get greeter`. */

@@ -18,6 +18,7 @@ import {
   type Versioned,
   VersionedKv,
 } from "../versioned.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
 import { Feeds } from "./feeds.ts";
 
 interface Pair {
@@ -140,8 +141,12 @@ function verbsOf({ data, version }: Swap): string[] {
 export default definePlugin({
   kind: "kv",
   name: "consul",
-  async create({ address, system, tls }) {
+  namespaces: true,
+  async create({ address, namespace, system, tls }) {
     const client = await ConsulClient.open({ address, system, tls });
-    return new VersionedKv(new ConsulBackend(client, { prefix: "muon/", system }), system.clock);
+    return new VersionedKv(
+      new ConsulBackend(client, { prefix: `${nameIn(namespace, "muon")}/`, system }),
+      system.clock,
+    );
   },
 });

@@ -11,10 +11,8 @@ import type { DenoKvEntry, DenoKvKey, DenoKvStore } from "../../../runtime/syste
 import { concat } from "../../../runtime/util/bytes.ts";
 import { bucketOf, nextRevision } from "../kv.ts";
 import { type Backend, HEADER, type Swap, type Versioned, VersionedKv } from "../versioned.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
 
-const ROOT = "muon.kv";
-/** Has the last version. A versionstamp of Deno KV is too long for a number. */
-const HEAD: DenoKvKey = ["muon.kv.head"];
 /** Size of the version at the start of each value, in bytes. */
 const VERSION = 8;
 /** How often a watch reads the last version, in ms. */
@@ -25,20 +23,28 @@ class DenoBackend implements Backend {
   readonly can = { steps: 100, durable: true, minTtl: 1, maxValue: 65_536 - VERSION - HEADER };
   readonly #kv: DenoKvStore;
   readonly #clock: Clock;
+  readonly #root: string;
+  /** Has the last version. A versionstamp of Deno KV is too long for a number. */
+  readonly #head: DenoKvKey;
   #writing: Promise<unknown> = Promise.resolve();
 
-  constructor(kv: DenoKvStore, clock: Clock) {
+  constructor(kv: DenoKvStore, clock: Clock, namespace: string | undefined) {
+    this.#root = nameIn(namespace, "muon.kv");
+    this.#head = [nameIn(namespace, "muon.kv.head")];
     this.#kv = kv;
     this.#clock = clock;
   }
 
   async read(key: string): Promise<Versioned> {
-    return versionedOf(await this.#kv.get(keyOf(key)).catch(fail));
+    return versionedOf(await this.#kv.get(this.#keyOf(key)).catch(fail));
   }
 
   scan(prefix: string): Promise<Versioned[]> {
     const bucket = bucketOf(prefix);
-    return Array.fromAsync(this.#kv.list({ prefix: bucket === "" ? [ROOT] : [ROOT, bucket] }), versionedOf)
+    return Array.fromAsync(
+      this.#kv.list({ prefix: bucket === "" ? [this.#root] : [this.#root, bucket] }),
+      versionedOf,
+    )
       .catch(fail);
   }
 
@@ -51,7 +57,7 @@ class DenoBackend implements Backend {
   async *changes(_prefix: string, signal: AbortSignal): AsyncGenerator<undefined, void> {
     let seen: string | null | undefined;
     for (;; await sleep(this.#clock, POLL, { signal, background: true })) {
-      const { versionstamp } = await this.#kv.get(HEAD).catch(fail);
+      const { versionstamp } = await this.#kv.get(this.#head).catch(fail);
       if (versionstamp !== seen) yield undefined;
       seen = versionstamp;
     }
@@ -62,16 +68,23 @@ class DenoBackend implements Backend {
     this.#kv.close();
   }
 
+  #keyOf(key: string): DenoKvKey {
+    return [this.#root, bucketOf(key), key];
+  }
+
   async #swap(steps: readonly Swap[]): Promise<number | undefined> {
-    const head = await this.#kv.get(HEAD);
+    const head = await this.#kv.get(this.#head);
     const next = nextRevision(versionedOf(head).version, this.#clock.wall());
     const stamp = new Uint8Array(VERSION);
     new DataView(stamp.buffer).setFloat64(0, next);
-    const atomic = this.#kv.atomic!().check({ key: HEAD, versionstamp: head.versionstamp }).set(HEAD, stamp);
+    const atomic = this.#kv.atomic!().check({ key: this.#head, versionstamp: head.versionstamp }).set(
+      this.#head,
+      stamp,
+    );
     for (const { key, data, version } of steps) {
       if (version !== undefined && (await this.read(key)).version !== version) return undefined;
-      if (data === null) atomic.delete(keyOf(key));
-      else if (data !== undefined) atomic.set(keyOf(key), concat([stamp, data]));
+      if (data === null) atomic.delete(this.#keyOf(key));
+      else if (data !== undefined) atomic.set(this.#keyOf(key), concat([stamp, data]));
     }
     try {
       return (await atomic.commit()).ok ? next : undefined;
@@ -81,10 +94,6 @@ class DenoBackend implements Backend {
       throw error;
     }
   }
-}
-
-function keyOf(key: string): DenoKvKey {
-  return [ROOT, bucketOf(key), key];
 }
 
 function versionedOf({ key, value }: DenoKvEntry): Versioned {
@@ -102,11 +111,12 @@ function fail(cause: unknown): never {
 export default definePlugin({
   kind: "kv",
   name: "deno",
-  async create({ address, system: { platform, clock } }) {
+  namespaces: true,
+  async create({ address, namespace, system: { platform, clock } }) {
     const kv = await platform.openDenoKv?.(address);
     if (kv?.atomic === undefined) {
       throw new TypeError(`${platform.runtime} has no Deno KV: choose another store with --kv`);
     }
-    return new VersionedKv(new DenoBackend(kv, clock), clock);
+    return new VersionedKv(new DenoBackend(kv, clock, namespace), clock);
   },
 });

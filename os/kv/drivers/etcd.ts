@@ -320,10 +320,12 @@ function isExtension({ value, ttl }: KvStep): boolean {
 export default definePlugin({
   kind: "kv",
   name: "etcd",
+  namespaces: true,
   flags: ETCD_FLAGS,
-  create: ({ address, options, system: { platform, clock }, tls, log }) =>
+  create: ({ address, namespace, options, system: { platform, clock }, tls, log }) =>
     new EtcdKv({
       address,
+      ...namespace !== undefined && { prefix: `/muon/${namespace}/kv/` },
       username: options.etcd_username,
       password: options.etcd_password,
       fetch: fetchOf(platform, tls),

@@ -23,6 +23,7 @@ import {
   type KvStep,
   nextRevision,
 } from "../kv.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
 
 interface Kept {
   readonly entry: KvEntry;
@@ -215,6 +216,8 @@ function keyOf(change: KvChange): string {
 export default definePlugin({
   kind: "kv",
   name: "memory",
+  namespaces: true,
   takesAddress: false,
-  create: ({ system }) => new MemoryKv(system, sharedBy(system.clock, "kv", () => new KvMemory(system))),
+  create: ({ system, namespace }) =>
+    new MemoryKv(system, sharedBy(system.clock, nameIn(namespace, "kv"), () => new KvMemory(system))),
 });

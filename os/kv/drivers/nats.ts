@@ -317,10 +317,11 @@ function versionedOf({ key, operation, value, revision }: NatsEntry): Versioned 
 export default definePlugin({
   kind: "kv",
   name: "nats",
+  namespaces: true,
   flags: {
     jetstream_replicas: { type: "number", help: "How many servers of a cluster keep a new store" },
   },
-  async create({ address, options, tls, log, system }) {
+  async create({ address, namespace, options, tls, log, system }) {
     const { clock, platform } = system;
     const { Kvm } = await loadPackage<typeof import("@nats-io/kv")>("@nats-io/kv", {
       neededBy: "NATS",
@@ -334,7 +335,7 @@ export default definePlugin({
       throw isNatsDown(cause) ? new MuonError("unavailable", cause.message, { id: "muon.kv", cause }) : cause;
     });
     const backend = new NatsBackend(nats, {
-      bucket: "muon",
+      bucket: namespace === undefined ? "muon" : `muon_ns_${namespace}`,
       replicas: options.jetstream_replicas,
       manager: new Kvm(nats.connection),
       createHeaders: headers,

@@ -23,7 +23,14 @@ import {
   LAST,
 } from "../kv.ts";
 import { Watches } from "../watches.ts";
-import { indexField, type Link, migrate, missingIndex, prepareTables } from "./postgres_schema.ts";
+import {
+  indexField,
+  type Link,
+  migrate,
+  missingIndex,
+  prepareSchema,
+  prepareTables,
+} from "./postgres_schema.ts";
 import { findRows } from "./postgres_search.ts";
 import { ALIVE, DIALECT } from "./postgres_sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./postgres_watch.ts";
@@ -38,6 +45,8 @@ export interface PostgresKvOptions {
   readonly postgres: Postgres;
   /** The servers. */
   readonly address: PostgresAddress;
+  /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
+  readonly schema?: string | undefined;
   /** Clock and random numbers. */
   readonly system: Pick<System, "clock" | "random">;
   /** Told once of each weakness of the set-up. */
@@ -165,10 +174,11 @@ export class PostgresKv implements Db {
   }
 
   #link(connections: number, dropped?: () => void): Link {
-    const { postgres, address, system: { clock }, log } = this.#options;
+    const { postgres, address, schema, system: { clock }, log } = this.#options;
     return new PostgresLink({
       ...{ postgres, address, connections, clock, dropped },
       prepare: async (session) => {
+        if (schema !== undefined) await prepareSchema(session, schema);
         const tables = await prepareTables(session, address.servers.length);
         for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {
           this.#warned.add(warning);
@@ -183,11 +193,13 @@ export class PostgresKv implements Db {
 export default definePlugin({
   kind: "kv",
   name: "postgres",
-  async create({ address = "", tls, system, log }) {
+  namespaces: true,
+  async create({ address = "", namespace, tls, system, log }) {
+    const schema = namespace && `muon_${namespace.replaceAll("-", "_")}`;
     const [postgres, read] = [
       await loadPostgres(),
-      await readPostgresAddress(address, { platform: system.platform, tls }),
+      await readPostgresAddress(address, { platform: system.platform, tls, schema }),
     ];
-    return new PostgresKv({ postgres, address: read, system, log });
+    return new PostgresKv({ postgres, address: read, schema, system, log });
   },
 });

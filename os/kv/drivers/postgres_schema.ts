@@ -59,6 +59,26 @@ interface Place
   readonly path: string;
 }
 
+function firstOf(searchPath: string): string {
+  const [, quoted, bare = ""] = /^\s*(?:"((?:[^"]|"")*)"|([^,\s]*))/.exec(searchPath)!;
+  return quoted?.replaceAll('""', '"') ?? bare.toLowerCase();
+}
+
+/** Checks that the search path begins with the schema of a namespace, and creates that if it is missing. */
+export async function prepareSchema(session: PostgresSession, schema: string): Promise<void> {
+  const [found] = await session.query<{ path: string; missing: boolean }>(
+    "SELECT current_setting('search_path') AS path, to_regnamespace($1::text) IS NULL AS missing",
+    [schema],
+  );
+  if (firstOf(found!.path) !== schema) {
+    const reason =
+      `the namespace needs the schema ${schema}, and the search path is ${found!.path}. Leave it out of ` +
+      `the URL. Behind a pooler, run: ALTER ROLE name SET search_path = ${schema}`;
+    throw new EngineError("refused", reason, { engine: "PostgreSQL", servers: session.server });
+  }
+  if (found!.missing) await session.query(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`);
+}
+
 /**
  * Checks the tables, and creates them in the first schema of the search path if it has none. It checks first, so that a
  * user who may not create tables can use existing ones.
@@ -68,8 +88,7 @@ interface Place
 export async function prepareTables(session: PostgresSession, servers: number): Promise<Tables> {
   const [place] = await session.query<Place>(PLACE);
   const { first, found, name, path, readable, volatile, alone } = place!;
-  const [, quoted, bare = ""] = /^\s*(?:"((?:[^"]|"")*)"|([^,\s]*))/.exec(path)!;
-  const wanted = quoted?.replaceAll('""', '"') ?? bare.toLowerCase();
+  const wanted = firstOf(path);
   if (first === null || wanted !== "$user" && wanted !== name) {
     // PostgreSQL would go on to the next schema, which may belong to another environment.
     const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;

@@ -23,6 +23,7 @@ import {
 } from "../kv.ts";
 import { type Layout, layoutOf } from "./redis_scripts.ts";
 import { Watches, type WatchSession } from "../watches.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
 
 const PAGE = 256;
 /** How often a watch looks for changes if none is announced, in ms. */
@@ -204,8 +205,9 @@ function warnOfSettings(log: Logger): (client: Redis) => Promise<void> {
 export default definePlugin({
   kind: "kv",
   name: "redis",
-  async create({ address, system: { clock }, tls, log }) {
-    const layout = layoutOf("muon.kv");
+  namespaces: true,
+  async create({ address, namespace, system: { clock }, tls, log }) {
+    const layout = layoutOf(nameIn(namespace, "muon.kv"));
     const { scripts, entry: slot } = layout;
     const link = await RedisLink.load({
       address,

@@ -17,6 +17,7 @@ import { SqliteSearch } from "../../db/sqlite_search.ts";
 import type { KvChange, KvDumped, KvEntry, KvListOptions, KvOptions, KvStep } from "../kv.ts";
 import { ALIVE, KvTable, PAGE } from "./sqlite_table.ts";
 import { Watches, type WatchSession } from "../watches.ts";
+import { fileIn } from "../../../runtime/system/namespace.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPENING = 5_000;
@@ -327,11 +328,12 @@ async function close({ writer, database }: OpenFile): Promise<void> {
 export default definePlugin({
   kind: "kv",
   name: "sqlite",
-  create({ address, system }) {
+  namespaces: true,
+  create({ address, namespace, system }) {
     const { platform } = system;
     if (platform.openDatabase === undefined || platform.files === undefined) {
       throw new TypeError(`${platform.runtime} has no files and no SQLite: choose another store with --kv`);
     }
-    return new SqliteKv(address ?? `${platform.stateDirectory}/muon/kv.db`, system);
+    return new SqliteKv(fileIn(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`), system);
   },
 });

@@ -229,6 +229,8 @@ class Http implements HttpBroker {
 export default /* @__PURE__ */ definePlugin({
   kind: "broker",
   name: "http",
+  // Its subscribers are those in the registry.
+  namespaces: true,
   takesAddress: false,
   create: ({ system, log, registry, limits, tls, advertised, chosen }) =>
     createHttpBroker({

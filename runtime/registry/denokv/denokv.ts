@@ -15,10 +15,10 @@ import { StoredRecords } from "../stored/stored.ts";
 import type { KvAccess } from "./access.ts";
 import { accessOf, type DenoKvRegistryOptions, storedValue } from "./store.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
+import { nameIn } from "../../system/namespace.ts";
 
 /** What the registry's keys begin with. */
 export const PREFIX = ["muon", "registry"] as const;
-const REVISION = [...PREFIX, "revision"];
 /** Endpoints are split into values of this size, in bytes, as Deno KV takes no more than 64 KiB. */
 const PART = 60_000;
 
@@ -48,9 +48,14 @@ export type { DenoKvRegistryOptions };
  * ```
  */
 export function createDenoKvRegistry(options: DenoKvRegistryOptions): Registry {
-  const { system: { clock, platform }, poll, log = SILENT } = options;
+  const { system: { clock, platform }, namespace, poll, log = SILENT } = options;
   const store = new DenoKvRecordStore(options);
-  return createPolledRegistry(new StoredRecords({ store, clock, platform, log }), { clock, poll, log });
+  return createPolledRegistry(new StoredRecords({ store, clock, platform, log }), {
+    namespace,
+    clock,
+    poll,
+    log,
+  });
 }
 
 /** Keeps records in Deno KV. */
@@ -58,19 +63,21 @@ class DenoKvRecordStore implements RecordStore {
   readonly name = "denokv";
   readonly address: string;
   readonly #access: KvAccess;
+  readonly #prefix: readonly string[];
 
   constructor(options: DenoKvRegistryOptions) {
     ({ address: this.address, access: this.#access } = accessOf(options, { name: this.name }));
+    this.#prefix = [nameIn(options.namespace, PREFIX[0]), PREFIX[1]];
   }
 
   /** The stamp of one entry that is written after each change of a record. */
   async revision(): Promise<string | undefined> {
-    const { value, versionstamp } = await this.#get(REVISION);
+    const { value, versionstamp } = await this.#get([...this.#prefix, "revision"]);
     return versionstamp ?? (value === null ? "none" : undefined);
   }
 
   async list(group: string | undefined): Promise<readonly StoredValue[]> {
-    const entries = await this.#list([...PREFIX, "records", ...(group === undefined ? [] : [group])]);
+    const entries = await this.#list([...this.#prefix, "records", ...(group === undefined ? [] : [group])]);
     return entries.flatMap((entry): StoredValue | readonly [] => {
       const name = nameOf(entry.key);
       return name === undefined ? [] : storedValue(name, entry);
@@ -80,8 +87,8 @@ class DenoKvRecordStore implements RecordStore {
   async renewals(names: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
     const groups = new Set(names.map(groupOfName));
     const entries = names.length <= 4
-      ? await Promise.all(names.map((name) => this.#get(keyOf("renewals", name))))
-      : await this.#list([...PREFIX, "renewals", ...(groups.size === 1 ? groups : [])]);
+      ? await Promise.all(names.map((name) => this.#get(this.#keyOf("renewals", name))))
+      : await this.#list([...this.#prefix, "renewals", ...(groups.size === 1 ? groups : [])]);
     const found = new Map<string, Uint8Array>();
     for (const { key, value } of entries) {
       const name = nameOf(key);
@@ -92,10 +99,10 @@ class DenoKvRecordStore implements RecordStore {
 
   async read(kind: "record" | "endpoints", name: string): Promise<Uint8Array | undefined> {
     if (kind === "record") {
-      const { value } = await this.#get(keyOf("records", name));
+      const { value } = await this.#get(this.#keyOf("records", name));
       return value instanceof Uint8Array ? value : undefined;
     }
-    const parts = (await this.#list([...PREFIX, "endpoints", name])).flatMap((
+    const parts = (await this.#list([...this.#prefix, "endpoints", name])).flatMap((
       { value },
     ): Uint8Array | readonly [] => value instanceof Uint8Array ? value : []);
     return parts.length === 0 ? undefined : concat(parts);
@@ -106,26 +113,26 @@ class DenoKvRecordStore implements RecordStore {
     { name, bytes, ttl }: { readonly name: string; readonly bytes: Uint8Array; readonly ttl: number },
   ): Promise<void> {
     const expireIn = Math.ceil(ttl) + FORGET_AFTER;
-    if (kind === "renewal") return await this.#set(keyOf("renewals", name), bytes, expireIn);
+    if (kind === "renewal") return await this.#set(this.#keyOf("renewals", name), bytes, expireIn);
     if (kind === "record") {
-      await this.#set(keyOf("records", name), bytes, expireIn);
-      return await this.#set(REVISION, new Uint8Array(0));
+      await this.#set(this.#keyOf("records", name), bytes, expireIn);
+      return await this.#set([...this.#prefix, "revision"], new Uint8Array(0));
     }
     for (let part = 0; part * PART < bytes.length; part++) {
       const slice = bytes.slice(part * PART, (part + 1) * PART);
       // Shared with others, whose records may live longer than this one's.
-      await this.#set([...PREFIX, "endpoints", name, part], slice, 30 * expireIn);
+      await this.#set([...this.#prefix, "endpoints", name, part], slice, 30 * expireIn);
     }
   }
 
   async remove(name: string): Promise<void> {
-    await this.#access.run("be written to", (kv) => kv.delete(keyOf("records", name)));
-    await this.#set(REVISION, new Uint8Array(0));
-    await this.#access.run("be written to", (kv) => kv.delete(keyOf("renewals", name)));
+    await this.#access.run("be written to", (kv) => kv.delete(this.#keyOf("records", name)));
+    await this.#set([...this.#prefix, "revision"], new Uint8Array(0));
+    await this.#access.run("be written to", (kv) => kv.delete(this.#keyOf("renewals", name)));
   }
 
   locate(name: string): string {
-    return keyOf("records", name).join("/");
+    return this.#keyOf("records", name).join("/");
   }
 
   close(): Promise<void> {
@@ -150,15 +157,15 @@ class DenoKvRecordStore implements RecordStore {
       (kv) => kv.set(key, bytes, expireIn === undefined ? {} : { expireIn }),
     );
   }
+
+  /** `["muon", "registry", "records", "greeter", "1.0.0~<hash>"]`, so that one service can be listed alone. */
+  #keyOf(table: "records" | "renewals", name: string): readonly string[] {
+    const group = groupOfName(name);
+    return [...this.#prefix, table, group, name.slice(group.length + 1)];
+  }
 }
 
-/** `["muon", "registry", "records", "greeter", "1.0.0~<hash>"]`, so that one service can be listed alone. */
-function keyOf(table: "records" | "renewals", name: string): readonly string[] {
-  const group = groupOfName(name);
-  return [...PREFIX, table, group, name.slice(group.length + 1)];
-}
-
-/** The name that {@link keyOf} was given; `undefined`: the key is not one of the registry's. */
+/** The name of the record with this key; `undefined`: the key is not one of the registry's. */
 function nameOf(key: DenoKvKey): string | undefined {
   const [group, rest] = key.slice(PREFIX.length + 1);
   return key.length === PREFIX.length + 3 && typeof group === "string" && typeof rest === "string"
@@ -170,12 +177,14 @@ function nameOf(key: DenoKvKey): string | undefined {
 export default definePlugin({
   kind: "registry",
   name: "denokv",
-  create({ address, system, log }) {
+  namespaces: true,
+  create({ address, namespace, system, log }) {
     const { openDenoKv } = system.platform;
     if (openDenoKv === undefined) throw new Error("this runtime has no Deno KV");
     return createDenoKvRegistry({
       system,
       log,
+      namespace,
       kv: openDenoKv,
       ...(address === undefined ? {} : { address }),
     });

@@ -25,6 +25,8 @@ export interface DenoKvRegistryOptions {
    * @default {`${platform.runtimeDirectory}/muon/denokv/registry.db`, in a directory that must be the user's own}
    */
   readonly address?: string;
+  /** Keeps its nodes apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
   /** Time between two polls while somebody watches, in ms: KV does not report the changes of other processes. @default {1000} */
   readonly poll?: number;
   /** Longest time for one read or write, including retries on a locked database, in ms. @default {10000} */

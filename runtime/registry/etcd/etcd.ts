@@ -16,7 +16,6 @@ import { ETCD_FLAGS, EtcdClient, type EtcdOptions, type EtcdPair } from "../../e
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 
-const ROOT = "/micro/registry/";
 /** Keys that are read at once. etcd allows 128 operations in a transaction by default. */
 const WIDTH = 100;
 /** Largest record, in bytes. etcd takes requests of 1.5 MiB, in which values are base64. */
@@ -30,6 +29,8 @@ const QUIET = 8_000;
 
 /** Options of {@link createEtcdRegistry}. */
 export interface EtcdRegistryOptions extends EtcdOptions {
+  /** Its keys are below `/muon/NAMESPACE/registry/`. @default {none} */
+  readonly namespace?: string | undefined;
   /**
    * Whether this process runs until it is stopped. If so, etcd reports changes over a connection that stays open, and
    * would keep any other process from ending. If not, the registry reads once a second.
@@ -52,8 +53,8 @@ export interface EtcdRegistryOptions extends EtcdOptions {
  * ```
  */
 export function createEtcdRegistry(options: EtcdRegistryOptions): Registry {
-  const { clock, log = SILENT } = options;
-  return createPolledRegistry(new EtcdBackend(options), { clock, log, poll: POLL });
+  const { namespace, clock, log = SILENT } = options;
+  return createPolledRegistry(new EtcdBackend(options), { namespace, clock, log, poll: POLL });
 }
 
 /** A node that this process has registered. */
@@ -69,6 +70,7 @@ class EtcdBackend implements PolledBackend {
   readonly address: string;
   anew = false;
   readonly #client: EtcdClient;
+  readonly #root: string;
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #stays: () => boolean;
@@ -83,6 +85,9 @@ class EtcdBackend implements PolledBackend {
 
   constructor(options: EtcdRegistryOptions) {
     this.#client = new EtcdClient(options);
+    this.#root = options.namespace === undefined
+      ? "/micro/registry/"
+      : `/muon/${options.namespace}/registry/`;
     this.#clock = options.clock;
     this.#log = options.log ?? SILENT;
     this.#stays = options.stays ?? (() => true);
@@ -90,7 +95,7 @@ class EtcdBackend implements PolledBackend {
   }
 
   async look(services?: ReadonlySet<string>): Promise<readonly ServiceRecord[]> {
-    const ranges = services === undefined ? [ROOT] : [...services].map(prefixOf);
+    const ranges = services === undefined ? [this.#root] : [...services].map((name) => this.#prefixOf(name));
     const found: EtcdPair[] = [];
     let cluster = this.#cluster;
     for (let at = 0; at < ranges.length; at += WIDTH) {
@@ -139,7 +144,7 @@ class EtcdBackend implements PolledBackend {
 
   async renew(record: ServiceRecord, ttl: number): Promise<boolean> {
     for (const node of record.nodes) {
-      const key = [keyOf(record, node), secondKeyOf(record, node)].find((key) => {
+      const key = [this.#keyOf(record, node), this.#secondKeyOf(record, node)].find((key) => {
         const own = this.#own.get(key);
         return own?.ttl === ttl && sameRecord(own.record, { ...record, nodes: [node] });
       });
@@ -156,7 +161,7 @@ class EtcdBackend implements PolledBackend {
 
   async remove(record: ServiceRecord): Promise<void> {
     for (const node of record.nodes) {
-      const keys = [keyOf(record, node), secondKeyOf(record, node)];
+      const keys = [this.#keyOf(record, node), this.#secondKeyOf(record, node)];
       for (const pair of (await this.#client.read(keys.map((key) => ({ key })))).pairs) {
         const { version, nodes: [found] } = this.#parse(pair) ?? { version: undefined, nodes: [] };
         const isSame = version === record.version && found?.id === node.id &&
@@ -196,7 +201,7 @@ class EtcdBackend implements PolledBackend {
     signal.addEventListener("abort", stop);
     try {
       // The first response says that the watch has begun: something may have changed before.
-      for await (const _ of this.#client.watch(ROOT, quiet.signal)) {
+      for await (const _ of this.#client.watch(this.#root, quiet.signal)) {
         timer.cancel();
         timer = this.#clock.after(QUIET, stop);
         changed();
@@ -214,12 +219,12 @@ class EtcdBackend implements PolledBackend {
    * service, the key gets one.
    */
   async #keyFor(record: ServiceRecord, node: Node): Promise<string> {
-    const key = keyOf(record, node);
+    const key = this.#keyOf(record, node);
     const { pairs: [pair] } = await this.#client.read([{ key }]);
     const there = pair === undefined ? undefined : this.#parse(pair);
     return there === undefined || (there.name === record.name && there.version === record.version)
       ? key
-      : secondKeyOf(record, node);
+      : this.#secondKeyOf(record, node);
   }
 
   #parse({ key, value }: EtcdPair): ServiceRecord | undefined {
@@ -230,28 +235,30 @@ class EtcdBackend implements PolledBackend {
       return undefined;
     }
   }
-}
 
-function prefixOf(service: string): string {
-  return `${ROOT}${service.replaceAll("/", "-")}/`;
-}
+  #prefixOf(service: string): string {
+    return `${this.#root}${service.replaceAll("/", "-")}/`;
+  }
 
-function keyOf({ name }: ServiceRecord, { id }: Node): string {
-  return prefixOf(name) + id.replaceAll("/", "-");
-}
+  #keyOf({ name }: ServiceRecord, { id }: Node): string {
+    return this.#prefixOf(name) + id.replaceAll("/", "-");
+  }
 
-function secondKeyOf(record: ServiceRecord, node: Node): string {
-  return `${keyOf(record, node)}@${encodeURIComponent(`${record.name} ${record.version}`)}`;
+  #secondKeyOf(record: ServiceRecord, node: Node): string {
+    return `${this.#keyOf(record, node)}@${encodeURIComponent(`${record.name} ${record.version}`)}`;
+  }
 }
 
 /** The plugin for `--registry etcd`. The address may be a list of servers. */
 export default definePlugin({
   kind: "registry",
   name: "etcd",
+  namespaces: true,
   flags: ETCD_FLAGS,
-  create: ({ address, options, system: { clock, platform }, log, tls, advertised }) =>
+  create: ({ address, namespace, options, system: { clock, platform }, log, tls, advertised }) =>
     createEtcdRegistry({
       address,
+      namespace,
       username: options.etcd_username,
       password: options.etcd_password,
       fetch: fetchOf(platform, tls),

@@ -25,6 +25,8 @@ const END = ".json";
 export interface RecordDirectoryOptions {
   /** Where it is. */
   readonly path: string;
+  /** The directory that the user knows, for messages. @default {`path`} */
+  readonly address?: string;
   /** Directories above it that muon makes and that must be the user's own, outermost first. */
   readonly above: readonly string[];
   /** The machine's files. */
@@ -53,7 +55,7 @@ export class RecordDirectory implements RecordStore {
 
   constructor(options: RecordDirectoryOptions) {
     this.#options = options;
-    this.address = options.path;
+    this.address = options.address ?? options.path;
     this.#directory = new PrivateDirectory({ ...options, registry: "file" });
     this.#sweeper = new Sweeper(options);
   }

@@ -24,6 +24,8 @@ export interface FileRegistryOptions {
    * @default {`${platform.runtimeDirectory}/muon/registry`}
    */
   readonly directory?: string;
+  /** Its records are in the folder `@NAMESPACE` of the directory. @default {none} */
+  readonly namespace?: string | undefined;
   /** Time between two polls while somebody watches, in ms, for file systems that report no changes. @default {1000} */
   readonly poll?: number;
   /** Logs files that are skipped or removed, and a directory that cannot be read. @default {no log} */
@@ -52,7 +54,7 @@ export interface FileRegistryOptions {
  * ```
  */
 export function createFileRegistry(options: FileRegistryOptions): Registry {
-  const { system: { clock, platform }, directory, poll, log = SILENT } = options;
+  const { system: { clock, platform }, directory, namespace, poll, log = SILENT } = options;
   const { files, uid, processes } = platform;
   if (files === undefined) {
     throw new MuonError(
@@ -62,7 +64,10 @@ export function createFileRegistry(options: FileRegistryOptions): Registry {
     );
   }
   const recordsIn = (path: string, above: readonly string[]): StoredRecords => {
-    const store = new RecordDirectory({ path, above, files, uid, clock, log });
+    const place = namespace === undefined
+      ? { path, above }
+      : { path: `${path}/@${namespace}`, above: [...above, path], address: path };
+    const store = new RecordDirectory({ ...place, files, uid, clock, log });
     return new StoredRecords({ store, clock, platform, processes, log });
   };
   const recordsBelow = (runtimeDirectory: string): StoredRecords =>
@@ -70,10 +75,10 @@ export function createFileRegistry(options: FileRegistryOptions): Registry {
   const records = directory === undefined
     ? recordsBelow(platform.runtimeDirectory)
     : recordsIn(directory, []);
-  const former = directory === undefined ? platform.formerRuntimeDirectory : undefined;
+  const former = (directory ?? namespace) === undefined ? platform.formerRuntimeDirectory : undefined;
   return createPolledRegistry(
     former ? withFormerDirectory(records, { former: recordsBelow(former), files, log }) : records,
-    { clock, poll, log },
+    { namespace, clock, poll, log },
   );
 }
 
@@ -81,6 +86,7 @@ export function createFileRegistry(options: FileRegistryOptions): Registry {
 export default definePlugin({
   kind: "registry",
   name: "file",
-  create: ({ address: directory, system, log }) =>
-    createFileRegistry({ system, log, ...(directory === undefined ? {} : { directory }) }),
+  namespaces: true,
+  create: ({ address: directory, namespace, system, log }) =>
+    createFileRegistry({ system, log, namespace, ...(directory === undefined ? {} : { directory }) }),
 });

@@ -18,6 +18,7 @@ import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts"
 import type { Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
 import { fromBase64, utf8 } from "../../util/bytes.ts";
+import { nameIn } from "../../system/namespace.ts";
 import { LocalRing } from "./local_ring.ts";
 import { type GossipRegistry, RingRegistry } from "./registry.ts";
 import { Envelope } from "./wire/envelope.ts";
@@ -48,6 +49,8 @@ export interface GossipRegistryOptions {
   readonly keys?: readonly string[] | undefined;
   /** Name of the ring, up to 255 bytes. Messages with another label are rejected. @default {none} */
   readonly label?: string | undefined;
+  /** Each namespace is a ring of its own, with the label `LABEL@NAMESPACE`. @default {none} */
+  readonly namespace?: string | undefined;
   /** Allows a ring without a key beyond loopback. Anyone on the network can then register services. @default {false} */
   readonly insecure?: boolean | undefined;
   /** Logs seeds that do not respond, and messages that are rejected. @default {SILENT} */
@@ -73,7 +76,8 @@ const MAKE_KEY = "create one with: openssl rand -base64 32";
  * ```
  */
 export async function createGossipRegistry(options: GossipRegistryOptions): Promise<GossipRegistry> {
-  const { system, label = "", log = SILENT } = options;
+  const { system, namespace, log = SILENT } = options;
+  const label = nameIn(namespace, options.label ?? "");
   const { platform, clock, entropy } = system;
   const peers = await platform.peers?.();
   if (peers === undefined) {
@@ -86,7 +90,9 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   if (utf8(label).length > 255) throw new StartError("--gossip_label must have at most 255 bytes");
   const seeds = (options.seeds ?? []).map((seed) => parseAddress(seed, "Each seed in --registry_address"))
     .map(({ hostname, port }) => ({ hostname, port: port || PORT }));
-  const local = seeds.length === 0 && options.address === undefined ? new LocalRing(system, log) : undefined;
+  const local = seeds.length === 0 && options.address === undefined
+    ? new LocalRing(system, log, namespace)
+    : undefined;
   const listen = await resolve(options.address ?? defaultHost(seeds), { peers, flag: "--gossip_address" });
   const advertise = options.advertise === undefined
     ? { ip: ownIp(listen.ip, platform), port: 0 }
@@ -113,7 +119,7 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   const registry = new RingRegistry({ system, peers, port, address, source, log });
   await registry.start();
   log.debug("gossip started", { address: registry.address, members: registry.members().length });
-  return registry;
+  return Object.assign(registry, { namespace });
 }
 
 function defaultHost(seeds: readonly HostPort[]): string {
@@ -173,6 +179,7 @@ function list(text: string | undefined): string[] | undefined {
 export default definePlugin({
   kind: "registry",
   name: "gossip",
+  namespaces: true,
   flags: {
     gossip_key: {
       type: "string",
@@ -183,10 +190,11 @@ export default definePlugin({
     gossip_label: { type: "string", help: "Name of the ring; messages with another label are rejected" },
     gossip_insecure: { type: "boolean", help: "Allow gossip beyond loopback without a key" },
   },
-  create: ({ address, options, system, log }) =>
+  create: ({ address, namespace, options, system, log }) =>
     createGossipRegistry({
       system,
       log,
+      namespace,
       seeds: list(address),
       keys: list(options.gossip_key),
       address: options.gossip_address,

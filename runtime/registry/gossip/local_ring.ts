@@ -10,6 +10,7 @@ import type { PeerAddress } from "../../system/peers.ts";
 import type { Files, System } from "../../system/platform.ts";
 import { EMPTY } from "../../util/bytes.ts";
 import { PrivateDirectory } from "../private_directory.ts";
+import { nameIn } from "../../system/namespace.ts";
 import type { SeedSource } from "./seeds.ts";
 
 const KEY_SIZE = 32;
@@ -22,8 +23,12 @@ export class LocalRing implements SeedSource {
   readonly #directory: PrivateDirectory;
   #key: Uint8Array;
 
-  constructor({ platform: { runtimeDirectory, files, uid }, entropy }: System, log: Logger) {
-    const path = this.path = `${runtimeDirectory}/muon/gossip`;
+  constructor(
+    { platform: { runtimeDirectory, files, uid }, entropy }: System,
+    log: Logger,
+    namespace?: string,
+  ) {
+    const path = this.path = nameIn(namespace, `${runtimeDirectory}/muon/gossip`);
     const above = [runtimeDirectory, `${runtimeDirectory}/muon`];
     this.#files = files!;
     this.#directory = new PrivateDirectory({ registry: "gossip", path, above, files: files!, uid, log });

@@ -15,11 +15,10 @@
 import type { ServiceRecord } from "../../model/record.ts";
 import { formatSocketAddress, isLoopbackIp, isNobodysIp, parseSocketAddress } from "./address.ts";
 import { type DnsMessage, type DnsRecord, encodeDns, nameLength, type Question, TYPE } from "./dns.ts";
+import { DOMAIN, swapDomain, swapDomains } from "./domain.ts";
 
 /** The group and port of multicast DNS. */
 export const GROUP = { address: "224.0.0.251", port: 5353 } as const;
-/** The domain that all names are in. */
-export const DOMAIN = "micro";
 /** The name under which all services are listed. */
 export const LIST = `_services.${DOMAIN}`;
 
@@ -57,9 +56,9 @@ export function keyOf(record: ServiceRecord): string {
 /**
  * Whether a service of that name can be asked for: its parts between dots have 1 to 63 bytes, and all of it fits.
  */
-export function isServiceName(service: string): boolean {
+export function isServiceName(service: string, namespace?: string): boolean {
   try {
-    nameLength(`${service}.${LIST}`);
+    nameLength(swapDomain(namespace, `${service}.${LIST}`));
   } catch {
     return false;
   }
@@ -74,10 +73,13 @@ export function isServiceName(service: string): boolean {
  * @throws {RangeError} If the name of the service, or of the node within it, has no form in DNS, or the node's
  * address is no IP address with a port.
  */
-export function checkEntry(record: ServiceRecord): Pick<Entry, "instance" | "ip" | "port" | "scope"> {
+export function checkEntry(
+  record: ServiceRecord,
+  namespace?: string,
+): Pick<Entry, "instance" | "ip" | "port" | "scope"> {
   const node = record.nodes[0]!;
   const refuse = (what: string) => new RangeError(`The mdns registry cannot hold ${what}`);
-  if (!isServiceName(record.name)) {
+  if (!isServiceName(record.name, namespace)) {
     throw refuse(
       `a service named ${
         JSON.stringify(record.name)
@@ -89,7 +91,7 @@ export function checkEntry(record: ServiceRecord): Pick<Entry, "instance" | "ip"
   }
   const instance = `${node.id}.${serviceName(record.name)}`;
   try {
-    nameLength(instance);
+    nameLength(swapDomain(namespace, instance));
   } catch (cause) {
     throw Object.assign(
       refuse(
@@ -182,11 +184,14 @@ export function answerTo(
 }
 
 /** The size of the largest message that tells of a node, in bytes. */
-export function sizeOf(entry: Entry): number {
+export function sizeOf(entry: Entry, namespace?: string): number {
   const name = serviceName(entry.record.name);
   const pointer: DnsRecord = { name, ttl: 1, type: TYPE.PTR, target: entry.instance };
   return encodeDns(
-    answerTo({ name, type: TYPE.PTR }, { id: 0, answers: [pointer, ...nodeRecords(entry, 1)] }),
+    swapDomains(
+      namespace,
+      answerTo({ name, type: TYPE.PTR }, { id: 0, answers: [pointer, ...nodeRecords(entry, 1)] }),
+    ),
   )
     .length;
 }

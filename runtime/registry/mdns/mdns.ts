@@ -44,6 +44,8 @@ const MIN_POLL = 500;
 export interface MdnsRegistryOptions {
   /** Clock, random numbers and the machine. */
   readonly system: Pick<System, "clock" | "random" | "platform">;
+  /** Keeps its nodes apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
   /** How long a lookup waits for responses, in ms. It always waits as long, since any node may respond. @default {100} */
   readonly timeout?: number;
   /** Time between two polls of a watch, in ms, ± 20 %. Go Micro announces nodes only once. @default {10000} */
@@ -82,6 +84,7 @@ type Abortable = { readonly signal?: AbortSignal | undefined };
 
 class MdnsRegistry implements Registry {
   readonly name = "mdns";
+  readonly namespace: string | undefined;
   readonly #system: MdnsRegistryOptions["system"];
   readonly #datagrams: Datagrams;
   readonly #timeout: number;
@@ -118,6 +121,7 @@ class MdnsRegistry implements Registry {
         { id: "muon.registry" },
       );
     }
+    this.namespace = options.namespace;
     this.#datagrams = platform.datagrams;
     this.#timeout = above0("Timeout", options.timeout ?? 100);
     this.#poll = above0("Poll interval", options.poll ?? 10_000);
@@ -180,7 +184,7 @@ class MdnsRegistry implements Registry {
   async getService(name: string, options: Abortable = {}): Promise<ServiceRecord[]> {
     this.#open("getService");
     options.signal?.throwIfAborted();
-    return isServiceName(name) ? await this.#inquire(name, options.signal) : [];
+    return isServiceName(name, this.namespace) ? await this.#inquire(name, options.signal) : [];
   }
 
   async listServices(
@@ -196,7 +200,9 @@ class MdnsRegistry implements Registry {
     return this.#hub.watch(options, async () => {
       const { service } = options;
       this.#want(service);
-      if (service === undefined || isServiceName(service)) await this.#inquire(service, options.signal);
+      if (service === undefined || isServiceName(service, this.namespace)) {
+        await this.#inquire(service, options.signal);
+      }
     });
   }
 
@@ -230,6 +236,7 @@ class MdnsRegistry implements Registry {
     if (this.#closed) return Promise.reject(this.#ending.signal.reason);
     return this.#sockets ??= openSockets({
       datagrams: this.#datagrams,
+      namespace: this.namespace,
       log: this.#log,
       receive: (message, from) => this.#receive(message, from),
     }).catch((error) => {
@@ -246,14 +253,14 @@ class MdnsRegistry implements Registry {
 
   /** Makes the DNS records of a node; returns the same object if the node has not changed. */
   async #entry(record: ServiceRecord): Promise<Entry> {
-    const parts = checkEntry(record);
+    const parts = checkEntry(record, this.namespace);
     const before = this.#responder.get(keyOf(record));
     if (before !== undefined && sameRecord(before.record, record)) return before;
     const texts = await encodePayload(record, this.#zlib);
     const entry: Entry = { record, host: this.#host, texts, ...parts };
     let size: number;
     try {
-      size = sizeOf(entry);
+      size = sizeOf(entry, this.namespace);
     } catch (cause) {
       throw new RangeError(
         `Record of service "${record.name}" does not fit into a datagram: shorten its metadata, split its endpoints ` +
@@ -379,7 +386,7 @@ class MdnsRegistry implements Registry {
     for (const service of new Set([...watched, ...this.#neighbours.services])) {
       this.#want(service);
       if (service === undefined) this.#askQuietly(LIST);
-      else if (isServiceName(service)) this.#askQuietly(serviceName(service));
+      else if (isServiceName(service, this.namespace)) this.#askQuietly(serviceName(service));
     }
     this.#polls++;
     this.#lastPoll = now;
@@ -426,6 +433,7 @@ function above0(what: string, value: number): number {
 export default definePlugin({
   kind: "registry",
   name: "mdns",
+  namespaces: true,
   takesAddress: false,
-  create: ({ system, log }) => createMdnsRegistry({ system, log }),
+  create: ({ system, log, namespace }) => createMdnsRegistry({ system, log, namespace }),
 });

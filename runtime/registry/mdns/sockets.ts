@@ -8,6 +8,7 @@ import { messageOf, MuonError } from "../../model/errors.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Datagrams, DatagramSocket, DatagramSource } from "../../system/platform.ts";
 import { decodeDns, type DnsMessage, encodeDns } from "./dns.ts";
+import { swapDomains } from "./domain.ts";
 import { GROUP } from "./form.ts";
 import type { Outgoing } from "./responder.ts";
 
@@ -17,6 +18,8 @@ const LOOPBACK = "127.0.0.1";
 export interface SocketsOptions {
   /** The machine's datagrams. */
   readonly datagrams: Datagrams;
+  /** Chooses the domain on the link. @default {none} */
+  readonly namespace?: string | undefined;
   /** Takes a message. It must not throw. */
   readonly receive: (message: DnsMessage, from: DatagramSource) => void;
   /** Logs messages that cannot be sent, once until one can. */
@@ -33,7 +36,7 @@ export async function openSockets(options: SocketsOptions): Promise<Sockets> {
   const { datagrams } = options;
   const receive = (data: Uint8Array, from: DatagramSource) => {
     const message = decodeDns(data);
-    if (message !== undefined) options.receive(message, from);
+    if (message !== undefined) options.receive(swapDomains(options.namespace, message), from);
   };
   const opened: DatagramSocket[] = [];
   try {
@@ -51,7 +54,7 @@ export async function openSockets(options: SocketsOptions): Promise<Sockets> {
       { id: "muon.registry", cause },
     );
   }
-  return new Sockets(opened as [DatagramSocket, DatagramSocket, DatagramSocket], options.log);
+  return new Sockets(opened as [DatagramSocket, DatagramSocket, DatagramSocket], options);
 }
 
 /** The sockets, opened. */
@@ -60,12 +63,17 @@ export class Sockets implements AsyncDisposable {
   readonly #asking: DatagramSocket;
   readonly #inside: DatagramSocket;
   readonly #log: Logger;
+  readonly #namespace: string | undefined;
   #failing = false;
 
   /** @param sockets That of the group, that which asks, and that whose messages stay on this machine. */
-  constructor(sockets: readonly [DatagramSocket, DatagramSocket, DatagramSocket], log: Logger) {
+  constructor(
+    sockets: readonly [DatagramSocket, DatagramSocket, DatagramSocket],
+    { log, namespace }: SocketsOptions,
+  ) {
     [this.#group, this.#asking, this.#inside] = sockets;
     this.#log = log;
+    this.#namespace = namespace;
   }
 
   /**
@@ -74,7 +82,7 @@ export class Sockets implements AsyncDisposable {
    * @throws {MuonError} `unavailable`, if neither can be done.
    */
   async ask(message: DnsMessage): Promise<void> {
-    const data = encodeDns(message);
+    const data = encodeDns(swapDomains(this.#namespace, message));
     try {
       await this.#asking.send(data, GROUP);
     } catch {
@@ -92,7 +100,7 @@ export class Sockets implements AsyncDisposable {
 
   /** Sends a message. A failure is only logged, as others query again. */
   async say({ message, to }: Outgoing): Promise<void> {
-    const data = encodeDns(message);
+    const data = encodeDns(swapDomains(this.#namespace, message));
     try {
       if (to === "host") await this.#inside.send(data, GROUP);
       else if (to === "link") await this.#group.send(data, GROUP).catch(() => this.#inside.send(data, GROUP));

@@ -32,8 +32,8 @@ export interface MuonRegistryOptions extends ServerOptions {
  * ```
  */
 export function createMuonRegistry(options: MuonRegistryOptions): Registry {
-  const { system: { clock }, poll, log } = options;
-  return createPolledRegistry(new Backend(options), { clock, poll, log });
+  const { system: { clock }, namespace, poll, log } = options;
+  return createPolledRegistry(new Backend(options), { namespace, clock, poll, log });
 }
 
 class Backend implements PolledBackend {
@@ -91,6 +91,7 @@ class Backend implements PolledBackend {
 export default definePlugin({
   kind: "registry",
   name: "muon",
+  namespaces: true,
   flags: {
     discovery_token: { type: "string", help: "Token for muon.discovery", env: "MUON_AUTH_TOKEN" },
     discovery_id: { type: "string", help: "Account that gets tokens for muon.discovery" },
@@ -101,7 +102,7 @@ export default definePlugin({
     },
     discovery_poll: { type: "duration", help: "Time between two reads", default: 1_000 },
   },
-  create({ address = "", options, system, tls, log }) {
+  create({ address = "", namespace, options, system, tls, log }) {
     const { discovery_id: id, discovery_secret: secret, discovery_token_url: url } = options;
     const login = id === undefined || secret === undefined ? undefined : { id, secret, url };
     if (login === undefined && (id ?? secret ?? url) !== undefined) {
@@ -109,6 +110,7 @@ export default definePlugin({
     }
     return createMuonRegistry({
       address,
+      namespace,
       system,
       tls,
       log,

@@ -34,6 +34,8 @@ export interface ServerOptions {
   readonly address: string;
   /** Clock and network. */
   readonly system: System;
+  /** The namespace, which the servers must have as well. @default {none} */
+  readonly namespace?: string | undefined;
   /** A bearer token. @default {none} */
   readonly token?: string | undefined;
   /**
@@ -85,7 +87,7 @@ export class Servers {
         `${url.hostname}:${url.port || (url.protocol === "https:" ? 443 : 80)}`,
       );
       const { status, json } = await this.#post(new URL(`/${DISCOVERY}.Registry/${method}`, url), {
-        body: JSON.stringify(input),
+        body: JSON.stringify({ ...input, namespace: this.#options.namespace }),
         headers: {
           "content-type": "application/json",
           ...(proof === undefined ? {} : { [OWNER_PROOF]: proof }),

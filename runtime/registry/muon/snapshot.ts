@@ -14,6 +14,8 @@ export const MOST_NAMES = 256;
 
 /** Asks for the current records. */
 export interface SnapshotRequest {
+  /** The caller's namespace, which must be that of the service. @default {none} */
+  readonly namespace?: string | undefined;
   /** Names of the services. @default {all} */
   readonly services?: readonly string[] | undefined;
   /** The `tag` of the previous response. @default {none} */

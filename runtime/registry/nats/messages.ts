@@ -14,6 +14,15 @@ export const QUERY = "micro.nats.query";
 /** Subject of changes. */
 export const CHANGES = "micro.nats.watch";
 
+/** The subjects of one namespace. */
+export type Subjects = Readonly<Record<"query" | "changes", string>>;
+
+/** Returns the subjects of a namespace. They begin as those of its events do, so that one permission covers both. */
+export function subjectsOf(namespace: string | undefined): Subjects {
+  const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+  return { query: prefix + QUERY, changes: prefix + CHANGES };
+}
+
 /** What happened to the nodes of a record, or what a query asks for. */
 export type Action = "create" | "update" | "delete" | "get" | "list";
 

@@ -15,7 +15,7 @@ import { connectNats, type Nats } from "../../engine/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { byNode, keyOf } from "../registration.ts";
-import { CHANGES, decodeResult, encodeResult, inOrder, QUERY } from "./messages.ts";
+import { decodeResult, encodeResult, inOrder, type Subjects, subjectsOf } from "./messages.ts";
 import { Responder } from "./responder.ts";
 
 /** How long a query waits for responses, in ms. */
@@ -33,6 +33,8 @@ const POLL = 10_000;
 export interface NatsRegistryOptions {
   /** The connection. The registry disposes it. */
   readonly nats: Nats;
+  /** Keeps its nodes apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
   /** Clock. */
   readonly clock: Clock;
   /** Logs records that cannot be read, and when the server is away. @default {SILENT} */
@@ -55,14 +57,15 @@ export interface NatsRegistryOptions {
  * ```
  */
 export function createNatsRegistry(options: NatsRegistryOptions): Registry {
-  const { clock, log = SILENT, poll = POLL } = options;
-  return createPolledRegistry(new NatsBackend({ ...options, log, poll }), { clock, log, poll });
+  const { namespace, clock, log = SILENT, poll = POLL } = options;
+  return createPolledRegistry(new NatsBackend({ ...options, log, poll }), { namespace, clock, log, poll });
 }
 
 class NatsBackend implements PolledBackend {
   readonly name = "nats";
   readonly #nats: Nats;
   readonly #clock: Clock;
+  readonly #subjects: Subjects;
   readonly #log: Logger;
   readonly #poll: number;
   readonly #responder: Responder;
@@ -84,12 +87,18 @@ class NatsBackend implements PolledBackend {
   #alone = false;
   #warned = false;
 
-  constructor({ nats, clock, log, poll }: Required<NatsRegistryOptions>) {
+  constructor(
+    { nats, namespace, clock, log, poll }: NatsRegistryOptions & {
+      readonly log: Logger;
+      readonly poll: number;
+    },
+  ) {
     this.#nats = nats;
     this.#clock = clock;
     this.#log = log;
     this.#poll = poll;
-    this.#responder = new Responder(nats, clock);
+    this.#subjects = subjectsOf(namespace);
+    this.#responder = new Responder(nats, clock, this.#subjects);
     this.#inbox = nats.createInbox();
     this.#responses = nats.connection.subscribe(this.#inbox, {
       callback: (error, { data, headers }) => {
@@ -147,7 +156,7 @@ class NatsBackend implements PolledBackend {
   watched(changed: () => void): void {
     this.#changed = changed;
     this.#queried = -Infinity;
-    this.#changes = this.#nats.connection.subscribe(CHANGES, {
+    this.#changes = this.#nats.connection.subscribe(this.#subjects.changes, {
       callback: (error, { data }) => {
         if (error === null) this.#hearChange(data);
       },
@@ -186,7 +195,9 @@ class NatsBackend implements PolledBackend {
     const queries = services === undefined
       ? [encodeResult("list", null)]
       : Array.from(services, (name) => encodeResult("get", { name }));
-    for (const query of queries) this.#nats.connection.publish(QUERY, query, { reply: this.#inbox });
+    for (const query of queries) {
+      this.#nats.connection.publish(this.#subjects.query, query, { reply: this.#inbox });
+    }
     await this.#flush();
     const watching = this.#changes !== undefined;
     for (let quiet = false; !this.#alone;) {
@@ -201,7 +212,7 @@ class NatsBackend implements PolledBackend {
       quiet = this.#heard.size === count;
     }
     // Otherwise a missing right would look like a mesh without services.
-    this.#nats.checkAllowed("be used as a registry", [QUERY, this.#inbox]);
+    this.#nats.checkAllowed("be used as a registry", [this.#subjects.query, this.#inbox]);
     for (const [key, record] of this.#nodes) {
       if (asked(record) ? !this.#heard.has(key) : !watching) this.#nodes.delete(key);
     }
@@ -267,6 +278,12 @@ class NatsBackend implements PolledBackend {
 export default definePlugin({
   kind: "registry",
   name: "nats",
-  create: async ({ address, system: { clock, platform }, log, tls }) =>
-    createNatsRegistry({ nats: await connectNats({ address, clock, log, tls, platform }), clock, log }),
+  namespaces: true,
+  create: async ({ address, namespace, system: { clock, platform }, log, tls }) =>
+    createNatsRegistry({
+      nats: await connectNats({ address, clock, log, tls, platform }),
+      namespace,
+      clock,
+      log,
+    }),
 });

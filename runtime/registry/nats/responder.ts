@@ -11,7 +11,7 @@ import type { Clock, Timer } from "../../system/clock.ts";
 import type { Nats } from "../../engine/nats.ts";
 import { utf8 } from "../../util/bytes.ts";
 import { byNode, keyOf } from "../registration.ts";
-import { CHANGES, decodeResult, encodeResult, QUERY } from "./messages.ts";
+import { decodeResult, encodeResult, type Subjects } from "./messages.ts";
 
 interface Own {
   readonly record: ServiceRecord;
@@ -22,17 +22,19 @@ interface Own {
 export class Responder {
   readonly #nats: Nats;
   readonly #clock: Clock;
+  readonly #subjects: Subjects;
   readonly #own = new Map<string, Own>();
   #queries: Subscription | undefined;
 
-  constructor(nats: Nats, clock: Clock) {
+  constructor(nats: Nats, clock: Clock, subjects: Subjects) {
+    this.#subjects = subjects;
     this.#nats = nats;
     this.#clock = clock;
   }
 
   /** Adds the record's nodes, or replaces them, for `ttl` ms. Nodes that have not changed are not announced. */
   put(record: ServiceRecord, ttl: number): void {
-    this.#queries ??= this.#nats.connection.subscribe(QUERY, {
+    this.#queries ??= this.#nats.connection.subscribe(this.#subjects.query, {
       callback: (error, message) => {
         if (error === null) this.#respond(message);
       },
@@ -41,7 +43,10 @@ export class Responder {
       const known = this.#own.get(keyOf(one))?.record;
       this.#keep(one, ttl);
       if (known === undefined || !sameRecord(known, one)) {
-        this.#nats.connection.publish(CHANGES, encodeResult(known === undefined ? "create" : "update", one));
+        this.#nats.connection.publish(
+          this.#subjects.changes,
+          encodeResult(known === undefined ? "create" : "update", one),
+        );
       }
     }
   }
@@ -49,7 +54,7 @@ export class Responder {
   /** Announces all nodes again, as others may have lost them together with their connection. */
   announce(): void {
     for (const { record } of this.#own.values()) {
-      this.#nats.connection.publish(CHANGES, encodeResult("create", record));
+      this.#nats.connection.publish(this.#subjects.changes, encodeResult("create", record));
     }
   }
 
@@ -71,7 +76,7 @@ export class Responder {
       if (own === undefined) continue;
       own.expiry.cancel();
       this.#own.delete(keyOf(one));
-      this.#nats.connection.publish(CHANGES, encodeResult("delete", own.record));
+      this.#nats.connection.publish(this.#subjects.changes, encodeResult("delete", own.record));
     }
   }
 

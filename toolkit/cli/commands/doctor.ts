@@ -34,7 +34,11 @@ export default defineCommand({
     const findings: Finding[] = line.notes.map((what) => ({ ok: "warn", what }));
     const registry = await line.registry();
     const runtime = RUNTIMES[platform.runtime] ?? platform.runtime;
-    findings.unshift({ ok: true, what: `${runtime} ${platform.version}; registry ${registry.name}` });
+    const namespace = registry.namespace === undefined ? "" : `; namespace ${registry.namespace}`;
+    findings.unshift({
+      ok: true,
+      what: `${runtime} ${platform.version}; registry ${registry.name}${namespace}`,
+    });
     const started = clock.now();
     let records: readonly ServiceRecord[] = [];
     try {
@@ -49,7 +53,8 @@ export default defineCommand({
         records.length > 0 || unreadable !== undefined ? { ok: true, what } : {
           ok: "warn",
           what,
-          next: "start a service, or name the registry that yours use: --registry, --registry_address",
+          next:
+            "start a service, or name the registry that yours use: --registry, --registry_address, --namespace",
         },
       );
     } catch (error) {

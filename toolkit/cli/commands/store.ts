@@ -4,6 +4,7 @@ import { stores } from "../../../os/kv/stores.ts";
 import { parseUrls, storeUrl } from "../../../os/kv/urls.ts";
 import type { Mesh, Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
+import { parseValue } from "../../command_line.ts";
 import { backupSource, writeBackup } from "../../store/backup_file.ts";
 import {
   heldLocks,
@@ -44,6 +45,7 @@ export default defineCommand({
     "store backup shop.jsonl",
     "store restore shop.jsonl postgres://db/shop",
     "store copy sqlite: postgres://db/shop",
+    "store copy sqlite: sqlite: --from_namespace= --namespace shop",
     "store migrate --dry_run",
   ],
   details: "ACTION is backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE].\n" +
@@ -55,6 +57,10 @@ export default defineCommand({
     replace: { type: "boolean", help: "The same, and delete its other entries" },
     allow_lower_tokens: { type: "boolean", help: "Write to a store whose fencing tokens are lower" },
     without_expiries: { type: "boolean", help: "Read a store that cannot tell when its entries expire" },
+    from_namespace: {
+      type: "string",
+      help: "Namespace that copy reads, if it is not --namespace; empty: none",
+    },
     dry_run: { type: "boolean", help: "Only show what migrate would do" },
   },
   needs: "mesh",
@@ -69,11 +75,20 @@ export default defineCommand({
     }
     const { flags, system } = line;
     if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP);
+    const { namespace = "" } = line.options;
+    const { from_namespace: source = namespace } = flags;
+    if (flags.from_namespace !== undefined && action !== "copy") {
+      throw wrongUse("Only copy has --from_namespace", HELP);
+    }
+    await checked(() => parseValue("namespace", [source], "--from_namespace"), HELP);
+    if (source !== namespace && /^muon(:|$)/.test(words[0]!)) {
+      throw wrongUse("muon: has only the namespace of its service", "name the store that muon os uses");
+    }
     const mesh = await line.mesh();
     const urls = await checked(() => mesh.use(chosen), HELP);
     await using opened = new OpenedStores(mesh);
     const open = (url: string | undefined) => {
-      if (url !== undefined || urls.length === 1) return opened.open(url ?? urls[0]!);
+      if (url !== undefined || urls.length === 1) return opened.open(url ?? urls[0]!, namespace);
       throw wrongUse(
         "--kv and --db choose several stores: name one at a time",
         `muon store ${action} FILE STORE`,
@@ -95,7 +110,7 @@ export default defineCommand({
       const entries = await writeBackup(words[0]!, storeSource(store, reading), about);
       return print(io, { from: store.url, to: words[0]!, entries });
     }
-    const from = action === "copy" ? await open(words[0]) : undefined;
+    const from = action === "copy" ? await opened.open(words[0]!, source) : undefined;
     const to = await open(words[1]);
     if (from === to) {
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
@@ -128,16 +143,18 @@ class OpenedStores implements AsyncDisposable {
     this.#mesh = mesh;
   }
 
-  async open(given: string): Promise<OpenStore> {
+  async open(given: string, namespace: string): Promise<OpenStore> {
     const url = storeUrl(given);
-    if (!this.#opened.has(url)) {
-      const store = this.#mesh.use(stores).create(url, KV);
+    const key = `${namespace} ${url}`;
+    if (!this.#opened.has(key)) {
+      const store = this.#mesh.use(stores).create(url, { ...KV, namespace });
       this.#closers.push(() => store.close());
       store.leaveEvents();
       await store.ready();
-      this.#opened.set(url, { kv: await store.open(), url: store.url });
+      const shown = namespace === "" ? store.url : `${store.url} (namespace ${namespace})`;
+      this.#opened.set(key, { kv: await store.open(), url: shown });
     }
-    return this.#opened.get(url)!;
+    return this.#opened.get(key)!;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -11,6 +11,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { BROKER_SERVICE } from "../../command_line.ts";
 import type { Clock, Registry } from "../../../plugin.ts";
 import { signalProcess } from "../../signal_process.ts";
+import { placeOf } from "../services.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
 
 /** How long a new process has to register, in ms. */
@@ -87,7 +88,7 @@ export class Supervisor implements AsyncDisposable {
       ) =>
         found
           ? undefined
-          : `it did not register in the ${registry.name} registry within ${START_TIMEOUT / 1_000} s`
+          : `it did not register in the ${placeOf(registry)} within ${START_TIMEOUT / 1_000} s`
       ),
       ended.then((detail) =>
         child.exitCode === 0 ? "it ended without starting a service; call await run(…)" : detail

@@ -153,7 +153,9 @@ export class Envelope {
 
 function checkLabel(data: Uint8Array, header: Uint8Array): void {
   if (header.length === 0 ? data[0] !== TYPE.label : hasAt(data, 0, header, header.length)) return;
-  throw new RangeError("the message has another label: all members need the same --gossip_label");
+  throw new RangeError(
+    "the message has another label: all members need the same --gossip_label and --namespace",
+  );
 }
 
 /** Decompresses and splits. All compressed parts of a datagram share one budget. */

@@ -1,0 +1,35 @@
+/**
+ * The file `muon.json`, from which commands in a project's folder take its namespace.
+ *
+ * @module
+ */
+
+import { readFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { parseValue, UsageError } from "../command_line.ts";
+
+/** Name of the file. */
+export const PROJECT_FILE = "muon.json";
+
+/**
+ * Returns the namespace in the nearest `muon.json`, in a folder or above it. Its other entries count only if
+ * `--config_file` names it.
+ *
+ * @throws {UsageError} If the namespace is invalid, or the file mentions one and is no JSON.
+ */
+export async function projectNamespace(folder: string): Promise<string | undefined> {
+  const path = join(folder, PROJECT_FILE);
+  const text = await readFile(path, "utf8").catch((): undefined => undefined);
+  if (text === undefined) {
+    return dirname(folder) === folder ? undefined : await projectNamespace(dirname(folder));
+  }
+  if (!text.includes('"namespace"')) return undefined;
+  let namespace: unknown;
+  try {
+    ({ namespace } = JSON.parse(text.trim()));
+  } catch (error) {
+    throw new UsageError(`${path} is not JSON: ${(error as Error).message}`);
+  }
+  if (typeof namespace !== "string") return undefined;
+  return parseValue("namespace", [namespace], `"namespace" in ${path}`) as string | undefined;
+}
