@@ -16,8 +16,8 @@ import { createMemoryRegistry } from "../runtime/registry/memory.ts";
 import { SILENT } from "../runtime/system/log.ts";
 import { serverOrSkip } from "./support/server.ts";
 
-const [nats, redis, etcd, consul, postgres] = await Promise.all(
-  ["nats", "redis", "etcd", "consul", "postgres"].map(serverOrSkip),
+const [nats, redis, etcd, postgres] = await Promise.all(
+  ["nats", "redis", "etcd", "postgres"].map(serverOrSkip),
 );
 const folder = await mkdtemp(join(tmpdir(), "muon-namespaces-"));
 after(() => rm(folder, { recursive: true, force: true }));
@@ -26,7 +26,7 @@ after(() => rm(folder, { recursive: true, force: true }));
 const NAMESPACES = ["shop", "shop-2", undefined];
 const BASE = { registry: "memory", broker: "memory", environment: false, log: SILENT };
 const PRICES = kv("prices", z.number());
-/** Other tests use mDNS on this machine, too. */
+/** Other tests use gossip on this machine, too. */
 const RUN = `n${crypto.randomUUID().slice(0, 8)}`;
 
 /** Opens something for each namespace. */
@@ -53,7 +53,6 @@ describe("two namespaces and none find only their own services in the registry",
     etcd: { registryAddress: etcd.address, skip: etcd.skip },
     nats: { registryAddress: nats.address, skip: nats.skip },
     gossip: {},
-    mdns: {},
   };
   for (const [registry, { skip, ...options }] of Object.entries(REGISTRIES)) {
     test(registry, { skip }, async () => {
@@ -112,7 +111,6 @@ describe("two namespaces and none have their own entries, rows and locks in the 
     postgres: { ...postgres, searches: true },
     redis,
     etcd: { ...etcd, url: `etcd://${etcd.address}` },
-    consul: { ...consul, url: `consul://${consul.address}` },
     nats,
     muon: { url: "muon:" },
   };

@@ -25,6 +25,9 @@ export const PROGRAMS = {
     hint: "Go 1.24 or later, from go.dev/dl",
     works: (path) => Number(/go1\.(\d+)/.exec(outputOf(path, "env", "GOVERSION") ?? "")?.[1]) >= 24,
   },
+  java: { program: "java", debian: "default-jre-headless" },
+  maven: { program: "mvn", hint: "Maven, and Java 17 or later" },
+  micromamba: { program: "micromamba", hint: "micromamba, from conda-forge" },
   namespaces: {
     program: "unshare",
     debian: "iproute2 util-linux",
@@ -59,7 +62,7 @@ export function without(...names: readonly ProgramName[]): string | false {
   const { MUON_TEST_PATH, MUON_TEST_MISSING } = process.env;
   // In CI, the runner holds back the machine's PATH until a file asks for a program.
   if (MUON_TEST_PATH !== undefined) process.env.PATH = MUON_TEST_PATH;
-  const missing = REQUIRED ? [] : names.filter((name) => findProgram(name) === undefined);
+  const missing = REQUIRED ? [] : names.flatMap(missingFor);
   // Also if none is missing: that the file exists tells the runner that programs are needed.
   if (MUON_TEST_MISSING !== undefined) appendFileSync(MUON_TEST_MISSING, `${missing.join("\n")}\n`);
   return missing.length > 0 && missing.map(explainMissing).join("; ");
@@ -95,6 +98,14 @@ export function which(file: string, folders: readonly string[]): string | undefi
 /** Returns the Debian packages that have these programs. */
 export function debianPackages(names: readonly ProgramName[]): string[] {
   return [...new Set(names.flatMap((name) => (PROGRAMS[name] as Program).debian?.split(" ") ?? []))];
+}
+
+/** Returns what is missing: the program, or the one that would install it. */
+function missingFor(name: ProgramName): ProgramName[] {
+  if (findProgram(name) !== undefined) return [];
+  const { source }: Program = PROGRAMS[name];
+  if (source === undefined) return [name];
+  return missingFor("go" in source ? "go" : "conda" in source ? "micromamba" : "maven");
 }
 
 function explainMissing(name: ProgramName): string {

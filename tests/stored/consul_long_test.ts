@@ -38,3 +38,19 @@ test("Consul: a reader of one bucket", { skip: without("consul") }, async () => 
   assert.equal(await notes.get("a"), "b");
   await assert.rejects(notes.set("a", "c"), /perm/i);
 });
+
+test("Consul: two namespaces and none have their own entries", { skip: without("consul") }, async () => {
+  await using consul = await startServer("consul");
+  for (const [at, namespace] of ["shop", "shop-2", undefined].entries()) {
+    await using mesh = await connect({
+      registry: "memory",
+      broker: "memory",
+      log: SILENT,
+      namespace,
+      settings: { kv: `consul://${consul.address}` },
+    });
+    const notes = mesh.use(kv("notes", z.number()));
+    await notes.set(`only-${at}`, at);
+    assert.deepEqual(await Array.fromAsync(notes.list(), ({ key }) => key), [`only-${at}`]);
+  }
+});

@@ -21,7 +21,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathOf } from "../programs.ts";
+import { installed } from "./install.ts";
 import { type ServerKind, type ServerName, SERVERS, type Setup } from "./servers.ts";
 
 /** How long a server may take to start, in ms. Cold disks and busy machines are slow. */
@@ -56,7 +56,7 @@ export interface StartOptions {
  */
 export async function startServer(name: ServerName, options: StartOptions = {}): Promise<Server> {
   const kind: ServerKind = { ...SERVERS[name], ...options.kind };
-  const program = options.program ?? pathOf(name);
+  const program = options.program ?? installed(name);
   for (let tries = 1;; tries++) {
     const folder = await mkdtemp(join(tmpdir(), `muon-${name}-`));
     const server = new Server(

@@ -29,6 +29,16 @@ export interface Program {
   readonly folders?: () => readonly string[];
   /** The Debian packages that it needs, separated by spaces. @default {Debian has none that will do} */
   readonly debian?: string;
+  /**
+   * Where it is installed from if it is missing; only long tests use such a program. `conda`: a package of conda-forge.
+   * `maven`: artifacts, and the program's path is the folder of their jars. `go`: the arguments of `buildGo`.
+   *
+   * @default {it is not installed for a test}
+   */
+  readonly source?:
+    | { readonly conda: string }
+    | { readonly maven: readonly string[] }
+    | { readonly go: string; readonly main?: string };
   /** What it takes besides those packages, for people. @default {nothing} */
   readonly hint?: string;
   /** Whether tests can use the program at this path. @default {they can} */
@@ -100,7 +110,7 @@ export const SERVERS = {
   },
   consul: {
     program: "consul",
-    hint: "consul on the PATH",
+    source: { conda: "consul=1.7.3" },
     ports: 3,
     url: (port) => `http://127.0.0.1:${port}`,
     attempt: (port) => `curl http://127.0.0.1:${port}/v1/status/leader`,

@@ -471,3 +471,15 @@ describe("mdns, errors", () => {
     await Promise.all(late);
   });
 });
+
+test("two namespaces and none find only their own services", async () => {
+  await using world = new MdnsWorld();
+  const namespaces = ["shop", "shop-2", undefined];
+  for (const [at, namespace] of namespaces.entries()) {
+    await world.open("writer", { namespace }).register(onConnection(`node-${at}`), TTL);
+  }
+  for (const [at, namespace] of namespaces.entries()) {
+    const found = await world.during(world.open("reader", { namespace }).getService("greeter"));
+    assert.deepEqual(found.flatMap(({ nodes }) => nodes.map(({ id }) => id)), [`node-${at}`]);
+  }
+});

@@ -1,0 +1,89 @@
+/**
+ * Installs servers that Debian does not have, into a cache outside of the tree: `$XDG_CACHE_HOME/muon`.
+ *
+ * @module
+ */
+
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { buildGo } from "../../tests/interop/go.ts";
+import { findProgram, pathOf, type ProgramName, PROGRAMS } from "../programs.ts";
+import type { Program } from "./servers.ts";
+
+/**
+ * Returns the path of a program, and installs it first if it has a `source`.
+ *
+ * @throws {Error} If it is missing and cannot be installed.
+ */
+export function installed(name: ProgramName): string {
+  const { program, source }: Program = PROGRAMS[name];
+  if (source === undefined || findProgram(name) !== undefined) return pathOf(name);
+  if ("go" in source) return buildGo(source.go, source.main);
+  return "conda" in source ? join(fromConda(source.conda), "bin", program) : fromMaven(source.maven);
+}
+
+/** Installs a package of conda-forge, such as `consul=1.7.3`. Returns its prefix. */
+export function fromConda(spec: string): string {
+  return cached(`conda-${spec}`, (folder) => {
+    run(pathOf("micromamba"), [
+      "create",
+      "-qy",
+      "-p",
+      folder,
+      "--override-channels",
+      "-c",
+      "conda-forge",
+      spec,
+    ]);
+  });
+}
+
+/** Downloads artifacts, each as `group:name:version`, and all that they need. Returns the folder of the jars. */
+export function fromMaven(artifacts: readonly string[]): string {
+  return cached(`maven-${artifacts.join("+")}`, (folder) => {
+    const dependencies = artifacts.map((artifact) => `<dependency>${coordinates(artifact)}</dependency>`);
+    mkdirSync(folder);
+    writeFileSync(
+      join(folder, "pom.xml"),
+      `<project><modelVersion>4.0.0</modelVersion>${coordinates("muon:server:1")}` +
+        `<dependencies>${dependencies.join("")}</dependencies></project>`,
+    );
+    run(pathOf("maven"), [
+      "-Bq",
+      "-f",
+      folder,
+      "dependency:copy-dependencies",
+      `-DoutputDirectory=${folder}`,
+    ]);
+  });
+}
+
+function coordinates(artifact: string): string {
+  const [group, name, version] = artifact.split(":");
+  return `<groupId>${group}</groupId><artifactId>${name}</artifactId><version>${version}</version>`;
+}
+
+/** A prefix of conda cannot be moved, so a folder is filled in place, and marked when it is complete. */
+function cached(name: string, fill: (folder: string) => void): string {
+  const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "muon");
+  const folder = join(cache, name.replace(/[^\w.+-]/g, "-"));
+  const complete = join(folder, ".complete");
+  if (existsSync(complete)) return folder;
+  mkdirSync(cache, { recursive: true });
+  rmSync(folder, { recursive: true, force: true });
+  fill(folder);
+  writeFileSync(complete, "");
+  return folder;
+}
+
+function run(program: string, args: readonly string[]): void {
+  try {
+    execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
+  } catch (error) {
+    const { stdout, stderr } = error as { readonly stdout?: string; readonly stderr?: string };
+    throw new Error(`${[program, ...args].join(" ")} failed: ${stderr || stdout || error}`);
+  }
+}
