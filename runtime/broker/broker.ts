@@ -173,6 +173,12 @@ export interface BrokerAbilities {
   readonly wildcard: boolean;
   /** Can keep a message until a given time, and cancel it before. @default {false} */
   readonly schedule?: boolean;
+  /**
+   * Largest value of a header, in bytes. An event whose exact form does not fit into its header is sent as CBOR only.
+   *
+   * @default {no limit}
+   */
+  readonly maxHeader?: number;
 }
 
 /** A message that is not delivered again, and why. */

@@ -30,6 +30,7 @@ import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
 import type { BrokerDriver, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
 import { Inbox } from "./inbox.ts";
+import { fitHeaders } from "./native.ts";
 import { Scheduler } from "./scheduler.ts";
 import { StoredLetters } from "./stored_letters.ts";
 
@@ -136,6 +137,7 @@ class DriverBroker implements Broker {
     const { maxMessage = Infinity } = this.#context.limits ?? {};
     signal?.throwIfAborted();
     this.#check("publish", topic);
+    if (this.can.maxHeader !== undefined) message = fitHeaders(message, this.can.maxHeader);
     if (message.body.length > maxMessage) {
       throw new RefusedMessage(
         `the message for "${topic}" has ${message.body.length} bytes: at most ${maxMessage} are taken`,

@@ -8,6 +8,7 @@
  */
 
 import { looseText, utf8, withoutBom } from "../../util/bytes.ts";
+import { fnv1a64 } from "../../util/fnv.ts";
 import { type EndpointRecord, parseEndpoint, parseRecord, type ServiceRecord } from "../../model/record.ts";
 
 /** The largest record without its endpoints, in bytes: as much as Deno KV takes for a value. */
@@ -212,20 +213,4 @@ function isTime(value: unknown): value is number {
 
 function slug(text: string, length: number): string {
   return text.slice(0, length).toLowerCase().replaceAll(/[^a-z0-9._-]/g, "_").slice(0, length);
-}
-
-/**
- * FNV-1a, 64 bits, as 16 hexadecimal digits. Its prime is 2^40 + 435, so that a hash in two halves of 32 bits needs no
- * BigInt. Source: Fowler, Noll, Vo, {@link https://www.rfc-editor.org/rfc/rfc9923 | RFC 9923}.
- */
-function fnv1a64(bytes: Uint8Array): string {
-  let high = 0xcbf29ce4;
-  let low = 0x84222325;
-  for (const byte of bytes) {
-    low = (low ^ byte) >>> 0;
-    const product = low * 435;
-    high = (Math.imul(high, 435) + Math.floor(product / 2 ** 32) + (low << 8)) >>> 0;
-    low = product >>> 0;
-  }
-  return high.toString(16).padStart(8, "0") + low.toString(16).padStart(8, "0");
 }
