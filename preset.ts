@@ -31,6 +31,7 @@ export const BUILT_IN: BuiltIn = {
       http: () => import("./runtime/broker/http/http.ts"),
       jetstream: () => import("./runtime/broker/jetstream/jetstream.ts"),
       nats: () => import("./runtime/broker/nats/nats.ts"),
+      postgres: () => import("./runtime/broker/postgres/postgres.ts"),
       redis: () => import("./runtime/broker/redis/redis.ts"),
       memory: () => import("./runtime/broker/memory.ts"),
     },

@@ -12,3 +12,10 @@ testChaos({ events: 20_000, rounds: 1, pause: 200 }, [
   { broker: "redis", cluster: "redis-sentinel", query: "&wait=1", ordered: true },
   { broker: "redis", cluster: "redis-cluster", query: "?wait=1", ordered: true },
 ]);
+for (const rounds of [5, 0]) {
+  testChaos({ events: 100_000, rounds, pause: 10 * rounds }, [{
+    broker: "postgres",
+    server: "postgres",
+    ordered: true,
+  }]);
+}

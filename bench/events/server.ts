@@ -1,10 +1,12 @@
 /**
  * Starts a broker's server.
  *
- *   server.ts nats | redis
+ *   server.ts <server>
  */
 import process from "node:process";
 import { startServer } from "../../tools/servers/server.ts";
+import type { ServerName } from "../../tools/servers/servers.ts";
 import { serve } from "../load.ts";
 
-serve((await startServer(process.argv[2] as "nats" | "redis" | "postgres")).address);
+const { url } = await startServer(process.argv[2] as ServerName);
+serve(url.replace(/^\w+:\/\//, ""));

@@ -14,7 +14,7 @@ import { measure, percentiles, settings } from "../load.ts";
 const TTL = 1_000;
 const { calls, directory, address } = settings();
 const url = { sqlite: `sqlite:${directory}/kv.db`, redis: `redis://${address}` }[process.argv[2]!] ??
-  `postgres://postgres@${address}/postgres`;
+  `postgres://${address}`;
 const leader = (await meshOn(url)).use(lock("leader"));
 const changes = (await bucket(url)).watch("1")[Symbol.asyncIterator]();
 await changes.next();

@@ -10,6 +10,7 @@ import type { Question } from "../question.ts";
 /** The brokers on a server. */
 const ENGINES = [
   { broker: "jetstream", server: "nats", library: "@nats-io/jetstream" },
+  { broker: "postgres", server: "postgres", library: "postgres" },
   { broker: "redis", server: "redis", library: "ioredis" },
 ] as const;
 

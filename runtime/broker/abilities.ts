@@ -37,6 +37,15 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     wildcard: false,
     schedule: true,
   },
+  postgres: {
+    durable: true,
+    ack: true,
+    replay: true,
+    ordered: true,
+    delay: true,
+    wildcard: false,
+    schedule: true,
+  },
   memory: {
     durable: false,
     ack: true,

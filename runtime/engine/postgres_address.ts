@@ -22,6 +22,8 @@ export interface PostgresServer {
 export interface PostgresAddress {
   /** At least one server. */
   readonly servers: readonly PostgresServer[];
+  /** The database; `undefined`: the package chooses it. */
+  readonly database: string | undefined;
   /** The kind of server to use. `any`: a primary, unless there is only one server. */
   readonly target: "any" | "primary" | "standby";
   /** Whether it says that a pooler is in between. */
@@ -182,6 +184,7 @@ export async function readPostgresAddress(
   });
   return {
     servers,
+    database,
     target: /only|^standby/.test(target) ? "standby" : /write|primary/.test(target) ? "primary" : "any",
     pooled,
     max: Number(given.max ?? given.connection_limit ?? 3),

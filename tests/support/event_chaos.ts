@@ -94,7 +94,7 @@ async function run(kind: Setup, { events, rounds, pause, old }: Chaos, seed: num
   const env = {
     MICRO_REGISTRY: "memory",
     MICRO_BROKER: kind.broker,
-    MICRO_BROKER_ADDRESS: (cluster && cluster.url + (kind.query ?? "")) ?? servers[0]?.address ??
+    MICRO_BROKER_ADDRESS: (cluster && cluster.url + (kind.query ?? "")) ?? servers[0]?.url ??
       join(folder, "events.db"),
     ...(rounds > 0 && { MICRO_BROKER_LEASE: `${LEASE}ms`, FAILING: "1" }),
   };

@@ -5,7 +5,7 @@
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { writeFileSync } from "node:fs";
+import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { pathOf } from "../programs.ts";
@@ -50,6 +50,15 @@ export function poolerOf(server: Server): StartOptions {
       stop: "SIGTERM",
     },
   };
+}
+
+/** Gives a server a certificate and its key, both as PEM. It uses them after a reload or restart. */
+export function enableTls({ setup }: Server, { cert, key }: Readonly<Record<"cert" | "key", string>>): void {
+  const data = join(setup.folder, "data");
+  writeFileSync(join(data, "server.crt"), cert);
+  writeFileSync(join(data, "server.key"), key, { mode: 0o600 });
+  appendFileSync(join(data, "postgresql.conf"), "ssl = on\n");
+  if (process.getuid?.() === 0) execFileSync("chown", ["-R", "postgres:", data]);
 }
 
 /** Runs statements with `psql`, each in its own transaction, and returns what they print. */

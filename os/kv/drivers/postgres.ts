@@ -6,6 +6,7 @@
 
 import { loadPostgres, type Postgres, PostgresLink } from "../../../runtime/engine/postgres.ts";
 import { type PostgresAddress, readPostgresAddress } from "../../../runtime/engine/postgres_address.ts";
+import { schemaOf } from "../../../runtime/engine/postgres_place.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
@@ -23,14 +24,7 @@ import {
   LAST,
 } from "../kv.ts";
 import { Watches } from "../watches.ts";
-import {
-  indexField,
-  type Link,
-  migrate,
-  missingIndex,
-  prepareSchema,
-  prepareTables,
-} from "./postgres_schema.ts";
+import { indexField, type Link, migrate, missingIndex, prepareTables } from "./postgres_schema.ts";
 import { findRows } from "./postgres_search.ts";
 import { ALIVE, DIALECT } from "./postgres_sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./postgres_watch.ts";
@@ -178,8 +172,7 @@ export class PostgresKv implements Db {
     return new PostgresLink({
       ...{ postgres, address, connections, clock, dropped },
       prepare: async (session) => {
-        if (schema !== undefined) await prepareSchema(session, schema);
-        const tables = await prepareTables(session, address.servers.length);
+        const tables = await prepareTables(session, { schema, servers: address.servers.length });
         for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {
           this.#warned.add(warning);
           log.warn(warning, { store: "postgres", server: session.server });
@@ -195,7 +188,7 @@ export default definePlugin({
   name: "postgres",
   namespaces: true,
   async create({ address = "", namespace, tls, system, log }) {
-    const schema = namespace && `muon_${namespace.replaceAll("-", "_")}`;
+    const schema = schemaOf(namespace);
     const [postgres, read] = [
       await loadPostgres(),
       await readPostgresAddress(address, { platform: system.platform, tls, schema }),

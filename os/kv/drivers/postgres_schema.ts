@@ -4,22 +4,14 @@
  * @module
  */
 
-import { EngineError } from "../../../runtime/engine/errors.ts";
 import type { PostgresLink, PostgresSession } from "../../../runtime/engine/postgres.ts";
+import { findPlace, type PlaceOptions, SCHEMA_LOCK } from "../../../runtime/engine/postgres_place.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { columnsOf, inTable } from "../../db/sql_search.ts";
 import type { KvMigrateOptions, KvMigration } from "../kv.ts";
-import {
-  DIALECT,
-  END_OF_FORMAT_1,
-  SCHEMA_LOCK,
-  TABLES,
-  VERSION,
-  writingSql,
-  WRITTEN,
-} from "./postgres_sql.ts";
+import { DIALECT, END_OF_FORMAT_1, TABLES, VERSION, writingSql, WRITTEN } from "./postgres_sql.ts";
 
 /** How long the creation of an index may take, in ms. */
 const INDEXING = 3_600_000;
@@ -43,69 +35,24 @@ export interface Tables {
 /** Connections to the store. */
 export type Link = PostgresLink<Tables>;
 
-/** `found`: the schema of the tables that a name without a schema finds. */
-const PLACE = `
-SELECT quote_ident(current_schema()) AS first, current_setting('search_path') AS path,
-  (SELECT relnamespace::regnamespace::text FROM pg_class
-    WHERE oid = to_regclass('muon_kv') AND to_regclass('muon_kv_head') IS NOT NULL) AS found,
-  has_table_privilege(to_regclass('muon_kv'), 'SELECT') AS readable, current_schema() AS name,
-  current_setting('fsync') = 'off' OR current_setting('synchronous_commit') = 'off' AS volatile,
-  current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local' AS alone`;
-
-interface Place
-  extends
-    Readonly<Record<"first" | "found" | "name", string | null>>,
-    Readonly<Record<"readable" | "volatile" | "alone", boolean>> {
-  readonly path: string;
-}
-
-function firstOf(searchPath: string): string {
-  const [, quoted, bare = ""] = /^\s*(?:"((?:[^"]|"")*)"|([^,\s]*))/.exec(searchPath)!;
-  return quoted?.replaceAll('""', '"') ?? bare.toLowerCase();
-}
-
-/** Checks that the search path begins with the schema of a namespace, and creates that if it is missing. */
-export async function prepareSchema(session: PostgresSession, schema: string): Promise<void> {
-  const [found] = await session.query<{ path: string; missing: boolean }>(
-    "SELECT current_setting('search_path') AS path, to_regnamespace($1::text) IS NULL AS missing",
-    [schema],
-  );
-  if (firstOf(found!.path) !== schema) {
-    const reason =
-      `the namespace needs the schema ${schema}, and the search path is ${found!.path}. Leave it out of ` +
-      `the URL. Behind a pooler, run: ALTER ROLE name SET search_path = ${schema}`;
-    throw new EngineError("refused", reason, { engine: "PostgreSQL", servers: session.server });
-  }
-  if (found!.missing) await session.query(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`);
-}
-
 /**
  * Checks the tables, and creates them in the first schema of the search path if it has none. It checks first, so that a
  * user who may not create tables can use existing ones.
- *
- * @param servers The number of servers in the address.
  */
-export async function prepareTables(session: PostgresSession, servers: number): Promise<Tables> {
-  const [place] = await session.query<Place>(PLACE);
-  const { first, found, name, path, readable, volatile, alone } = place!;
-  const wanted = firstOf(path);
-  if (first === null || wanted !== "$user" && wanted !== name) {
-    // PostgreSQL would go on to the next schema, which may belong to another environment.
-    const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
-    throw new EngineError("refused", reason, { engine: "PostgreSQL", servers: session.server });
-  }
-  // By default, a role's own schema comes first. That is no wish to leave the tables that it was given rights on.
-  const schema = wanted === "$user" && readable ? found ?? first : first;
-  if (schema !== found) await session.query(`${SCHEMA_LOCK}; ${TABLES} ${writingSql(schema)}`);
+export async function prepareTables(
+  session: PostgresSession,
+  options: Pick<PlaceOptions, "schema" | "servers">,
+): Promise<Tables> {
+  const { schema, exists, warnings } = await findPlace(session, {
+    ...options,
+    tables: ["muon_kv", "muon_kv_head"],
+    what: "store",
+    holds: "writes and locks",
+  });
+  if (!exists) await session.query(`${SCHEMA_LOCK}; ${TABLES} ${writingSql(schema)}`);
   const [head] = await session.query<{ version: number }>("SELECT version FROM muon_kv_head");
   checkFormat("the table muon_kv", String(head?.version), VERSION);
-  const warnings = [
-    found !== null && schema !== found &&
-    `the schema ${schema} gets a store of its own; that in ${found} is not used`,
-    volatile && "fsync or synchronous_commit is off: a crash can lose confirmed writes and locks",
-    servers > 1 && alone && "no standby is synchronous: a failover can lose confirmed writes and locks",
-  ];
-  return { version: head!.version, schema, warnings: warnings.filter((warning) => warning !== false) };
+  return { version: head!.version, schema, warnings };
 }
 
 /** What the functions below need. The link has one connection, which nothing else uses. */

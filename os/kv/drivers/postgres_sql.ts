@@ -17,8 +17,6 @@ export const VERSION = 2;
 export const CHANNEL = "muon_kv";
 /** How long a deleted entry is kept for watches, in ms. */
 export const REMEMBERED = 600_000;
-/** Makes processes change the schema one after another: `IF NOT EXISTS` alone fails in a race. The number is "muon". */
-export const SCHEMA_LOCK = "SELECT pg_advisory_xact_lock(1836412782)";
 /** The condition for entries that are neither deleted nor expired. */
 export const ALIVE = "value IS NOT NULL AND (expires IS NULL OR expires > statement_timestamp())";
 /** The column of format 2 with the transaction that wrote a row, and its index. */

@@ -1,0 +1,232 @@
+/**
+ * The connections of the `postgres` broker, and the announcements of new events.
+ *
+ * @module
+ */
+
+import { type Postgres, PostgresLink, type PostgresSession, type RunOptions } from "../../engine/postgres.ts";
+import type { PostgresAddress } from "../../engine/postgres_address.ts";
+import { findPlace, refusal, SCHEMA_LOCK } from "../../engine/postgres_place.ts";
+import { checkFormat } from "../../model/stored_format.ts";
+import { type Clock, sleep } from "../../system/clock.ts";
+import type { Logger } from "../../system/log.ts";
+import { plainBytes, toBase64 } from "../../util/bytes.ts";
+import { type Message, RefusedMessage } from "../broker.ts";
+import { Changes } from "../changes.ts";
+import { storedHeader } from "../stored_header.ts";
+import { headOf } from "./queue_sql.ts";
+import { CHANNEL, VERSION } from "./tables.ts";
+
+/** How often subscriptions look for events if none is announced, in ms. A publisher may die before it announces one. */
+const LOOK = 1_000;
+/** How often a process without notifications asks which topics have grown, in ms. */
+const POLL = 100;
+/** Longest id of a message, in characters. It must fit into an index. */
+const MAX_ID = 400;
+
+const NOTIFY = `SELECT pg_notify('${CHANNEL}', topic) FROM jsonb_array_elements_text($1::text::jsonb) topic`;
+const HEADS = `SELECT subject, ${
+  headOf("subject")
+} AS head FROM jsonb_array_elements_text($1::text::jsonb) subject`;
+
+/** The columns of a message. */
+export interface MessageRow {
+  /** Its id. */
+  readonly id: string;
+  /** Its key. */
+  readonly key: string | null;
+  /** Its headers, as JSON. */
+  readonly header: string;
+  /** Its body. */
+  readonly body: Uint8Array;
+}
+
+/** Reads a message from its columns. */
+export function messageOf({ id, key, header, body }: MessageRow): Message {
+  return { id, header: storedHeader(header), body: plainBytes(body), ...(key === null ? {} : { key }) };
+}
+
+/**
+ * Returns the columns of a message, with the body in base64.
+ *
+ * @throws {RefusedMessage} If PostgreSQL cannot store its id or key.
+ */
+export function columnsOf(
+  { id, key, header, body }: Message,
+): Omit<MessageRow, "body"> & { readonly body: string } {
+  if (id.length > MAX_ID || id.includes("\0") || key?.includes("\0")) {
+    throw new RefusedMessage(
+      `PostgreSQL cannot store an id or key with the character U+0000, or an id of over ${MAX_ID} characters`,
+    );
+  }
+  return {
+    id: id.toWellFormed(),
+    key: key?.toWellFormed() ?? null,
+    header: JSON.stringify(header),
+    body: toBase64(body),
+  };
+}
+
+/** Options of {@link Server}. */
+export interface ServerOptions {
+  /** The package. */
+  readonly postgres: Postgres;
+  /** The servers. */
+  readonly address: PostgresAddress;
+  /** The schema of a namespace. @default {the first of the search path} */
+  readonly schema?: string | undefined;
+  /** Returns the statements that create the tables, for the quoted name of their schema. */
+  readonly create: (schema: string) => string;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Warns once of each weakness of the set-up. */
+  readonly log: Logger;
+}
+
+/** The database of a broker. The state of its links is the origin of the tables. */
+export class Server implements AsyncDisposable {
+  /** For subscriptions: a renewal must not wait behind a count, or behind a publisher that waits for the disk. */
+  readonly members: PostgresLink<string>;
+  /** For publishing. It has one connection, so that events keep their order. */
+  readonly publisher: PostgresLink<string>;
+  readonly #others: PostgresLink<string>;
+  readonly #options: ServerOptions;
+  readonly #changes = new Map<string, Changes>();
+  readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
+  readonly #warned = new Set<string>();
+  readonly #closed = new AbortController();
+  #announced: Promise<unknown> | undefined;
+  #polling: Promise<void> | undefined;
+
+  /** Does not connect yet. */
+  constructor(options: ServerOptions) {
+    const { postgres, address, clock } = this.#options = options;
+    const link = (connections: number): PostgresLink<string> =>
+      new PostgresLink({
+        postgres,
+        address,
+        clock,
+        connections,
+        prepare: (session) => this.#prepare(session),
+      });
+    this.members = link(address.max);
+    this.publisher = link(1);
+    this.#others = link(1);
+  }
+
+  /** Runs a statement that is neither a member's nor a publisher's. */
+  query<Row>(statement: string, parameters: readonly unknown[] = [], options?: RunOptions): Promise<Row[]> {
+    return this.#others.run((session) => session.query<Row>(statement, parameters), options);
+  }
+
+  /** Returns what wakes those who wait for events of a topic. They must call {@link Server.listen}, too. */
+  changesOf(topic: string): Changes {
+    let changes = this.#changes.get(topic);
+    if (changes === undefined) this.#changes.set(topic, changes = new Changes(this.#options.clock, LOOK));
+    return changes;
+  }
+
+  /** Follows the announcements, on a session of `members`. */
+  async listen(session: PostgresSession): Promise<void> {
+    if (session.pooled) return void (this.#polling ??= this.#poll());
+    if (!this.#listening.has(session)) {
+      const listening = session.listen(CHANNEL, (topic) => this.#wake(topic));
+      this.#listening.set(session, listening);
+      listening.catch(() => this.#listening.delete(session));
+    }
+    await this.#listening.get(session);
+  }
+
+  /** Tells all processes of new events, after the statements that the session has got so far. */
+  announce(session: PostgresSession, topics: readonly string[]): void {
+    // If it fails, members find the events when they next look.
+    if (!session.pooled) this.#announced = session.prepared(NOTIFY, [JSON.stringify(topics)]).catch(() => {});
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closed.abort();
+    for (const changes of this.#changes.values()) changes.close();
+    const late = Promise.withResolvers<void>();
+    const timer = this.#options.clock.after(LOOK / 2, late.resolve);
+    await Promise.race([this.#announced, late.promise]);
+    timer.cancel();
+    await Promise.all(
+      [this.members, this.publisher, this.#others].map((link) => link[Symbol.asyncDispose]()),
+    );
+  }
+
+  #wake(topic: string | undefined): void {
+    if (topic !== undefined) this.#changes.get(topic)?.wake();
+    else for (const changes of this.#changes.values()) changes.wake();
+  }
+
+  /** Stands in for notifications, which a pooler does not pass on. */
+  async #poll(): Promise<void> {
+    const { signal } = this.#closed;
+    const heads = new Map<string, string>();
+    while (!signal.aborted) {
+      const topics = JSON.stringify([...this.#changes.keys()]);
+      // Members report a server that is away.
+      const rows = await this.members.run((session) =>
+        session.query<Record<"subject" | "head", string>>(HEADS, [topics])
+      ).catch((): never[] => []);
+      for (const { subject, head } of rows) {
+        if (heads.get(subject) !== head) this.#wake(subject);
+        heads.set(subject, head);
+      }
+      await sleep(this.#options.clock, POLL, { signal, background: true }).catch(() => {});
+    }
+  }
+
+  async #prepare(session: PostgresSession): Promise<string> {
+    const { address, create, log } = this.#options;
+    await checkServer(session);
+    const { schema, exists, warnings } = await findPlace(session, {
+      schema: this.#options.schema,
+      tables: ["muon_broker", "muon_broker_event"],
+      servers: address.servers.length,
+      what: "broker",
+      holds: "events",
+    });
+    if (!exists) {
+      await session.query(`${SCHEMA_LOCK}; ${create(schema)}`).catch(async (error) => {
+        // Unless another process was faster.
+        const [other] = await session.query<{ found: unknown }>("SELECT to_regclass($1::text) AS found", [
+          `${schema}.muon_broker_event`,
+        ]);
+        if (other!.found === null) throw error;
+      });
+    }
+    const [head] = await session.query<{ version: number; origin: string }>("SELECT * FROM muon_broker");
+    checkFormat("the table muon_broker", String(head?.version), VERSION);
+    for (const warning of warnings.filter((warning) => !this.#warned.has(warning))) {
+      this.#warned.add(warning);
+      log.warn(warning, { broker: "postgres", server: session.server });
+    }
+    return head!.origin;
+  }
+}
+
+async function checkServer(session: PostgresSession): Promise<void> {
+  if (session.readOnly) {
+    throw refusal(session, "it takes no writes, and a broker needs them: name the primary");
+  }
+  const [found] = await session.query<Record<"version" | "encoding" | "isolation", string>>(
+    `SELECT current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
+      current_setting('transaction_isolation') AS isolation`,
+  );
+  const { version, encoding, isolation } = found!;
+  if (Number(version) < 130_000) throw refusal(session, "the broker needs PostgreSQL 13 or later");
+  if (encoding !== "UTF8") {
+    throw refusal(
+      session,
+      `the broker needs a database with the encoding UTF8, and this one has ${encoding}`,
+    );
+  }
+  if (isolation !== "read committed") {
+    throw refusal(
+      session,
+      `transactions are ${isolation}. Run: ALTER ROLE name SET default_transaction_isolation = 'read committed'`,
+    );
+  }
+}
