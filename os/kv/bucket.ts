@@ -160,7 +160,11 @@ export class BucketCore implements Bucket<unknown> {
     if (json === undefined) {
       throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
     }
-    const checked = await storedValue(this.#options.schema, json, full);
+    const checked = await storedValue(
+      this.#options.schema,
+      json,
+      isUpdate ? `result of the update of ${full}, as an input,` : `value of ${full}, as it is stored,`,
+    );
     if (isUpdate) checkReadsBack(json, checked, full);
     this.checkValue(key, checked.stored);
     const { ttl, revision, keepTtl = false } = options;

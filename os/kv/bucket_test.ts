@@ -119,6 +119,18 @@ describe("a bucket", () => {
     await assert.rejects(capped.update("1", (old) => old), /would change the value again/);
   });
 
+  test("a generated default stays fixed beside a transform", async () => {
+    await using mesh = await open();
+    let ids = 0;
+    const line = z.object({
+      id: z.number().default(() => ++ids),
+      cents: z.number().transform((n) => n * 100),
+    });
+    const orders = mesh.use(kv("orders", z.array(line)));
+    await orders.set("1", [{ cents: 2 }]);
+    for (const _ of [1, 2]) assert.deepEqual(await orders.get("1"), [{ id: 1, cents: 200 }]);
+  });
+
   test("stores what a read returns, if the schema leaves that as it is", async () => {
     await using mesh = await open();
     let ids = 0;

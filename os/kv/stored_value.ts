@@ -19,24 +19,40 @@ export interface StoredValue {
 
 /**
  * Checks a value. If the schema changes it, and would leave the result as it is, the result is stored: queries then see
- * what reads return, computed defaults stay fixed, and removed fields are gone.
+ * what reads return, computed defaults stay fixed, and removed fields are gone. Beside a transform, only the defaults
+ * are added.
  *
- * @param key For errors.
+ * @param what Names the value, for errors.
  * @throws {MuonError} `invalid_argument`, if it does not fit as JSON. A `Date`, for example, would no longer be one.
  */
-export async function storedValue(schema: StandardSchemaV1, json: string, key: string): Promise<StoredValue> {
+export async function storedValue(
+  schema: StandardSchemaV1,
+  json: string,
+  what: string,
+): Promise<StoredValue> {
   const stored: unknown = JSON.parse(json);
-  const read = await validate(schema, stored, `value of ${key}, as it is stored,`);
-  if (!isSame(stored, read)) {
+  const read = await validate(schema, stored, what);
+  for (const candidate of isSame(stored, read) ? [] : [read, withDefaults(stored, read)]) {
     try {
-      const result = JSON.stringify(read);
-      const again = await validate(schema, JSON.parse(result), key);
+      const result = JSON.stringify(candidate);
+      const again = await validate(schema, JSON.parse(result), what);
       if (isSame(read, again)) return { json: result, stored: JSON.parse(result), read };
     } catch {
-      // The schema's result is not one of its inputs.
+      // It is not one of the schema's inputs.
     }
   }
   return { json, stored, read };
+}
+
+/** Returns a value with the fields that its schema has added. */
+function withDefaults(given: unknown, read: unknown): unknown {
+  if (!isContainer(given) || !isContainer(read)) return given;
+  if (Array.isArray(given)) return given.map((part, at) => withDefaults(part, read[at]));
+  const own = Object.entries(given).map(([name, part]) => [name, withDefaults(part, read[name])]);
+  const added = Array.isArray(read)
+    ? []
+    : Object.entries(read).filter(([name]) => !Object.hasOwn(given, name));
+  return Object.fromEntries([...own, ...added]);
 }
 
 /**

@@ -49,7 +49,9 @@ class Operation extends WheelTimer implements KvOptions {
   }
 
   fire(): void {
-    const message = `The store ${this.#url} has not responded within ${Math.round(this.#limit)} ms`;
+    const message = `The store ${this.#url} has not responded within ${
+      Math.round(this.#limit)
+    } ms. If this was a write, it may still happen`;
     const error = new MuonError("unavailable", message, { id: "muon.kv" });
     this.#late(error);
     (this.#controller ??= new AbortController()).abort(error);

@@ -32,6 +32,11 @@ export const ETCD_FLAGS = {
 /** etcd's messages, first match first. Source: `api/v3rpc/rpctypes/error.go` of etcd. */
 const FAILURES: readonly (readonly [RegExp, Failure, string?])[] = [
   [/authentication failed|invalid auth token|user name is empty|revision (of|in) auth store is old/, "login"],
+  [
+    /CommonName of client/,
+    "login",
+    "With users, etcd's HTTP API takes only a client certificate without a CN: use such a one, and a password",
+  ],
   [/permission denied/, "denied"],
   [
     /database space exceeded/,

@@ -132,7 +132,10 @@ export class PostgresLink<State> implements AsyncDisposable {
         const failure = failureOf(cause);
         const unknown = writes && sent && failure === "unreachable" && !NOT_PERFORMED.test(codeOf(cause));
         if (failure === "unreachable" && !unknown && clock.now() < until) continue;
-        throw this.error(unknown ? "unknown" : failure, redact(messageOf(cause)) || codeOf(cause), cause);
+        const reason = codeOf(cause) === "CONNECTION_DESTROYED"
+          ? "the connection was given up, as the server is silent or away"
+          : redact(messageOf(cause)) || codeOf(cause);
+        throw this.error(unknown ? "unknown" : failure, reason, cause);
       }
     }
   }

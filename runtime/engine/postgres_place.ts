@@ -99,7 +99,14 @@ async function prepareSchema(session: PostgresSession, schema: string): Promise<
         `the URL. Behind a pooler, run: ALTER ROLE name SET search_path = ${schema}`,
     );
   }
-  if (found!.missing) await session.query(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`);
+  if (!found!.missing) return;
+  await session.query(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
+    if (error?.code !== "42501") throw error;
+    throw refusal(
+      session,
+      `this role may not create a schema. Run: CREATE SCHEMA ${schema} AUTHORIZATION role`,
+    );
+  });
 }
 
 function firstOf(searchPath: string): string {

@@ -74,7 +74,7 @@ export function bannerOf(parts: ServiceRuntime, options: ServiceOptions): string
 }
 
 function withAddress(name: string, address: string | undefined): string {
-  return address === undefined ? name : `${name} ${redact(address)}`;
+  return address === undefined ? name : redact(`${name}:${address}`).replace(":", " ");
 }
 
 const KINDS = { unary: "", server: "server stream", client: "client stream", bidi: "both stream" } as const;

@@ -310,3 +310,18 @@ test("an error that is its own cause is written once", () => {
   const { error } = JSON.parse(lines[0]!);
   assert.deepEqual([error.message, error.cause], ["payment failed", "payment failed"]);
 });
+
+test("the tokens in an address of NATS, and the password in one of PostgreSQL, are redacted", () => {
+  for (
+    const text of [
+      "The store nats://X@a:4222 is away",
+      "nats:X@a,X@b,tls://X@c",
+      "jetstream:wss://X@a/path",
+      "nats://ada:X@a",
+      "host=a password=X user=ada",
+    ]
+  ) assert.equal(redact(text.replaceAll("X", "s3cret")), text.replaceAll("X", "[redacted]"));
+  for (const text of ["postgres://ada@db/shop", "nats://a:4222 of ada@example.com"]) {
+    assert.equal(redact(text), text);
+  }
+});

@@ -17,6 +17,11 @@ const SECRET_END_CAMEL = /[a-z\d](?:Pwd|Pass|Auth|O(?:tp|TP)|P(?:in|IN)|Session(
 const SECRET_KEYS = new Map<string, boolean>();
 const MOST_KEYS = 1_000;
 const URL_PASSWORD = /(\w:\/\/[^\s/:@]*:)[^\s/]+(?=@)/g;
+/** In the address of NATS, a user without a password is a token. Each server of a list may have one. */
+const NATS_ADDRESS = /\b(?:nats|jetstream|tls|wss?):\S{1,4096}@/g;
+const NATS_TOKEN = /(^\w+:(?!\/)|\/\/|,)[^/:@,]+(?=@)/g;
+/** As in the connection strings of PostgreSQL. */
+const SPACED_PASSWORD = /( password=)(?:'(?:[^'\\]|\\.)*'|[^\s"]+)/g;
 const QUERY_SECRET = /([?&;]([\w.~%[\]-]+)=)[^\s&;#"'<>]+/g;
 const JSON_SECRET = /("([\w.~-]+)"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
 const CREDENTIALS = /\b(Bearer|Basic)\s+[\w.~+/=-]{8,}/gi;
@@ -29,13 +34,13 @@ const SHORT_BEARER =
 const PRIVATE_KEY =
   /-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[^-]|-(?!----))*(?:-----END [A-Z ]*PRIVATE KEY-----)?/g;
 /** Quick check: most texts contain none of these and need no further search. */
-const MAY_HOLD_SECRETS = /:\/\/|[?&;][\w.~%[\]-]+=|"\s*:|bearer|basic|PRIVATE KEY/i;
+const MAY_HOLD_SECRETS = /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|"\s*:|bearer|basic|PRIVATE KEY/i;
 
 /** Replaces a secret. */
 export const REDACTED = "[redacted]";
 
 /**
- * Removes secrets from a text: passwords in URLs, query parameters and JSON strings whose names look like secrets,
+ * Removes secrets from a text: passwords and tokens in addresses, query parameters and JSON strings whose names look like secrets,
  * `Bearer` and `Basic` credentials, and private keys in PEM.
  *
  * @example
@@ -48,6 +53,8 @@ export function redact(text: string): string {
   return text
     .replaceAll(PRIVATE_KEY, REDACTED)
     .replaceAll(URL_PASSWORD, `$1${REDACTED}`)
+    .replaceAll(NATS_ADDRESS, (address) => address.replaceAll(NATS_TOKEN, `$1${REDACTED}`))
+    .replaceAll(SPACED_PASSWORD, `$1${REDACTED}`)
     .replaceAll(QUERY_SECRET, (all, before: string, name: string) => isSecret(name) ? before + REDACTED : all)
     .replaceAll(
       JSON_SECRET,

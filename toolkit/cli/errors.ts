@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError, pathOf, StartError, UsageError } from "../command_line.ts";
+import { MuonError, pathOf, redact, StartError, UsageError } from "../command_line.ts";
 import type { Status } from "../../plugin.ts";
 import { CommandError, type Io } from "./command.ts";
 import type { CommandFlags } from "./global_flags.ts";
@@ -109,7 +109,9 @@ function nextOf(
 }
 
 /** Writes an error to stderr: for people, or as one JSON object. */
-export function writeFailure(io: Io, { detail, next, status = "internal", error }: Failure): void {
+export function writeFailure(io: Io, { detail: said, next, status = "internal", error }: Failure): void {
+  // Errors quote their arguments, and those may be addresses.
+  const detail = redact(said);
   if (io.json) {
     const fields = error === undefined
       ? { id: "muon", code: new MuonError(status, detail).code, detail, status }

@@ -5,7 +5,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { type FileHandle, open, rename, rm } from "node:fs/promises";
+import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
 import { fileReason } from "../file_error.ts";
@@ -32,7 +32,9 @@ export async function writeBackup(
   };
   const start = await startOf(path).catch((error) => error.code === "ENOENT" ? "" : failed(error));
   if (start !== "" && start !== START) throw refusal(`${path} exists, and is no backup: choose another file`);
-  const partial = `${path}.${about.time}.partial`;
+  // A link stays one.
+  const target = await realpath(path).catch(() => path);
+  const partial = `${target}.${about.time}.partial`;
   const file = await open(partial, "wx", 0o600).catch(failed);
   try {
     const hash = createHash("sha256");
@@ -52,7 +54,7 @@ export async function writeBackup(
     await flush();
     await file.appendFile(`${JSON.stringify({ sha256: hash.digest("hex") })}\n`).catch(failed);
     await file.sync().catch(failed);
-    await rename(partial, path).catch(failed);
+    await rename(partial, target).catch(failed);
     return entries;
   } finally {
     await file.close();
@@ -133,6 +135,8 @@ function parseLine(bytes: Uint8Array): Line | undefined {
 }
 
 async function startOf(path: string): Promise<string> {
+  // To open a pipe would wait for its other end.
+  if (path === "-" || !(await stat(path)).isFile()) throw new Error("a backup must be a regular file");
   const file = await open(path);
   try {
     const { buffer, bytesRead } = await file.read(new Uint8Array(START.length), 0, START.length, 0);

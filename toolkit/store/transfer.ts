@@ -183,6 +183,11 @@ export async function transfer(
   }
 }
 
+/** Whether a store has entries other than locks. */
+export async function hasEntries(store: OpenStore, context: TransferContext): Promise<boolean> {
+  return await firstKey(store, context) !== undefined;
+}
+
 /** Returns how many locks are held in a store. */
 export async function heldLocks({ kv }: OpenStore, { signal }: TransferContext): Promise<number> {
   return (await Array.fromAsync(kv.list(`${LOCKS}/`, { signal }))).filter(({ key }) => !key.endsWith(QUEUE))
@@ -218,16 +223,18 @@ class Writer {
   }
 }
 
-function checkEmpty({ kv, url }: OpenStore, context: TransferContext): Promise<void> {
+async function checkEmpty(target: OpenStore, context: TransferContext): Promise<void> {
+  const bucket = (await firstKey(target, context))?.split("/", 1)[0];
+  if (bucket === undefined) return;
+  throw refusal(
+    `${target.url} has entries already, such as in ${bucket}. --force overwrites those with the same keys; --replace also deletes the others`,
+  );
+}
+
+function firstKey({ kv }: OpenStore, context: TransferContext): Promise<string | undefined> {
   return inTime(context, async (signal) => {
-    for await (const { key } of kv.list("", { signal })) {
-      if (!isData(key)) continue;
-      throw refusal(
-        `${url} has entries already, such as in ${
-          key.split("/", 1)[0]
-        }. --force overwrites those with the same keys; --replace also deletes the others`,
-      );
-    }
+    for await (const { key } of kv.list("", { signal })) if (isData(key)) return key;
+    return undefined;
   });
 }
 

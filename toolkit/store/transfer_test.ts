@@ -1,5 +1,14 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -141,4 +150,17 @@ test("lower tokens, lost expiries and values that do not fit are refused before 
   await transfer(world.sourceOf(from, true), to, allowed);
   assert.deepEqual(await keysOf(to), ["a", "b"]);
   assert.match(world.notes.join(), /^Fencing tokens and revisions would go back/);
+});
+
+test("a backup goes through a link, and not into a pipe", async () => {
+  await using world = setUp();
+  const from = world.sqlite();
+  const [file, link, pipe] = [await world.backUp(from), newPath(), newPath()];
+  symlinkSync(file, link);
+  await from.kv.commit([one("a/new")]);
+  await world.backUp(from, link);
+  assert.match(readFileSync(file, "utf8"), /a\/new/);
+  execFileSync("mkfifo", [pipe]);
+  await assert.rejects(world.backUp(from, pipe), /must be a regular file/);
+  await assert.rejects(Array.fromAsync(backupSource(pipe).entries()), /must be a regular file/);
 });

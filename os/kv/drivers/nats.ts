@@ -40,6 +40,9 @@ const HEADERS = 1_024;
 /** How often a watch checks that it is not behind, in ms. */
 const CHECK = 2_000;
 
+/** How often a list begins. While keys are written, one in five ends just before the newest write. */
+const LIST_TRIES = 20;
+
 interface NatsBackendOptions {
   /** Name of the bucket. */
   readonly bucket: string;
@@ -93,7 +96,7 @@ class NatsBackend implements Backend {
       const latest = new Map<string, Versioned>();
       // The client ends a list without an error if its server is lost, and that server may be a replica that lags.
       for (let seen = 0, end = await this.#lastVersion(filter), tries = 0; seen < end; tries++) {
-        if (tries === 3) throw new Error("the list stays incomplete");
+        if (tries === LIST_TRIES) throw new Error("the list stays incomplete");
         const entries = await bucket.history({ key: filter });
         const unlisten = this.#nats.onDisconnect(() => entries.stop(new Error("the connection was lost")));
         try {

@@ -20,6 +20,9 @@ const SHARE = 8;
  */
 const INLINE = 49_152;
 
+/** How long a member leaves an event that it has given back to the others, and how often it looks meanwhile, in ms. */
+const OTHERS_FIRST = { time: 200, look: 25 } as const;
+
 const WITHOUT_DISK = "PERFORM set_config('synchronous_commit', 'off', true)";
 
 /** Returns SQL for the position of a topic's last event. */
@@ -118,7 +121,8 @@ BEGIN
   most := least(most, ${STEP}, greatest(${SHARE}, most / greatest(members, 1)));
   IF soonest <= now THEN
     SELECT array_agg(position), array_agg(position) FILTER (WHERE owner <> 0) INTO taken, stalled
-      FROM (SELECT * FROM muon_broker_work WHERE queue = q AND due <= now ORDER BY due, position LIMIT most) ready;
+      FROM (SELECT * FROM muon_broker_work WHERE queue = q AND due <= now ORDER BY due, position LIMIT most) ready
+      WHERE tried <> me OR members < 2 OR due <= ${inMs(-OTHERS_FIRST.time)};
     UPDATE muon_broker_work SET due = ${inMs("lease")}, owner = me, attempt = attempt + (owner = 0)::int
       WHERE queue = q AND position = ANY (taken);
   END IF;
@@ -160,7 +164,7 @@ BEGIN
   IF NOT FOUND THEN
     -- Somebody has deleted the events.
     IF cardinality(taken) > 0 THEN PERFORM muon_broker_report(q, me, taken, '[]'); END IF;
-    wait := 0;
+    wait := CASE WHEN seen > 0 THEN 0 ELSE ${OTHERS_FIRST.look} END;
     RETURN NEXT;
   END IF;
 END $$;
@@ -174,7 +178,7 @@ BEGIN
   FOR one IN SELECT * FROM json_to_recordset(others)
     AS result(position bigint, attempt int, delay float8, interrupted bool, reason text)
   LOOP
-    UPDATE muon_broker_work SET attempt = one.attempt, due = coalesce(${inMs("one.delay")}, due),
+    UPDATE muon_broker_work SET attempt = one.attempt, tried = me, due = coalesce(${inMs("one.delay")}, due),
       owner = CASE WHEN one.delay IS NULL THEN me WHEN one.interrupted THEN -1 ELSE 0 END
       WHERE queue = q AND position = one.position AND owner = me;
     CONTINUE WHEN NOT FOUND;

@@ -42,7 +42,7 @@ export function languageOf(schema: string): string {
  * member: the subscriptions. Each expires when its process stops renewing it.
  * work: events that a queue has started on but not handled. `lane`: the hash of the key. `due`: when to deliver it (again),
  * or when its reservation ends; NULL: it waits for an earlier event of its lane. `owner`: the member that has it, 0 after
- * a result, -1 if it was interrupted and nobody has it.
+ * a result, -1 if it was interrupted and nobody has it. `tried`: the member that gave it back.
  * dead: dead letters.
  * later: events that are not due yet.
  * outgoing: events of `muon_publish`, until their transaction commits.
@@ -60,7 +60,7 @@ CREATE TABLE muon_broker_queue(id bigint PRIMARY KEY, topic text COLLATE "C" NOT
 CREATE TABLE muon_broker_member(queue bigint REFERENCES muon_broker_queue ON DELETE CASCADE, id bigint,
   until timestamptz NOT NULL, PRIMARY KEY (queue, id)) WITH (fillfactor = 20);
 CREATE TABLE muon_broker_work(queue bigint, position bigint, lane bigint, due timestamptz, attempt int NOT NULL,
-  owner bigint NOT NULL, PRIMARY KEY (queue, position));
+  owner bigint NOT NULL, tried bigint NOT NULL DEFAULT 0, PRIMARY KEY (queue, position));
 CREATE INDEX ON muon_broker_work(queue, due, position) WHERE due IS NOT NULL;
 CREATE INDEX ON muon_broker_work(queue, lane, position) WHERE lane IS NOT NULL;
 CREATE TABLE muon_broker_dead(id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, queue bigint NOT NULL,

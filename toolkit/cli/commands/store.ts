@@ -7,8 +7,10 @@ import type { Clock } from "../../../plugin.ts";
 import { parseValue } from "../../command_line.ts";
 import { backupSource, writeBackup } from "../../store/backup_file.ts";
 import {
+  hasEntries,
   heldLocks,
   type OpenStore,
+  refusal,
   storeSource,
   transfer,
   type TransferContext,
@@ -53,7 +55,7 @@ export default defineCommand({
     "backup is safe while services run. Stop them before restore and copy.\n" +
     "migrate converts a store to the newest format. Processes of earlier releases fail afterwards.",
   flags: {
-    force: { type: "boolean", help: "Write to a store that has entries, over those with the same keys" },
+    force: { type: "boolean", help: "Write over entries with the same keys; read an empty store" },
     replace: { type: "boolean", help: "The same, and delete its other entries" },
     allow_lower_tokens: { type: "boolean", help: "Write to a store whose fencing tokens are lower" },
     without_expiries: { type: "boolean", help: "Read a store that cannot tell when its entries expire" },
@@ -98,16 +100,22 @@ export default defineCommand({
     const reading = { ...context, withoutExpiries: flags.without_expiries === true };
     const progress = progressTo(io, system.clock);
 
+    const sourceOf = async (store: OpenStore) => {
+      if (flags.force || await hasEntries(store, context)) return storeSource(store, reading);
+      throw refusal(`${store.url} ${EMPTY}, or add --force`);
+    };
     if (action === "migrate") {
       for (const url of words.length > 0 ? words : urls) {
-        await migrate(io, await open(url), { ...context, dryRun: flags.dry_run === true });
+        const store = await open(url);
+        if (!await hasEntries(store, context)) context.note(`${store.url} ${EMPTY}`);
+        await migrate(io, store, { ...context, dryRun: flags.dry_run === true });
       }
       return 0;
     }
     if (action === "backup") {
       const store = await open(words[1]);
       const about = { store: store.url, time: Math.round(system.clock.wall()), progress };
-      const entries = await writeBackup(words[0]!, storeSource(store, reading), about);
+      const entries = await writeBackup(words[0]!, await sourceOf(store), about);
       return print(io, { from: store.url, to: words[0]!, entries });
     }
     const from = action === "copy" ? await opened.open(words[0]!, source) : undefined;
@@ -116,7 +124,7 @@ export default defineCommand({
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
     }
     const result = await transfer(
-      from === undefined ? backupSource(words[0]!) : storeSource(from, reading),
+      from === undefined ? backupSource(words[0]!) : await sourceOf(from),
       to,
       {
         ...context,
@@ -130,6 +138,8 @@ export default defineCommand({
   },
 });
 
+/** A store that is named wrongly is created, and so looks empty. */
+const EMPTY = "has no entries: check its address and namespace";
 const IN_USE =
   "Locks are held in the source, so services may still use it. What they write from now on is not copied";
 
