@@ -93,11 +93,15 @@ export function testRedelivery(run: Run): void {
   });
 
   run("what a handler gives up, or what has no queue, goes to nobody else", async (harness) => {
-    await harness.there.subscribe(TOPIC, () => ({ deadLetter: "it is for nobody" }), { queue });
+    const verdict = Promise.withResolvers<{ readonly deadLetter: string }>();
+    let begun = false;
+    await harness.there.subscribe(TOPIC, () => (begun = true, verdict.promise), { queue });
     await harness.here.publish(TOPIC, messageOf("1"));
+    await until(harness, () => begun);
     await harness.there.subscribe("second", fails);
     await harness.here.publish("second", messageOf("2"));
     const got = [await collect(harness.other, TOPIC, queue), await collect(harness.other, "second")];
+    verdict.resolve({ deadLetter: "it is for nobody" });
     await until(harness, () => harness.deadLetters().length === 2);
     await harness.advance(100);
     assert.deepEqual(got.flat(), []);
