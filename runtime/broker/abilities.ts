@@ -46,6 +46,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     wildcard: false,
     schedule: true,
   },
+  rabbitmq: { durable: true, ack: true, replay: false, ordered: false, delay: true, wildcard: true },
   memory: {
     durable: false,
     ack: true,

@@ -141,7 +141,12 @@ export function ignoredInSandbox(flags: readonly string[], sources: readonly Loo
 }
 
 /** URL schemes that mean another name, most of them with TLS. The address then is the whole URL. */
-const TLS_SCHEMES: Readonly<Record<string, string>> = { postgresql: "postgres", rediss: "redis" };
+const TLS_SCHEMES: Readonly<Record<string, string>> = {
+  amqp: "rabbitmq",
+  amqps: "rabbitmq",
+  postgresql: "postgres",
+  rediss: "redis",
+};
 
 /** Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. */
 function layerOf(

@@ -10,6 +10,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
+import { rabbitMq } from "./rabbitmq.ts";
 
 /** Where one server runs. */
 export interface Setup {
@@ -146,6 +147,7 @@ export const SERVERS = {
     },
     stop: "SIGINT",
   },
+  rabbitmq: rabbitMq(),
 } satisfies Readonly<Record<string, ServerKind>>;
 
 /** The name of a server. */

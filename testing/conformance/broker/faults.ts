@@ -31,6 +31,10 @@ export function testFaults(run: Run): void {
     await harness.advance(100);
     finished.resolve();
     slow.thaw();
+    if (harness.lateSuccess === false) {
+      // The retries must not be lost with the acknowledgement that came too late.
+      return await until(harness, () => started + again.length >= 6);
+    }
     for (let i = 0; i < 25; i++) await harness.advance(100);
     assert.deepEqual([started, sorted(again)], [2, ["keyed", "plain"]]);
     assert.deepEqual(harness.deadLetters(), []);

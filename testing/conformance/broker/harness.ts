@@ -24,8 +24,17 @@ export interface BrokerHarness extends AsyncDisposable {
    * @default {60_000}
    */
   readonly minute?: number;
-  /** `false`: the broker does not know its subscribers, so `publish` always reports that 1 accepted. @default {true} */
-  readonly counts?: boolean;
+  /**
+   * `false`: the broker does not know its subscribers, so `publish` always reports that 1 accepted. `"any"`: it reports 0
+   * without subscribers, and else 1.
+   *
+   * @default {true}
+   */
+  readonly counts?: boolean | "any";
+  /** `"ready"`: `queues` counts only the events that no member has, and does not know the oldest. @default {"all"} */
+  readonly backlog?: "all" | "ready";
+  /** `false`: the server takes no acknowledgement from a process that has lost its reservation. @default {true} */
+  readonly lateSuccess?: boolean;
   /** The dead letters of the subscribers. */
   deadLetters(): readonly { readonly message: Message; readonly reason: string; readonly attempts: number }[];
   /** Returns the brokers' time, in ms since the epoch. @default {Date.now} */
@@ -106,7 +115,7 @@ export async function until(harness: BrokerHarness, condition: () => boolean, li
 
 /** Returns what `accepted` must be for that many subscribers. */
 export function acceptedBy(subscribers: number, { counts = true }: BrokerHarness): number {
-  return counts ? subscribers : 1;
+  return counts === "any" ? Math.min(1, subscribers) : counts ? subscribers : 1;
 }
 
 /** Returns what the promise rejects with. */

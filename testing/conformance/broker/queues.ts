@@ -13,7 +13,7 @@ export function testQueues(run: Run): void {
   run(
     "queues are listed with their members and backlog, and one without members can be deleted",
     async (harness) => {
-      const { here, there, other, wall = Date.now } = harness;
+      const { here, there, other, wall = Date.now, backlog = "all" } = harness;
       if (!here.can.durable || here.queues === undefined) return;
       assert.deepEqual(await here.queues(), []);
       const [old, busy] = ["old_queue.ö", "busy"];
@@ -36,10 +36,13 @@ export function testQueues(run: Run): void {
         (await here.queues!()).toSorted((a, b) => a.queue < b.queue ? -1 : 1);
       const queues = await listed();
       assert.deepEqual(queues.map(({ oldest: _, ...rest }) => rest), [
-        { topic: TOPIC, queue: busy, members: 2, waiting: 7 },
+        { topic: TOPIC, queue: busy, members: 2, waiting: backlog === "all" ? 7 : 5 },
         { topic: TOPIC, queue: old, members: 0, waiting: 7 },
       ]);
-      for (const { oldest } of queues) assert.ok(oldest! >= before - 1 && oldest! <= after + 1, `${oldest}`);
+      for (const { oldest } of queues) {
+        if (backlog === "ready") assert.equal(oldest, undefined);
+        else assert.ok(oldest! >= before - 1 && oldest! <= after + 1, `${oldest}`);
+      }
 
       await assert.rejects(here.deleteQueue!(TOPIC, busy), { status: "failed_precondition" });
       assert.deepEqual([await here.deleteQueue!(TOPIC, old), await here.deleteQueue!(TOPIC, old)], [

@@ -1,0 +1,110 @@
+/**
+ * Events as AMQP messages.
+ *
+ * @module
+ */
+
+import type { Message as AmqpMessage, Options } from "amqplib";
+import { looseText, plainBytes, utf8 } from "../../util/bytes.ts";
+import { type Message, RefusedMessage } from "../broker.ts";
+import { type MessageFormat, readNative, writeNative } from "../native.ts";
+
+/** amqplib encodes 64 KiB of headers. The rest is for the reason of a dead letter, and for the server's own. */
+const MAX_HEADERS = 51_200;
+/** Longest name of a header, routing key or property, in bytes. */
+export const SHORT = 255;
+
+/** The headers of a copy: a retry, an event that is handed over, or a dead letter. */
+export const NOTES = {
+  /** The topic, as the routing key of a copy is a queue. */
+  topic: "Muon-Routing-Key",
+  /** Number of the next delivery; in a dead letter, that of the last. */
+  attempt: "Muon-Attempt",
+  /** What else a dead letter has. */
+  letter: "Muon-Letter",
+} as const;
+
+/** Headers that are no part of the event. The server would send a copy to the queues in `CC` and `BCC` again. */
+const NOT_OF_EVENT =
+  /^(Muon-(Routing-Key|Attempt|Letter)|x-(death|(first|last)-death-.*|(delivery|acquired)-count)|B?CC)$/;
+
+/** A message to send. */
+export interface Outgoing {
+  /** Its body. */
+  readonly body: Uint8Array;
+  /** Its headers and other properties. */
+  readonly properties: Options.Publish;
+}
+
+/**
+ * Encodes an event.
+ *
+ * @throws {RefusedMessage} If AMQP cannot carry its headers.
+ */
+export function encodeEvent(topic: string, message: Message, format: MessageFormat): Outgoing {
+  const { header, body } = writeNative(topic, message, { format });
+  const refuse = (why: string): never => {
+    throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${why}`);
+  };
+  let size = 0;
+  for (const name in header) {
+    if (NOT_OF_EVENT.test(name)) refuse(`the header "${name}" is reserved`);
+    if (!isShort(name)) refuse(`the name of a header has more than ${SHORT} bytes`);
+    size += name.length + header[name]!.length + 6;
+  }
+  // A unit of UTF-16 takes at most three bytes.
+  if (size * 3 > MAX_HEADERS) {
+    size = Object.entries(header).reduce((sum, entry) => sum + utf8(entry.join("")).length + 6, 0);
+    if (size > MAX_HEADERS) refuse(`its headers have ${size} bytes, and at most ${MAX_HEADERS} are taken`);
+  }
+  const type = header["Content-Type"] ?? "application/json";
+  const properties: Options.Publish = { headers: header, persistent: true, mandatory: true };
+  if (isShort(message.id)) properties.messageId = message.id;
+  if (isShort(type)) properties.contentType = type;
+  return { body, properties };
+}
+
+/** Returns the topic of a message that the server has delivered. */
+export function topicOf({ fields, properties: { headers } }: AmqpMessage): string {
+  const topic: unknown = headers?.[NOTES.topic];
+  return typeof topic === "string" ? topic : fields.routingKey;
+}
+
+/** Reads the event in a message of any publisher. Numbers and booleans in headers become text; tables are left out. */
+export function decodeEvent(topic: string, { content, properties }: AmqpMessage): Message {
+  const { headers, contentType, messageId } = properties;
+  const header: Record<string, string> = {};
+  for (const name in headers) {
+    const value: unknown = headers[name];
+    if (NOT_OF_EVENT.test(name)) continue;
+    if (typeof value !== "object") header[name] = String(value);
+    else if (ArrayBuffer.isView(value)) header[name] = looseText(value as Uint8Array);
+  }
+  if (contentType && header["Content-Type"] === undefined) header["Content-Type"] = contentType;
+  return readNative(topic, { header, body: plainBytes(content), id: messageId });
+}
+
+/** Returns a header that counts, or `undefined`. */
+export function countIn({ properties: { headers } }: AmqpMessage, name: string): number | undefined {
+  const count: unknown = headers?.[name];
+  return Number.isSafeInteger(count) && (count as number) > 0 ? count as number : undefined;
+}
+
+/** Returns a copy of a delivered message with other notes. It keeps what a foreign publisher has set. */
+export function copyOf(
+  { content, properties }: AmqpMessage,
+  notes: Readonly<Record<string, unknown>>,
+): Outgoing {
+  // The server would check the user against this account, and delete the copy when it expires.
+  const { userId: _user, expiration: _expiration, headers = {}, ...rest } = properties;
+  const kept = Object.fromEntries(Object.entries(headers).filter(([name]) => !NOT_OF_EVENT.test(name)));
+  return {
+    body: content,
+    properties: { ...rest, headers: { ...kept, ...notes }, persistent: true, mandatory: true },
+  };
+}
+
+/** Whether a text fits into a short string of AMQP. */
+export function isShort(text: string, max: number = SHORT): boolean {
+  return text.length * 3 <= max || utf8(text).length <= max;
+}

@@ -1,0 +1,195 @@
+/**
+ * The `rabbitmq` broker: events over a topic exchange, kept in quorum queues.
+ *
+ * @module
+ */
+
+import { connectRabbitMq, parseRabbitMqAddress, type RabbitMq } from "../../engine/rabbitmq.ts";
+import { checkFormat } from "../../model/stored_format.ts";
+import { definePlugin } from "../../plugin/plugin.ts";
+import { type Logger, SILENT } from "../../system/log.ts";
+import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
+import { StartError } from "../../system/start_error.ts";
+import { untilAborted } from "../../util/async.ts";
+import { BROKER_ABILITIES } from "../abilities.ts";
+import type { Broker, DeadLetters, RetryPolicy } from "../broker.ts";
+import { createBroker } from "../create_broker.ts";
+import type { QueueDriver } from "../driver.ts";
+import { checkLease, LEASE_FLAG } from "../member.ts";
+import { MESSAGE_FORMAT, type MessageFormat } from "../native.ts";
+import { Browser } from "./browser.ts";
+import { Directory } from "./directory.ts";
+import { RabbitLetters } from "./letters.ts";
+import { RabbitMember } from "./member.ts";
+import { encodeEvent } from "./message.ts";
+import { checkRoutingKey, Names } from "./names.ts";
+import { Sender } from "./sender.ts";
+import { ensureExchange, isDenied, type Site } from "./topology.ts";
+
+/** Default lease, in ms. It is two heartbeats, and RabbitMQ advises against heartbeats below 5 seconds. */
+const LEASE = 10_000;
+
+/** The options of an address. */
+const OPTIONS = { exchange: /^[\w.:-]{1,127}$/, queue: /\{queue\}/, format: MESSAGE_FORMAT };
+
+/** Options of {@link createRabbitMqBroker}. */
+export interface RabbitMqBrokerOptions {
+  /**
+   * The servers: `host:port`, or `amqp://user:password@host:port,host:port/vhost`; `amqps://` for TLS. Options after `?`:
+   * `exchange`, `queue`, `format`.
+   *
+   * @default {"127.0.0.1:5672"}
+   */
+  readonly address?: string | undefined;
+  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
+  /** Certificates for `amqps://`. @default {the system's authorities, no client certificate} */
+  readonly tls?: DialTlsOptions | undefined;
+  /** Clock, random numbers, ids, and the end of the turn. */
+  readonly system: Pick<System, "clock" | "random" | "entropy"> & {
+    readonly platform: Pick<Platform, "endOfTurn">;
+  };
+  /** Logs each dead letter, and errors of the server. @default {SILENT} */
+  readonly log?: Logger;
+  /** Default retry policy of subscriptions. @default {STORED_RETRY} */
+  readonly retry?: Partial<RetryPolicy>;
+  /** Maximum size of a message, in bytes. @default {the server's limit} */
+  readonly maxMessage?: number;
+  /** How long the events of a process that does not respond stay reserved for it, in ms. @default {10_000} */
+  readonly lease?: number | undefined;
+}
+
+/** A broker that stores events in RabbitMQ. */
+export interface RabbitMqBroker extends Broker {
+  /** The dead letters of all processes. */
+  readonly deadLetters: DeadLetters;
+}
+
+/**
+ * Creates a broker over RabbitMQ 3.10 or later. `publish` resolves when every queue of the topic has stored the event.
+ * `accepted` is 1 if there is any.
+ *
+ * @throws {StartError} If the server cannot be reached or is too old, or the exchange is missing and may not be created.
+ *
+ * @example
+ * ```ts
+ * await using broker = await createRabbitMqBroker({ address: "amqp://shop:secret@10.0.0.2", system });
+ * await broker.subscribe("order.*", ({ topic }) => console.log(topic), { queue: "audit" });
+ * ```
+ */
+export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
+  const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
+  const { clock, entropy } = system;
+  const lease = checkLease(options.lease ?? LEASE);
+  const address = parseRabbitMqAddress(options.address, OPTIONS);
+  const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
+    address.options.get(name)
+  );
+  const names = new Names({ namespace, exchange, queue });
+  const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
+  const direct = new Sender(publishing, { exchange: "", clock });
+  const site: Site = { rabbit: publishing.another(), direct, names, clock, entropy, log };
+  const driver: QueueDriver = {
+    ...rabbitDriver(site, { publishing, lease, format: format as MessageFormat }),
+    namespace,
+    address: `${address.text}/${address.path.replace(/^\/$/, "")}?exchange=${names.exchange}`,
+  };
+  try {
+    await checkServer({ ...site, rabbit: publishing }, address.text);
+  } catch (error) {
+    await driver[Symbol.asyncDispose]();
+    throw error;
+  }
+  return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as RabbitMqBroker;
+}
+
+async function checkServer(site: Site, servers: string): Promise<void> {
+  const { rabbit, names } = site;
+  const { version } = (await rabbit.connection()).connection.serverProperties;
+  const [major = 0, minor = 0] = version.split(".").map(Number);
+  if (major < 3 || (major === 3 && minor < 10)) {
+    throw new StartError(
+      `RabbitMQ at ${servers} has version ${version}, which can lose retries: use 3.10 or later`,
+    );
+  }
+  try {
+    const marker = await rabbit.find((channel) => channel.checkExchange(names.own("format.2")))
+      .catch((error) => isDenied(error) ? undefined : Promise.reject(error));
+    checkFormat(`the events in RabbitMQ at ${servers}`, marker && 2);
+    await ensureExchange(site);
+  } catch (error) {
+    throw rabbit.error(`create the exchange "${names.exchange}"`, error);
+  }
+}
+
+function rabbitDriver(
+  site: Site,
+  { publishing, lease, format }: {
+    readonly publishing: RabbitMq;
+    readonly lease: number;
+    readonly format: MessageFormat;
+  },
+): QueueDriver {
+  const { rabbit, direct, names, clock } = site;
+  const prepare = (): Promise<void> => ensureExchange({ ...site, rabbit: publishing });
+  const events = new Sender(publishing, { exchange: names.exchange, prepare, clock });
+  const browser = new Browser(site);
+  const letters = new RabbitLetters(site, browser);
+  const directory = new Directory(site, browser);
+  /** The topic of each queue on the server that this process has used. */
+  const topics = new Map<string, string>();
+  return {
+    name: "rabbitmq",
+    can: BROKER_ABILITIES.rabbitmq!,
+    checkTopic: checkRoutingKey,
+    letters,
+
+    publish: (topic, message, { signal }) =>
+      untilAborted(events.send(topic, encodeEvent(topic, message, format)).then(Number), signal),
+
+    async join(topic, options) {
+      if (options.queue !== undefined) {
+        const name = names.queue(topic, options.queue);
+        if ((topics.get(name) ?? topic) !== topic) {
+          throw new TypeError(
+            `"${
+              topics.get(name)
+            }" and "${topic}" would share the queue "${name}" on RabbitMQ, and get each other's ` +
+              "events: give them different queues, or write {topic} into ?queue=",
+          );
+        }
+        topics.set(name, topic);
+      }
+      const member = new RabbitMember(site, { ...options, topic, lease, letters, directory });
+      await member.open();
+      return member;
+    },
+
+    queues: () => directory.list(),
+    deleteQueue: (topic, queue) => directory.delete(topic, queue),
+
+    async [Symbol.asyncDispose]() {
+      events.close();
+      direct.close();
+      await Promise.all([rabbit[Symbol.asyncDispose](), publishing[Symbol.asyncDispose]()]);
+    },
+  };
+}
+
+/** The plugin for `--broker rabbitmq`. The address may be a URL with user, password and virtual host. */
+export default definePlugin({
+  kind: "broker",
+  name: "rabbitmq",
+  namespaces: true,
+  flags: { broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace("Default: 5s", "Default: 10s") } },
+  create: ({ address, namespace, options, system, log, limits, tls }) =>
+    createRabbitMqBroker({
+      address,
+      tls,
+      namespace,
+      system,
+      log,
+      maxMessage: limits.maxMessage,
+      lease: options.broker_lease,
+    }),
+});

@@ -1,0 +1,176 @@
+/**
+ * Publishes to one exchange, and waits for the server's confirmations.
+ *
+ * @module
+ */
+
+import type { ConfirmChannel, Message as AmqpMessage } from "amqplib";
+import { bufferOf, codeOf, CODES, failureIn, type RabbitMq, RECONNECT } from "../../engine/rabbitmq.ts";
+import { messageOf } from "../../model/errors.ts";
+import { type Clock, sleep } from "../../system/clock.ts";
+import { RefusedMessage } from "../broker.ts";
+import type { Outgoing } from "./message.ts";
+
+/** How long a message waits for a server and its confirmation, in ms. */
+const DEADLINE = 10_000;
+
+/** Options of {@link Sender}. */
+export interface SenderOptions {
+  /** The exchange. `""` is the one that routes to the queue of that name. */
+  readonly exchange: string;
+  /** Called before a channel is opened. @default {nothing} */
+  readonly prepare?: () => Promise<void>;
+  /** Clock. */
+  readonly clock: Clock;
+}
+
+/** An open channel. */
+interface Line {
+  readonly channel: ConfirmChannel;
+  /** How many messages no queue has taken, by routing key and id. The server returns one before it confirms it. */
+  readonly returned: Map<string, number>;
+  /** Why the server has closed the channel. */
+  refusal?: Error;
+}
+
+/** A message until it is confirmed. */
+interface Sending {
+  readonly key: string;
+  readonly message: Outgoing;
+  readonly resolve: (routed: boolean) => void;
+  readonly reject: (error: unknown) => void;
+  /** Whether the server may have it. */
+  sent: boolean;
+  late: boolean;
+  /** Why no channel could be opened. */
+  obstacle?: unknown;
+}
+
+/** Sends a message again if its channel ends first, so it may arrive twice. */
+export class Sender {
+  readonly #rabbit: RabbitMq;
+  readonly #options: SenderOptions;
+  #line: Line | undefined;
+  #opening: Promise<Line> | undefined;
+  /** The server's `max_message_size`, which it tells only when a message is larger. */
+  #maxBody = Infinity;
+  #closed = false;
+
+  constructor(rabbit: RabbitMq, options: SenderOptions) {
+    this.#rabbit = rabbit;
+    this.#options = options;
+  }
+
+  /**
+   * Resolves when the server has stored a message, with whether any queue has taken it.
+   *
+   * @throws {RefusedMessage} If it is too large.
+   */
+  send(key: string, message: Outgoing): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const timer = this.#options.clock.after(DEADLINE, () => {
+        sending.late = true;
+        const { blocked } = this.#rabbit;
+        const why = blocked ? `it is ${blocked}` : sending.obstacle ?? "it does not respond";
+        reject(this.#rabbit.error(doing(key), why, sending.sent ? "unknown" : "unreachable"));
+      });
+      const sending: Sending = {
+        key,
+        message,
+        resolve: (routed) => (timer.cancel(), resolve(routed)),
+        reject: (error) => (timer.cancel(), reject(error)),
+        sent: false,
+        late: false,
+      };
+      this.#try(sending);
+    });
+  }
+
+  /** Fails messages that wait for a channel. */
+  close(): void {
+    this.#closed = true;
+  }
+
+  #try(sending: Sending): void {
+    const { key, message: { body, properties } } = sending;
+    const { blocked } = this.#rabbit;
+    const line = this.#line;
+    if (sending.late) return;
+    if (body.length > this.#maxBody) {
+      return sending.reject(
+        new RefusedMessage(
+          `the message for "${key}" has ${body.length} bytes, and RabbitMQ accepts at most ${this.#maxBody}: send ` +
+            "less, or raise max_message_size in its configuration",
+        ),
+      );
+    }
+    if (blocked) return sending.reject(this.#rabbit.error(doing(key), `it is ${blocked}`, "full"));
+    if (line === undefined) return void this.#wait(sending);
+    try {
+      line.channel.publish(this.#options.exchange, key, bufferOf(body), properties, (error) => {
+        // The reason for a closed channel is known only after this callback.
+        if (error) void Promise.resolve().then(() => this.#failed(sending, line));
+        else sending.resolve(line.returned.size === 0 || !takeReturn(line, key, properties.messageId));
+      });
+      sending.sent = true;
+    } catch (cause) {
+      const detail = `the message for "${key}" cannot be sent to RabbitMQ: ${messageOf(cause)}`;
+      sending.reject(
+        cause instanceof RangeError ? new RefusedMessage(detail) : this.#rabbit.error(doing(key), cause),
+      );
+    }
+  }
+
+  async #wait(sending: Sending): Promise<void> {
+    try {
+      await (this.#opening ??= this.#open().finally(() => this.#opening = undefined));
+    } catch (error) {
+      if (this.#closed || failureIn(error) !== "unreachable") {
+        return sending.reject(this.#rabbit.error(doing(sending.key), error));
+      }
+      sending.obstacle = error;
+      await sleep(this.#options.clock, RECONNECT);
+    }
+    this.#try(sending);
+  }
+
+  #failed(sending: Sending, line: Line): void {
+    const { key } = sending;
+    const { refusal } = line;
+    if (line === this.#line) {
+      const why = "a queue has refused it, as it is full or has no leader. Other queues may have it";
+      return sending.reject(this.#rabbit.error(doing(key), why, "full"));
+    }
+    // One message closes the channel for all. The others are sent again.
+    const max = /larger than (?:configured )?max size (\d+)/.exec(refusal?.message ?? "")?.[1];
+    const topic = /access to topic '(.*)' in exchange/.exec(refusal?.message ?? "")?.[1];
+    if (max !== undefined) this.#maxBody = Number(max);
+    else if (refusal !== undefined && codeOf(refusal) !== CODES.missing && (topic ?? key) === key) {
+      return sending.reject(this.#rabbit.error(doing(key), refusal));
+    }
+    this.#try(sending);
+  }
+
+  async #open(): Promise<Line> {
+    await this.#options.prepare?.();
+    const line: Line = { channel: await this.#rabbit.confirmChannel(), returned: new Map() };
+    line.channel.on("return", ({ fields, properties }: AmqpMessage) => {
+      const name = `${fields.routingKey} ${properties.messageId}`;
+      line.returned.set(name, (line.returned.get(name) ?? 0) + 1);
+    }).on("error", (error: Error) => line.refusal = error).on("close", () => this.#line = undefined);
+    return this.#line = line;
+  }
+}
+
+function takeReturn({ returned }: Line, key: string, id: string | undefined): boolean {
+  const name = `${key} ${id}`;
+  const count = returned.get(name);
+  if (count === undefined) return false;
+  if (count === 1) returned.delete(name);
+  else returned.set(name, count - 1);
+  return true;
+}
+
+function doing(key: string): string {
+  return `take the message for "${key}"`;
+}

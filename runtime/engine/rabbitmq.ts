@@ -1,0 +1,266 @@
+/**
+ * Connections to RabbitMQ, with the package `amqplib`.
+ *
+ * @module
+ */
+
+import type { Channel, ChannelModel, ConfirmChannel } from "amqplib";
+import { messageOf, MuonError } from "../model/errors.ts";
+import { type Clock, sleep } from "../system/clock.ts";
+import type { Logger } from "../system/log.ts";
+import { loadPackage, rethrow } from "../system/packages.ts";
+import type { DialTlsOptions } from "../system/platform.ts";
+import { StartError } from "../system/start_error.ts";
+import { type Address, type AddressForm, parseAddress, type Server } from "./address.ts";
+import { EngineError, type Failure } from "./errors.ts";
+
+type Library = Pick<typeof import("amqplib"), "connect">;
+
+/** How long to wait for a server that is starting, in ms. */
+const START = 15_000;
+/** How long a server may take to accept a connection, in ms. */
+const CONNECT = 5_000;
+/** How long a server may take to respond, in ms. A queue without a majority of its nodes never does. */
+const RESPONSE = 15_000;
+/** How long a connection that closes waits for a silent server, in ms. */
+const GOODBYE = 1_000;
+/** Pause before the next attempt to connect, in ms. */
+export const RECONNECT = 250;
+
+/** AMQP's reply codes. */
+export const CODES = { denied: 403, missing: 404, locked: 405, refused: 406 } as const;
+
+/** The messages of the server and of TLS. Any other failure means that it cannot be reached. */
+const FAILURES: readonly (readonly [RegExp, Failure])[] = [
+  [/Handshake terminated by server: 403/, "login"],
+  [/ACCESS.REFUSED/, "denied"],
+  [/PRECONDITION.FAILED|NOT.ALLOWED|Expected ConnectionOpenOk|certificate|\bSSL|altnames/i, "refused"],
+];
+
+/**
+ * Reads an address. Its path is the virtual host.
+ *
+ * @param options The options after `?` that the caller knows.
+ * @throws {TypeError} If it is invalid.
+ */
+export function parseRabbitMqAddress(address = "127.0.0.1", options: AddressForm["options"] = {}): Address {
+  return parseAddress(address, {
+    engine: "RabbitMQ",
+    usage: "host:port, or amqp://user:password@host:port/vhost, with amqps: for TLS",
+    port: 5672,
+    schemes: { amqp: { secure: false }, rabbitmq: { secure: false }, amqps: { secure: true, port: 5671 } },
+    path: /./s,
+    options,
+  });
+}
+
+/** Options of {@link connectRabbitMq}. */
+export interface RabbitMqOptions {
+  /** The servers. Without a login, the user is `guest`. */
+  readonly address: Address;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Logs when the connection is lost, and when it is back. */
+  readonly log: Logger;
+  /** Certificates for `amqps://`. @default {the system's authorities, no client certificate} */
+  readonly tls?: DialTlsOptions | undefined;
+  /** After how long a silence each side ends the connection, at the earliest, in ms. @default {10_000} */
+  readonly silence?: number | undefined;
+}
+
+/**
+ * Connects to RabbitMQ.
+ *
+ * @throws {StartError} If the package is not installed, the server refuses, or none responds within 15 seconds.
+ */
+export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitMq> {
+  const { address, clock } = options;
+  const library = await loadPackage<Library>("amqplib", {
+    neededBy: "RabbitMQ",
+    load: () => import("amqplib").catch(rethrow),
+  });
+  const rabbit = new RabbitMq(library, options);
+  for (const deadline = clock.now() + START;; await sleep(clock, RECONNECT)) {
+    try {
+      await rabbit.connection();
+      return rabbit;
+    } catch (cause) {
+      const failure = failureIn(cause);
+      if (failure === "unreachable" && clock.now() < deadline) continue;
+      const why = failure === "unreachable"
+        ? `${
+          messageOf(cause)
+        }. Start a server, or say where it is, as in --broker_address or --transport_address`
+        : failure === "login"
+        ? "it refuses the user or the password. Write them into the address: amqp://user:password@host"
+        : /ConnectionOpenOk/.test(messageOf(cause))
+        ? `it has no virtual host "${address.path || "/"}", or the user has no permissions there`
+        : `${messageOf(cause)}. Check the address and the certificates`;
+      throw new StartError(`Cannot connect to RabbitMQ at ${address.text}: ${why}`, { cause });
+    }
+  }
+}
+
+/**
+ * A connection that is opened again when it is next needed, to any server of the address. Channels end with it. amqplib's
+ * own recovery is not used, as it knows only one server.
+ */
+export class RabbitMq implements AsyncDisposable {
+  /** Why the server takes no messages now, such as "low on memory". */
+  blocked: string | undefined;
+  readonly #library: Library;
+  readonly #options: RabbitMqOptions;
+  #current: Promise<ChannelModel> | undefined;
+  /** Index of the server that is tried first. */
+  #next = 0;
+  #lost = false;
+  #closed = false;
+
+  constructor(library: Library, options: RabbitMqOptions) {
+    this.#library = library;
+    this.#options = options;
+  }
+
+  /** Returns a second connection to the same servers. It opens at its first use. */
+  another(): RabbitMq {
+    return new RabbitMq(this.#library, this.#options);
+  }
+
+  /** Returns the connection. If there is none, it tries each server once. */
+  connection(): Promise<ChannelModel> {
+    if (this.#closed) return Promise.reject(new Error("the connection was closed"));
+    return this.#current ??= this.#open().catch((error) => {
+      this.#current = undefined;
+      throw error;
+    });
+  }
+
+  /** Opens a channel. An error of the server closes it, and rejects the request that caused it. */
+  async channel(): Promise<Channel> {
+    return (await (await this.connection()).createChannel()).on("error", ignore);
+  }
+
+  /** Opens a channel on which the server confirms messages. */
+  async confirmChannel(): Promise<ConfirmChannel> {
+    return (await (await this.connection()).createConfirmChannel()).on("error", ignore);
+  }
+
+  /** Does something on a channel of its own, within 15 seconds. */
+  async use<T>(work: (channel: Channel) => Promise<T>): Promise<T> {
+    const channel = await this.channel();
+    try {
+      return await this.inTime(work(channel));
+    } finally {
+      void closeChannel(channel);
+    }
+  }
+
+  /** Returns what a passive declaration says, or `undefined` if there is no such queue or exchange. */
+  find<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
+    return this.use(check).catch((error) => codeOf(error) === CODES.missing ? undefined : rethrow(error));
+  }
+
+  /** Rejects if a request takes longer than 15 seconds. */
+  inTime<T>(request: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const timer = this.#options.clock.after(RESPONSE, () => reject(new Error("it does not respond")));
+      request.then(resolve, reject).finally(() => timer.cancel());
+    });
+  }
+
+  /** Returns an error for a failed operation. `doing` completes "cannot …". */
+  error(doing: string, cause: unknown, failure: Failure = failureIn(cause)): MuonError {
+    if (cause instanceof MuonError) return cause;
+    const reason = /with message "(.*)"$/s.exec(messageOf(cause))?.[1] ?? messageOf(cause);
+    const servers = this.#options.address.text;
+    return new EngineError(failure, `cannot ${doing}: ${reason}`, { engine: "RabbitMQ", servers, cause });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closed = true;
+    const model = await this.#current?.catch(ignore);
+    if (model === undefined) return;
+    const timer = this.#options.clock.after(GOODBYE, () => destroy(model));
+    await model.close().catch(ignore);
+    timer.cancel();
+  }
+
+  async #open(): Promise<ChannelModel> {
+    const { address: { servers, text }, log } = this.#options;
+    for (let tries = 1;; tries++) {
+      try {
+        const model = await this.#dial(servers[this.#next % servers.length]!);
+        if (this.#lost) log.info("connected to RabbitMQ again", { servers: text });
+        this.#lost = false;
+        return this.#watch(model);
+      } catch (error) {
+        this.#next++;
+        if (tries === servers.length || this.#closed) throw error;
+      }
+    }
+  }
+
+  #dial({ host, port, secure }: Server): Promise<ChannelModel> {
+    const { address: { user, password, path }, tls, silence = 10_000 } = this.#options;
+    return this.#library.connect({
+      protocol: secure ? "amqps" : "amqp",
+      hostname: host,
+      port,
+      ...(user !== "" && { username: user, password }),
+      vhost: encodeURIComponent(path || "/"),
+      // Each side gives up after two heartbeats that it has missed.
+      heartbeat: Math.ceil(silence / 2_000),
+    }, {
+      ...(secure && { ca: tls?.ca, cert: tls?.cert, key: tls?.key }),
+      noDelay: true,
+      timeout: CONNECT,
+      clientProperties: { connection_name: "muon" },
+    });
+  }
+
+  #watch(model: ChannelModel): ChannelModel {
+    const { address: { text: servers }, log } = this.#options;
+    return model.on("error", ignore).on("blocked", (reason: string) => {
+      this.blocked = reason;
+      log.warn("RabbitMQ takes no messages for now", { servers, reason });
+    }).on("unblocked", () => this.blocked = undefined).once("close", (error?: Error) => {
+      this.#current = this.blocked = undefined;
+      destroy(model);
+      if (this.#closed) return;
+      this.#lost = true;
+      this.#next++;
+      log.warn("the connection to RabbitMQ is lost, and is opened again", {
+        servers,
+        reason: error?.message,
+      });
+    });
+  }
+}
+
+/** Returns the reply code with which the server has refused a request. */
+export function codeOf(error: unknown): unknown {
+  return Object(error).code;
+}
+
+/** Closes a channel, unless it is closed. The server delivers again what was not acknowledged. */
+export function closeChannel(channel: Channel): Promise<void> {
+  return channel.close().catch(ignore);
+}
+
+/** Returns bytes in the class that amqplib demands, without a copy. */
+export function bufferOf(bytes: Uint8Array): Parameters<Channel["publish"]>[2] {
+  // deno-lint-ignore muon/globals -- every runtime that loads amqplib has it
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+/** Returns why a request has failed. */
+export function failureIn(error: unknown): Failure {
+  return FAILURES.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
+}
+
+/** amqplib only half-closes its socket, which then stays open as long as the server is silent. */
+function destroy({ connection }: ChannelModel): void {
+  (connection as unknown as { stream: { destroy(error: Error): void } }).stream.destroy(new Error("closed"));
+}
+
+function ignore(): undefined {}

@@ -1,0 +1,81 @@
+/**
+ * Brokers of a real RabbitMQ server, in real time.
+ *
+ * @module
+ */
+
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type ConfirmChannel, connect } from "amqplib";
+import { system as machine } from "../../mod.ts";
+import type { DeadLetter } from "../../runtime/broker/broker.ts";
+import {
+  createRabbitMqBroker,
+  type RabbitMqBroker,
+  type RabbitMqBrokerOptions,
+} from "../../runtime/broker/rabbitmq/rabbitmq.ts";
+import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
+import { breakableLink } from "./breakable_link.ts";
+
+const system = await machine();
+
+/** Creates a broker. */
+export function open(address: string, options: Partial<RabbitMqBrokerOptions> = {}): Promise<RabbitMqBroker> {
+  return createRabbitMqBroker({ system, address, ...options });
+}
+
+/** Returns a name that no other test uses. */
+export function unique(): string {
+  return `t${randomUUID().slice(0, 8)}`;
+}
+
+/** Connects as a program that is not muon. */
+export async function foreignClient(url: string): Promise<ConfirmChannel & AsyncDisposable> {
+  const connection = await connect(url, { noDelay: true });
+  const channel = await connection.on("error", () => {}).createConfirmChannel();
+  return Object.assign(channel.on("error", () => {}), { [Symbol.asyncDispose]: () => connection.close() });
+}
+
+/** Creates three brokers of a new namespace. */
+export async function rabbitHarness(url: string, { attempts }: BrokerSettings): Promise<BrokerHarness> {
+  const namespace = unique();
+  const options = { namespace, retry: { attempts, backoff: 40, maxBackoff: 120 } };
+  const [here, there, other] = await Promise.all([
+    open(url, { ...options, maxMessage: 200_000 }),
+    open(url, options),
+    open(url, options),
+  ]);
+  let letters: DeadLetter[] = [];
+  const started: BrokerProcess[] = [];
+  return {
+    here,
+    there,
+    other,
+    minute: 500,
+    counts: "any",
+    backlog: "ready",
+    lateSuccess: false,
+    tooLarge: 200_001,
+    async start() {
+      const link = await breakableLink(Number(new URL(url).port));
+      const broker = await open(link.address, {
+        ...options,
+        lease: 2_000,
+        system: { ...system, clock: { ...system.clock } },
+      });
+      started.push({ ...link, broker });
+      return started.at(-1)!;
+    },
+    async advance(ms) {
+      await sleep(ms);
+      letters = await Array.fromAsync(here.deadLetters);
+    },
+    deadLetters: () => letters,
+    async [Symbol.asyncDispose]() {
+      for (const { thaw } of started) thaw();
+      const brokers = [here, there, other, ...started.map(({ broker }) => broker)];
+      await Promise.all(brokers.map((broker) => broker[Symbol.asyncDispose]()));
+      for (const { kill } of started) kill();
+    },
+  };
+}
