@@ -207,10 +207,12 @@ export class PostgresLink<State> implements AsyncDisposable {
       if (wanted === (readOnly ? "primary" : "standby")) throw new Error(`${server.text} is not a ${wanted}`);
       // A pooler makes up the process id that it tells a client.
       const pooled = address.pooled || result[0]!.pid !== result.state.pid;
-      const run = (prepare: boolean) => <Row>(statement: string, parameters: readonly unknown[] = []) =>
-        sql.unsafe(statement, parameters as never[], { prepare }).execute() as Promise<unknown> as Promise<
-          Row[]
-        >;
+      // PgBouncer loses the response to a statement that is sent behind another on one connection.
+      const inTurn = pooled ? turns(connections) : undefined;
+      const run = (prepare: boolean) => <Row>(statement: string, parameters: readonly unknown[] = []) => {
+        const send = () => sql.unsafe(statement, parameters as never[], { prepare }).execute();
+        return (inTurn?.(send) ?? send()) as Promise<unknown> as Promise<Row[]>;
+      };
       const listen: PostgresSession["listen"] = (channel, notified) =>
         sql.listen(channel, notified, () => notified());
       return {
@@ -253,6 +255,22 @@ export class PostgresLink<State> implements AsyncDisposable {
     pool.opened.clear();
     await Promise.all(opened.map((sql) => sql.end({ timeout: 0 })));
   }
+}
+
+/** Returns a function that runs work in the order of the calls, at most `most` at a time. */
+function turns(most: number): <T>(work: () => Promise<T>) => Promise<T> {
+  const waiting: (() => void)[] = [];
+  let running = 0;
+  return async (work) => {
+    if (running < most) running++;
+    else await new Promise<void>((resolve) => waiting.push(resolve));
+    try {
+      return await work();
+    } finally {
+      if (waiting.length === 0) running--;
+      else waiting.shift()!();
+    }
+  };
 }
 
 /** Codes after which a write is certainly not committed: no connection, no tables, a replica, a conflict. */

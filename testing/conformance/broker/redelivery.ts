@@ -115,8 +115,8 @@ export function testRedelivery(run: Run): void {
       mine.push(message.id);
     }, { queue, concurrency: 2 });
     for (let i = 0; i < 10; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
-    const got = await collect(harness.other, TOPIC, queue);
     await until(harness, () => gates.length === 2);
+    const got = await collect(harness.other, TOPIC, queue);
     let drained = false;
     const end = draining.drain().then(() => drained = true);
     await until(harness, () => got.length === 8);
