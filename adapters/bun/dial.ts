@@ -28,7 +28,7 @@ export function dialBun(
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason);
     const socket = new BunWebSocket(url, {
-      protocols: [protocol],
+      protocols: protocol === "" ? [] : [protocol],
       perMessageDeflate: false,
       headers: { ...options.headers },
       ...(options.tls === undefined ? {} : { tls: { ...options.tls } }),

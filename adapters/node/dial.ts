@@ -29,7 +29,7 @@ export async function dialWs(url: string, options: DialWebSocketOptions): Promis
   const { WebSocket } = await import(/* @ts-types="@types/ws" */ "ws");
   return await new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason);
-    const socket = new WebSocket(url, [protocol], {
+    const socket = new WebSocket(url, protocol === "" ? [] : [protocol], {
       perMessageDeflate: false,
       maxPayload: maxMessage,
       generateMask,

@@ -37,7 +37,9 @@ export function badAnswer(
   // 400 and 404 mean that the server does not serve this protocol. Other errors, such as 503, may be temporary.
   return new MuonError(
     status === 400 || status === 404 ? "unimplemented" : "unavailable",
-    `${url} does not open a WebSocket with the subprotocol ${protocol}, it responded with HTTP ${status}${said}`,
+    `${url} does not open a WebSocket${
+      protocol && ` with the subprotocol ${protocol}`
+    }, it responded with HTTP ${status}${said}`,
     { id: "muon.platform", where: { address: addressOf(url) }, notProcessed: true },
   );
 }

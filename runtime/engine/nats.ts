@@ -1,15 +1,15 @@
 /**
- * Connections to NATS, with the package `@nats-io/transport-node`. The registry, the broker and the transport of a
+ * Connections to NATS, with the package `@nats-io/transport-node`, or `@nats-io/nats-core` over WebSocket. The registry, the broker and the transport of a
  * process share one.
  *
  * @module
  */
 
-import type { NatsConnection, NodeConnectionOptions } from "@nats-io/transport-node";
+import type { MsgHdrs, NatsConnection, NodeConnectionOptions } from "@nats-io/transport-node";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
-import type { DialTlsOptions } from "../system/platform.ts";
+import type { DialTlsOptions, Platform } from "../system/platform.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
 import { StartError } from "../system/start_error.ts";
 import { sharedBy } from "../util/shared.ts";
@@ -17,11 +17,14 @@ import { type Address, type AddressForm, BOOLEAN, hostAndPort, parseAddress, TEX
 import { EngineError, type Failure } from "./errors.ts";
 import type { Environment } from "./files.ts";
 import { type Authenticators, loginOf } from "./nats_login.ts";
+import { NatsSocket } from "./nats_socket.ts";
 
-/** What muon uses of the package. */
+/** What muon uses of the packages. */
 interface Library extends Authenticators {
   connect(options: NodeConnectionOptions): Promise<NatsConnection>;
+  wsconnect(options: object): Promise<NatsConnection>;
   createInbox(prefix?: string): string;
+  headers(): MsgHdrs;
 }
 
 /** Where a server is that runs on the same machine with its default settings. */
@@ -43,14 +46,29 @@ const PATIENCE = {
   several: { pingInterval: 1_500, timeout: 2_000 },
 } as const;
 
+const OPTIONS = { creds: TEXT, nkey: TEXT, inbox_prefix: /^[^\s.*>]+(\.[^\s.*>]+)*$/ } as const;
+
 const FORM: AddressForm = {
   engine: "NATS",
   usage: "host:port, nats://host:port or tls://host:port",
   port: 4222,
   schemes: { nats: { secure: false }, tls: { secure: true } },
   urls: true,
-  options: { creds: TEXT, nkey: TEXT, inbox_prefix: /^[^\s.*>]+(\.[^\s.*>]+)*$/, tls_first: BOOLEAN },
+  options: { ...OPTIONS, tls_first: BOOLEAN },
 };
+
+const WEB_SOCKET: AddressForm = {
+  engine: "NATS",
+  usage: "ws://host:port/path or wss://host:port/path, for each server of a list",
+  port: 80,
+  schemes: { ws: { secure: false }, wss: { secure: true, port: 443 } },
+  urls: true,
+  path: /./s,
+  options: OPTIONS,
+};
+
+/** The number of open connections of each kind. The packages keep one way to reconnect for the whole process. */
+const OPEN = { TCP: 0, WebSocket: 0 };
 
 /** The server's messages. Any other failure means that it cannot be reached. */
 const FAILURES: readonly (readonly [RegExp, Failure])[] = [
@@ -61,7 +79,7 @@ const FAILURES: readonly (readonly [RegExp, Failure])[] = [
 /** Options of {@link connectNats}. */
 export interface NatsOptions {
   /**
-   * The servers: `host:port`, several separated by commas, each optionally with `nats://` or `tls://` and
+   * The servers: `host:port`, several separated by commas, each optionally with `nats://`, `tls://`, `ws://` or `wss://`, and
    * `user:password@` or `token@`. Options follow the last one: `?creds=FILE`, `nkey`, `inbox_prefix`, `tls_first`.
    *
    * @default {NATS_URL, or "127.0.0.1:4222"}
@@ -71,10 +89,14 @@ export interface NatsOptions {
   readonly clock: Clock;
   /** Logs when the connection is lost, and when it is back. */
   readonly log: Logger;
-  /** Certificates for `tls://`. @default {the system's authorities, no client certificate} */
+  /** Certificates for `tls://` and `wss://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** Has the variables of the `nats` command, such as `NATS_CREDS`, and the files that they name. @default {none} */
-  readonly platform?: Environment | undefined;
+  /**
+   * Has the variables of the `nats` command, such as `NATS_CREDS`, and the files that they name. It opens WebSockets.
+   *
+   * @default {none}
+   */
+  readonly platform?: Environment & Partial<Pick<Platform, "dialWebSocket">> | undefined;
 }
 
 /**
@@ -92,13 +114,14 @@ export interface NatsOptions {
  */
 export async function connectNats(options: NatsOptions): Promise<Nats> {
   const written = options.address ?? (options.platform?.env("NATS_URL") || DEFAULT_SERVER);
-  const address = parseAddress(written, FORM);
+  const over = /(^|,)\s*wss?:\/\//i.test(written) ? "WebSocket" : "TCP";
+  const address = parseAddress(written, over === "TCP" ? FORM : WEB_SOCKET);
   // Another release in this process may share its connections, too. The number is that of the shape of `Shared`.
-  const name = `nats 2 ${written}`;
+  const name = `nats 3 ${written}`;
   const shared = sharedBy(options.clock, name, () => ({ users: 0, opening: undefined } as Shared));
   shared.users++;
   try {
-    const opened = await (shared.opening ??= open(address, options));
+    const opened = await (shared.opening ??= openOver(over, address, options));
     return new Nats(opened, shared);
   } catch (error) {
     if (--shared.users === 0) shared.opening = undefined;
@@ -114,6 +137,9 @@ interface Shared {
 interface Opened {
   readonly clock: Clock;
   readonly createInbox: () => string;
+  readonly createHeaders: () => MsgHdrs;
+  /** Called after it was closed. */
+  readonly closed: () => void;
   readonly connection: NatsConnection;
   readonly servers: string;
   readonly reconnected: Set<() => void>;
@@ -152,6 +178,11 @@ export class Nats implements AsyncDisposable {
   /** Returns a new subject that nobody else uses. */
   createInbox(): string {
     return this.#opened.createInbox();
+  }
+
+  /** Returns empty headers for a message. */
+  createHeaders(): MsgHdrs {
+    return this.#opened.createHeaders();
   }
 
   /** Calls back each time that a lost connection is back. Returns a function that ends this. */
@@ -210,15 +241,67 @@ export class Nats implements AsyncDisposable {
       const late = sleep(this.#opened.clock, LAST_FLUSH, { background: true });
       await Promise.race([this.connection.flush().catch(() => {}), late]);
     }
-    await this.connection.close();
+    await this.connection.close().finally(this.#opened.closed);
   }
 }
 
-async function open(address: Address, { clock, log, tls, platform }: NatsOptions): Promise<Opened> {
-  const library = await loadPackage<Library>("@nats-io/transport-node", {
-    neededBy: "NATS",
-    load: () => import("@nats-io/transport-node").catch(rethrow),
-  });
+async function openOver(over: keyof typeof OPEN, address: Address, options: NatsOptions): Promise<Opened> {
+  if (OPEN.TCP + OPEN.WebSocket > OPEN[over]) {
+    throw new StartError(
+      `Cannot use NATS at ${address.text} over ${over}: the client allows either TCP or WebSocket in one process. ` +
+        "Write all addresses of NATS with ws:// or wss://, or none",
+    );
+  }
+  OPEN[over]++;
+  const closed = (): void => void OPEN[over]--;
+  try {
+    return await open(address, { ...options, over, closed });
+  } catch (error) {
+    closed();
+    throw error;
+  }
+}
+
+function loadLibrary(over: keyof typeof OPEN): Promise<Library> {
+  return over === "TCP"
+    ? loadPackage("@nats-io/transport-node", {
+      neededBy: "NATS",
+      load: () => import("@nats-io/transport-node").catch(rethrow),
+    })
+    : loadPackage("@nats-io/nats-core", {
+      neededBy: "NATS over WebSocket",
+      load: () => import("@nats-io/nats-core").catch(rethrow),
+    });
+}
+
+/** Returns the options for `wsconnect` that differ from those of TCP. */
+function overWebSocket(
+  { servers, path }: Address,
+  { platform, tls }: { readonly platform: NatsOptions["platform"]; readonly tls: DialTlsOptions | undefined },
+): object {
+  if (platform?.dialWebSocket === undefined) {
+    throw new TypeError("NATS over WebSocket needs the option platform");
+  }
+  const dialer = { dialWebSocket: platform.dialWebSocket.bind(platform) };
+  const encrypted = tls !== undefined;
+  return {
+    servers: servers.map((server) => `${encrypted ? "wss" : "ws"}://${hostAndPort(server)}`),
+    tls: undefined,
+    // The path and TLS also apply to servers that the cluster names.
+    wsFactory(server: string) {
+      const url = `${encrypted ? "wss" : "ws"}://${server.replace(/^\w+:\/\/|\/.*/g, "")}/${encodeURI(path)}`;
+      return Promise.resolve({ socket: new NatsSocket(url, { platform: dialer, tls }), encrypted });
+    },
+  };
+}
+
+async function open(
+  address: Address,
+  { clock, log, tls, platform, over, closed }: NatsOptions & Pick<Opened, "closed"> & {
+    readonly over: keyof typeof OPEN;
+  },
+): Promise<Opened> {
+  const library = await loadLibrary(over);
   const login = await loginOf(address, { library, platform });
   const handshakeFirst = address.options.get("tls_first") === "true";
   const inboxPrefix = address.options.get("inbox_prefix");
@@ -238,12 +321,20 @@ async function open(address: Address, { clock, log, tls, platform }: NatsOptions
     // They cost a stack trace for each request.
     noAsyncTraces: true,
   };
+  const socket = over === "TCP"
+    ? undefined
+    : overWebSocket(address, { platform, tls: secure ? certificates : undefined });
   const deadline = clock.now() + START;
   for (;;) {
     try {
-      const connection = await library.connect(options);
+      const connection = await (socket === undefined
+        ? library.connect(options)
+        : library.wsconnect({ ...options, ...socket }));
       const opened: Opened = {
-        createInbox: () => library.createInbox(inboxPrefix),
+        createInbox: () =>
+          library.createInbox(inboxPrefix),
+        createHeaders: () => library.headers(),
+        closed,
         clock,
         connection,
         servers: address.text,
@@ -279,7 +370,8 @@ export function isNatsDown(error: unknown): error is StartError {
 
 /** Whether a server may only need more time. A wrong password stays wrong. */
 function isRefused(error: unknown): boolean {
-  return !isLoginRefused(error) && !/certificate|does not support '?tls/i.test(messageOf(error));
+  return !isLoginRefused(error) &&
+    !/certificate|does not support '?tls|HTTP [2-4]\d\d/i.test(messageOf(error));
 }
 
 function isLoginRefused(error: unknown): boolean {

@@ -122,7 +122,7 @@ export interface Datagrams {
 
 /** Options of {@link Platform.dialWebSocket}. */
 export interface DialWebSocketOptions {
-  /** Subprotocol that the server must accept. */
+  /** Subprotocol that the server must accept; `""`: none. */
   readonly protocol: string;
   /** Headers of the upgrade request. */
   readonly headers?: Readonly<Record<string, string>>;

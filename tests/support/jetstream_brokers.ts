@@ -22,7 +22,7 @@ export async function jetStreamHarness(
   const retry = { attempts, backoff: 5, maxBackoff: 20 };
   const connect = () =>
     // Each has its own clock, and so its own connection.
-    connectNats({ address, clock: { ...system.clock }, log: SILENT });
+    connectNats({ address, clock: { ...system.clock }, platform: system.platform, log: SILENT });
   const nats = await connect();
   const { manager, layout } = await openJetStream(nats, namespace);
   const broker = async () =>
@@ -45,7 +45,12 @@ export async function jetStreamHarness(
     async start() {
       const link = await breakableLink(Number(address.split(":").at(-1)));
       const clock = { ...system.clock };
-      const nats = await connectNats({ address: link.address, clock, log: SILENT });
+      const nats = await connectNats({
+        address: address.replace(/[^/]*$/, link.address),
+        clock,
+        platform: system.platform,
+        log: SILENT,
+      });
       const broker = await createJetStreamBroker({
         nats,
         system: { ...system, clock },

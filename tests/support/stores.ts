@@ -73,7 +73,7 @@ export async function harnessOf(
 }
 
 /** Deletes all entries, for a server that several tests use. */
-async function emptied(harness: KvHarness): Promise<KvHarness> {
+export async function emptied(harness: KvHarness): Promise<KvHarness> {
   const { here } = harness;
   const steps = await Array.fromAsync(here.list(""), ({ key }) => ({ key, value: null }));
   while (steps.length > 0) await here.commit(steps.splice(0, here.can.steps));

@@ -10,6 +10,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
+import { natsWebSocket } from "./nats_websocket.ts";
 import { rabbitMq } from "./rabbitmq.ts";
 
 /** Where one server runs. */
@@ -79,6 +80,7 @@ export const SERVERS = {
     ],
     ready: ({ ports }) => httpAnswers(`http://127.0.0.1:${ports[1]}/healthz`, /ok/),
   },
+  "nats-websocket": natsWebSocket(),
   redis: {
     program: "redis-server",
     debian: "redis-server",

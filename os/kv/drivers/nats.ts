@@ -6,7 +6,6 @@
  */
 
 import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
-import type { MsgHdrs } from "@nats-io/transport-node";
 import { failureOf } from "../../../runtime/engine/errors.ts";
 import { CODES, JetStreamApi } from "../../../runtime/engine/jetstream.ts";
 import { connectNats, isNatsDown, type Nats } from "../../../runtime/engine/nats.ts";
@@ -48,7 +47,6 @@ interface NatsBackendOptions {
   readonly bucket: string;
   readonly replicas: number | undefined;
   readonly manager: Kvm;
-  readonly createHeaders: () => MsgHdrs;
   readonly clock: Clock;
   readonly log: Logger;
 }
@@ -144,8 +142,8 @@ class NatsBackend implements Backend {
   }
 
   async #publish({ key, data, version }: Swap, signal?: AbortSignal): Promise<number | undefined> {
-    const { bucket, createHeaders } = this.#options;
-    const headers = version === undefined && data ? undefined : createHeaders();
+    const { bucket } = this.#options;
+    const headers = version === undefined && data ? undefined : this.#nats.createHeaders();
     if (version !== undefined) headers!.set("Nats-Expected-Last-Subject-Sequence", String(version));
     if (!data) headers!.set("KV-Operation", "DEL");
     const { seq, error } = await this.#api.publish(`$KV.${bucket}.${subjectOf(key)}`, {
@@ -330,10 +328,6 @@ export default definePlugin({
       neededBy: "NATS",
       load: () => import("@nats-io/kv").catch(rethrow),
     });
-    const { headers } = await loadPackage<{ readonly headers: () => MsgHdrs }>("@nats-io/transport-node", {
-      neededBy: "NATS",
-      load: () => import("@nats-io/transport-node").catch(rethrow),
-    });
     const nats = await connectNats({ address, tls, log, clock, platform }).catch((cause) => {
       throw isNatsDown(cause) ? new MuonError("unavailable", cause.message, { id: "muon.kv", cause }) : cause;
     });
@@ -341,7 +335,6 @@ export default definePlugin({
       bucket: namespace === undefined ? "muon" : `muon_ns_${namespace}`,
       replicas: options.jetstream_replicas,
       manager: new Kvm(nats.connection),
-      createHeaders: headers,
       clock,
       log,
     });
