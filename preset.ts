@@ -18,12 +18,16 @@ export const BUILT_IN: BuiltIn = {
   plugins: {
     registry: {
       file: () => import("./runtime/registry/file/file.ts"),
+      consul: () => import("./runtime/registry/consul/consul.ts"),
       denokv: () => import("./runtime/registry/denokv/denokv.ts"),
+      dns: () => import("./runtime/registry/dns/dns.ts"),
       etcd: () => import("./runtime/registry/etcd/etcd.ts"),
       gossip: () => import("./runtime/registry/gossip/gossip.ts"),
+      kubernetes: () => import("./runtime/registry/kubernetes/kubernetes.ts"),
       mdns: () => import("./runtime/registry/mdns/mdns.ts"),
       muon: () => import("./runtime/registry/muon/muon.ts"),
       nats: () => import("./runtime/registry/nats/nats.ts"),
+      zookeeper: () => import("./runtime/registry/zookeeper/zookeeper.ts"),
       memory: () => import("./runtime/registry/memory.ts"),
     },
     broker: {

@@ -7,6 +7,7 @@
 import { applyChange, BROKER_SERVICE, type Clock, sleep } from "./command_line.ts";
 import type { Mesh } from "../mod.ts";
 import type { Description, Node, ServiceRecord } from "../plugin.ts";
+import { AskedMethods } from "./asked_methods.ts";
 import { describeNodes } from "./describe_nodes.ts";
 
 /** Wait before the watch is opened again after it failed, in ms. */
@@ -22,6 +23,8 @@ export interface CatalogOptions {
   readonly clock: Clock;
   /** Called after each change, and once before {@link Catalog.open} returns. */
   changed?(catalog: Catalog): void;
+  /** Called once for a service whose methods neither the registry nor its nodes tell. */
+  undescribed?(why: string): void;
 }
 
 /** The services of the mesh. Disposing it ends its watch. */
@@ -32,10 +35,17 @@ export class Catalog implements AsyncDisposable {
   /** Descriptions by service, version and schemas. */
   readonly #descriptions = new Map<string, Promise<Description | undefined>>();
   readonly #ready = Promise.withResolvers<void>();
+  readonly #asked: AskedMethods;
   #watching: Promise<void> | undefined;
 
   private constructor(options: CatalogOptions) {
     this.#options = options;
+    this.#asked = new AskedMethods({
+      ask: (record) => this.#ask(record, record.nodes),
+      changed: () => options.changed?.(this),
+      failed: (why) => options.undescribed?.(why),
+      clock: options.clock,
+    });
   }
 
   /**
@@ -54,6 +64,7 @@ export class Catalog implements AsyncDisposable {
     catalog.#watching = catalog.#watch();
     try {
       await catalog.#ready.promise;
+      await catalog.#asked.settled();
     } catch (error) {
       await catalog[Symbol.asyncDispose]();
       throw error;
@@ -63,12 +74,12 @@ export class Catalog implements AsyncDisposable {
 
   /** The records of all services, one for each version, sorted by name. */
   get records(): readonly ServiceRecord[] {
-    return [...this.#services.keys()].sort().flatMap((name) => this.#services.get(name)!);
+    return [...this.#services.keys()].sort().flatMap((name) => this.recordsOf(name));
   }
 
   /** The records of a service, one for each version. */
   recordsOf(service: string): readonly ServiceRecord[] {
-    return this.#services.get(service) ?? [];
+    return this.#asked.complete(this.#services.get(service) ?? []);
   }
 
   /** Asks the nodes of this version for their schemas. `undefined`: they have none, as nodes of Go Micro. */
@@ -94,6 +105,7 @@ export class Catalog implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed.abort();
+    this.#asked.update([]);
     await this.#watching;
   }
 
@@ -125,6 +137,7 @@ export class Catalog implements AsyncDisposable {
             for (const record of event.services) this.#apply({ type: "create", service: record });
             this.#ready.resolve();
           } else this.#apply(event);
+          if (!signal.aborted) this.#asked.update([...this.#services.values()].flat());
           this.#options.changed?.(this);
         }
       } catch (error) {

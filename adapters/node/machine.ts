@@ -127,6 +127,7 @@ function machinePlatform(
     processes: machineProcesses(procFiles),
     datagrams,
     peers: async () => (await import("./peers.ts")).machinePeers,
+    dns: async (servers) => (await import("./dns.ts")).createDns(servers),
     env,
     envNames: own.envNames ?? (() => Object.keys(process.env)),
     parseArgs,

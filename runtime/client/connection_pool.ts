@@ -7,6 +7,7 @@
 
 import type { Clock, Timer } from "../system/clock.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
+import { UNKNOWN_PROTOCOL } from "../model/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { RunInContext } from "../system/platform.ts";
 import type { Node } from "../model/record.ts";
@@ -91,9 +92,11 @@ export class ConnectionPool implements AsyncDisposable {
     if (found !== undefined) return found;
     throw new MuonError(
       "unavailable",
-      `No transport reaches the node: it speaks ${
-        muon ?? protocol ?? "nothing muon knows"
-      }, and this process has ${usable.map((transport) => transport.name).join(", ")}`,
+      protocol === UNKNOWN_PROTOCOL
+        ? "The node names no protocol: add ?protocol=muon, grpc or connect to the registry's address"
+        : `No transport reaches the node: it speaks ${
+          muon ?? protocol ?? "nothing muon knows"
+        }, and this process has ${usable.map((transport) => transport.name).join(", ")}`,
       { id: "muon.client", notProcessed: true, where: { node: node.id, address: node.address } },
     );
   }

@@ -148,7 +148,10 @@ const TLS_SCHEMES: Readonly<Record<string, string>> = {
   rediss: "redis",
 };
 
-/** Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. */
+/**
+ * Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. Options and
+ * patterns cannot be mistaken for a port, and need no slashes: `kubernetes:?mode=services`, `dns:{service}:8080`.
+ */
 function layerOf(
   place: Layer["place"],
   { choice, address }: {
@@ -157,7 +160,9 @@ function layerOf(
   },
 ): Layer {
   const from = { choice: choice?.from ?? "", address: address?.from ?? choice?.from ?? "" };
-  const url = typeof choice?.value === "string" ? /^([^:]+):\/\/(.*)$/s.exec(choice.value) : null;
+  const url = typeof choice?.value === "string"
+    ? /^([^:]+):(?:\/\/|(?=\?|.*\{))(.*)$/s.exec(choice.value)
+    : null;
   if (url === null) return { place, choice: choice?.value, address: address?.value, from };
   const [whole, scheme = "", after = ""] = url;
   const secure = after !== "" && Object.hasOwn(TLS_SCHEMES, scheme);

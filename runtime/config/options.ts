@@ -78,7 +78,7 @@ export interface MeshOptions {
    */
   readonly packages?: Packages;
   /**
-   * `file`, `denokv`, `etcd`, `gossip`, `mdns`, `memory`, a plugin, or an implementation. A plugin is given by name, path or package, or
+   * A name such as `file`, `consul` or `kubernetes`, a plugin, or an implementation. A plugin is given by name, path or package, or
    * with its options: `consul({ address })`. A name can be a URL with the address: `consul://10.0.0.2:8500`.
    *
    * A flag always overrides this option. Variables and the config file override it only if it is a name.

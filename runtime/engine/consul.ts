@@ -7,7 +7,7 @@
 import { fetchOf } from "../system/fetch.ts";
 import type { DialTlsOptions, System } from "../system/platform.ts";
 import { toBase64, utf8 } from "../util/bytes.ts";
-import { type AddressForm, parseAddress, TEXT } from "./address.ts";
+import { type Address, type AddressForm, parseAddress, type Server, TEXT } from "./address.ts";
 import type { EngineError, Failure } from "./errors.ts";
 import { fileOfVariable } from "./files.ts";
 import { HttpCluster, type HttpRequest, type HttpResponse } from "./http.ts";
@@ -21,8 +21,13 @@ const FORM: AddressForm = {
   port: 8500,
   schemes: { http: { secure: false, port: 80 }, https: { secure: true, port: 443 } },
   urls: true,
-  options: { dc: TEXT },
 };
+
+/** Returns the parts of an address, or of `CONSUL_HTTP_ADDR` without one. */
+function addressOf({ address, system: { platform }, options }: ConsulOptions): Address {
+  const form = { ...FORM, options: { dc: TEXT, ...options } };
+  return parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), form);
+}
 
 /** Options of {@link ConsulClient.open}. */
 export interface ConsulOptions {
@@ -32,6 +37,8 @@ export interface ConsulOptions {
    * @default {CONSUL_HTTP_ADDR, or "127.0.0.1:8500"}
    */
   readonly address?: string | undefined;
+  /** More options that the address may have, with their values. @default {none} */
+  readonly options?: Readonly<Record<string, RegExp>>;
   /** Certificates, unless Consul's variables name others. @default {the system's authorities} */
   readonly tls?: DialTlsOptions | undefined;
   /** Clock, variables and files. */
@@ -46,16 +53,32 @@ export interface ConsulResponse<T> {
   readonly index: number;
 }
 
+interface Setup {
+  readonly servers: readonly Server[];
+  readonly headers: Readonly<Record<string, string>>;
+  readonly options: ReadonlyMap<string, string>;
+  readonly fetch: typeof globalThis.fetch;
+  readonly clock: System["clock"];
+}
+
 /** Asks Consul's agents. Paths begin after `/v1/`. Methods reject with an `EngineError`. */
 export class ConsulClient {
+  /** The options of the address. */
+  readonly options: ReadonlyMap<string, string>;
   readonly #cluster: HttpCluster;
-  readonly #headers: Readonly<Record<string, string>>;
-  readonly #datacenter: string | undefined;
+  readonly #setup: Setup;
 
-  private constructor(cluster: HttpCluster, headers: Record<string, string>, datacenter: string | undefined) {
-    this.#cluster = cluster;
-    this.#headers = headers;
-    this.#datacenter = datacenter;
+  private constructor(setup: Setup) {
+    const { servers, fetch, clock } = this.#setup = setup;
+    this.options = setup.options;
+    this.#cluster = new HttpCluster({
+      engine: "Consul",
+      servers,
+      ping: "/v1/status/leader",
+      judge,
+      fetch,
+      clock,
+    });
   }
 
   /**
@@ -64,8 +87,9 @@ export class ConsulClient {
    * @throws {TypeError} If the address is invalid.
    * @throws {StartError} If a file that a variable names cannot be read.
    */
-  static async open({ address, tls, system: { platform, clock } }: ConsulOptions): Promise<ConsulClient> {
-    const parsed = parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), FORM);
+  static async open(options: ConsulOptions): Promise<ConsulClient> {
+    const { tls, system: { platform, clock } } = options;
+    const parsed = addressOf(options);
     const secure = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
     const servers = parsed.servers.map((server) => ({ ...server, secure: secure || server.secure }));
     const [tokenFile, ca, cert, key] = await Promise.all(
@@ -86,15 +110,17 @@ export class ConsulClient {
       ? tls
       : { ca: ca ?? tls?.ca, cert: cert ?? tls?.cert, key: key ?? tls?.key };
     const fetch = fetchOf(platform, certificates);
-    const cluster = new HttpCluster({
-      engine: "Consul",
-      servers,
-      ping: "/v1/status/leader",
-      judge,
-      fetch,
-      clock,
-    });
-    return new ConsulClient(cluster, headers, parsed.options.get("dc"));
+    return new ConsulClient({ servers, headers, options: parsed.options, fetch, clock });
+  }
+
+  /** The agents' URLs, for messages. */
+  get servers(): string {
+    return this.#cluster.servers;
+  }
+
+  /** Returns a client for each agent, for what only one agent knows. */
+  agents(): ConsulClient[] {
+    return this.#setup.servers.map((server) => new ConsulClient({ ...this.#setup, servers: [server] }));
   }
 
   /** Reads. */
@@ -116,16 +142,22 @@ export class ConsulClient {
     return this.#resultOf(await this.#cluster.write(this.#request(path, { method: "PUT", body, signal })));
   }
 
+  /** Sends a write that may run twice, and whose response has no body. Returns `false` if its subject is unknown. */
+  async tell(path: string, body?: unknown): Promise<boolean> {
+    return (await this.#cluster.read(this.#request(path, { method: "PUT", body }))).status === 200;
+  }
+
   /** Returns an error that names the agents. */
   error(failure: Failure, reason: string): EngineError {
     return this.#cluster.error(failure, reason);
   }
 
   #request(path: string, rest: Omit<HttpRequest, "path">): HttpRequest {
-    const datacenter = this.#datacenter === undefined
+    const dc = this.options.get("dc");
+    const datacenter = dc === undefined
       ? ""
-      : `${path.includes("?") ? "&" : "?"}dc=${encodeURIComponent(this.#datacenter)}`;
-    return { ...rest, path: `/v1/${path}${datacenter}`, headers: this.#headers };
+      : `${path.includes("?") ? "&" : "?"}dc=${encodeURIComponent(dc)}`;
+    return { ...rest, path: `/v1/${path}${datacenter}`, headers: this.#setup.headers };
   }
 
   #resultOf<T>(response: HttpResponse): ConsulResponse<T> {
@@ -139,6 +171,8 @@ export class ConsulClient {
 function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
   // A transaction whose condition does not hold has the status 409.
   if (status === 200 || status === 404 || status === 409) return undefined;
+  // Consul 1.7 has no 404 for these.
+  if (status === 500 && /^Unknown (check|service)|does not have associated TTL/.test(text)) return undefined;
   const reason = `${status} ${text.slice(0, 200).trim()}`;
   if (status === 401 || /ACL not found/.test(text)) return ["login", reason];
   if (status === 403) return ["denied", reason];

@@ -69,6 +69,14 @@ class Cache implements CachedRegistry {
     return this.#options.registry.address;
   }
 
+  get readOnly(): boolean | undefined {
+    return this.#options.registry.readOnly;
+  }
+
+  get weighted(): boolean | undefined {
+    return this.#options.registry.weighted;
+  }
+
   get away(): number {
     return this.#watch?.away ?? 0;
   }

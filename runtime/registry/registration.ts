@@ -65,6 +65,15 @@ export function checkDeregistration(service: ServiceRecord): ServiceRecord {
   return record;
 }
 
+/**
+ * Reads the JSON of a record that another program has stored.
+ *
+ * @throws {TypeError | SyntaxError} That says why it cannot be used.
+ */
+export function parseStored(json: string): ServiceRecord {
+  return checkRegistration(JSON.parse(json), 1);
+}
+
 /** Returns one record for each node. */
 export function byNode(record: ServiceRecord): ServiceRecord[] {
   return record.nodes.length === 1 ? [record] : record.nodes.map((node) => ({ ...record, nodes: [node] }));

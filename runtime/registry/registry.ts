@@ -49,6 +49,13 @@ export interface Registry extends AsyncDisposable {
   /** Its directory or URL, for messages. @default {none} */
   readonly address?: string | undefined;
   /**
+   * Whether something else lists the nodes, as in DNS. `register` and `deregister` then reject with `unimplemented`. A
+   * service starts without registering, and the `http` broker is refused. @default {false}
+   */
+  readonly readOnly?: boolean | undefined;
+  /** Whether calls are shared out by the `weight` in the metadata of its nodes. @default {false} */
+  readonly weighted?: boolean | undefined;
+  /**
    * How long its server or directory has been unreachable, in ms; 0: it is reachable. Only a registry whose watches
    * continue meanwhile needs this.
    */

@@ -169,6 +169,7 @@ class RegistrySelector implements Selector {
     const strategy = call.strategy === undefined ? this.#strategy : this.#strategyOf(call);
     const eligible = watch.nodes.eligible(call, strategy.subset !== true);
     if (eligible.classes.length === 0) {
+      this.#refuseVersions(call, watch.nodes.all);
       throw this.#refused(call, noneFits(call, this.#filters, watch.nodes.all, this.#registryState(watch)));
     }
     const from = drawClass(eligible, this.#options.system.random);
@@ -237,6 +238,21 @@ class RegistrySelector implements Selector {
 
   #weightsOf({ weights: own = [] }: PickContext): readonly Weight[] {
     return own.length === 0 ? this.#weights : [...this.#weights, ...own];
+  }
+
+  /** A version filter can never be met if the registry knows no versions, as DNS. */
+  #refuseVersions({ service, filters }: PickContext, nodes: readonly Candidate[]): void {
+    const { name, readOnly } = this.#options.registry;
+    if (!readOnly || nodes.some((node) => node.service.version !== "")) return;
+    if (![...this.#filters, ...filters].some((filter) => filter.name.startsWith("version="))) return;
+    throw new MuonError(
+      "unimplemented",
+      `The ${name} registry knows no versions of "${service}": ask for none`,
+      {
+        id: "muon.selector",
+        notProcessed: true,
+      },
+    );
   }
 
   /** Passes the decision record to the call. Returns the error. */

@@ -11,6 +11,7 @@ import { type BuiltIn, loadPlugin } from "../config/plugin_catalog.ts";
 import type { MeshOptions } from "../config/options.ts";
 import { isConfigured } from "../plugin/plugin.ts";
 import { createSelector } from "../selector/registry_selector.ts";
+import { byOwnWeight } from "../selector/weights.ts";
 import { createStrategy } from "../selector/strategies.ts";
 import { nameIn } from "../system/namespace.ts";
 import type { Transport } from "../transport/transport.ts";
@@ -54,7 +55,9 @@ export async function assemble(
         : await parts.create("selector", options.selector),
       log,
       filters: options.filters ?? [],
-      weights: options.weights ?? [],
+      weights: registry.weighted
+        ? [...new Set([byOwnWeight(), ...options.weights ?? []])]
+        : options.weights ?? [],
       ...(options.ejection === undefined ? {} : { ejection: options.ejection }),
       ...(options.subset === undefined ? {} : { subset: options.subset }),
     }));

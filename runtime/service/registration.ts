@@ -101,13 +101,19 @@ export class Registration {
   }
 
   /**
-   * Registers, with up to three attempts, then renews.
+   * Registers, with up to three attempts, then renews. In a read-only registry, it does neither.
    *
    * @throws {MuonError} With the registry's name and error, and its status or `unavailable`.
    * @throws {TypeError | RangeError} If a record is invalid, so that a retry would not help.
    */
   async start(): Promise<void> {
-    const { clock, random, registry, log } = this.#options;
+    const { clock, random, registry, records, log } = this.#options;
+    if (registry.readOnly) {
+      return log.info("the registry is read-only: callers find this node only if it is listed there", {
+        registry: registry.name,
+        address: records[0]?.nodes[0]?.address,
+      });
+    }
     for (let attempt = 1;; attempt++) {
       try {
         await this.#register();
@@ -145,6 +151,7 @@ export class Registration {
   async #stop(signal: AbortSignal): Promise<void> {
     this.#stopped.abort();
     const { clock, registry, records, log } = this.#options;
+    if (registry.readOnly) return;
     const fields = { registry: registry.name };
     // If the records were never registered, a failure does no harm.
     const level = this.#registered ? "warn" : "debug";

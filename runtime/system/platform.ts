@@ -10,6 +10,7 @@ import type { SqlDatabase } from "./database.ts";
 import type { Entropy } from "./entropy.ts";
 import type { ByteSocket, Host, HostOptions, MessageSocket } from "./host.ts";
 import type { DenoKvStore } from "./kv_store.ts";
+import type { Dns } from "./dns.ts";
 import type { Peers } from "./peers.ts";
 import type { Random } from "./random.ts";
 
@@ -240,6 +241,8 @@ export interface Platform {
   readonly datagrams?: Datagrams | undefined;
   /** Loads the sockets and the cipher for gossip. @default {there are none} */
   peers?(): Promise<Peers>;
+  /** Creates a client of these DNS servers, each `ip:port`; without any, of the machine's. @default {there is none} */
+  dns?(servers: readonly string[]): Promise<Dns>;
   /** Returns an environment variable. */
   env(name: string): string | undefined;
   /** Returns the names of all environment variables; none without the permission to read them all. @default {none} */

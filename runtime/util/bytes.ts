@@ -70,6 +70,13 @@ export function toHex(bytes: Uint8Array): string {
   return text;
 }
 
+/** Returns the bytes of a text that has only pairs of hex digits. */
+export function fromHex(hex: string): Uint8Array {
+  const bytes = new Uint8Array(hex.length / 2);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = Number.parseInt(hex.slice(2 * i, 2 * i + 2), 16);
+  return bytes;
+}
+
 /** Joins arrays of bytes, in order. A single array is returned as it is. */
 export function concat(parts: readonly Uint8Array[]): Uint8Array {
   if (parts.length === 1) return parts[0]!;

@@ -6,10 +6,12 @@
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { applyEvent } from "../../runtime/registry/hub.ts";
-import { type Registry, type RegistryEvent, renewOrRegister } from "../../runtime/registry/registry.ts";
+import { type Registry, renewOrRegister } from "../../runtime/registry/registry.ts";
 import { LACKS } from "../../runtime/model/node_endpoints.ts";
 import type { EndpointRecord, Node, ServiceRecord } from "../../runtime/model/record.ts";
+import { shape, watching } from "./registry_watching.ts";
+
+export { type ReadOnlyRegistryHarness, testReadOnlyRegistry } from "./registry_read_only.ts";
 
 /** Two registries that share a backend, as in two processes. Disposing the harness disposes both. */
 export interface RegistryHarness extends AsyncDisposable {
@@ -19,6 +21,8 @@ export interface RegistryHarness extends AsyncDisposable {
   readonly there: Registry;
   /** Lets `ms` milliseconds pass, on a virtual clock or by waiting, and finishes the I/O that is due by then. */
   advance(ms: number): Promise<void>;
+  /** Makes the server learn that the process of `here` has ended. Only for the lifetime `process`. @default {disposes `here`} */
+  end?(): Promise<void>;
 }
 
 /** Options of {@link testRegistry}. */
@@ -29,6 +33,11 @@ export interface RegistrySuite {
   readonly create: () => Promise<RegistryHarness> | RegistryHarness;
   /** Shortest time to live that the implementation supports, in ms. @default {1000} */
   readonly ttl?: number;
+  /**
+   * What ends a node. `process`: it stays without renewals until its process has ended, and `detached` is refused.
+   * @default {"ttl"}
+   */
+  readonly lifetime?: "ttl" | "process";
   /**
    * Whether the implementation can store a service with this name. It must reject others with a RangeError.
    * @default {it can store every name}
@@ -59,7 +68,30 @@ export function testRegistry(suite: RegistrySuite): void {
       }
     });
 
+  const expiring: typeof run | (() => void) = suite.lifetime === "process" ? () => {} : run;
+
   describe(`registry ${suite.name}`, () => {
+    if (suite.lifetime === "process") {
+      run("a node stays without renewals, and is gone when its process has ended", async (harness) => {
+        const { here, there } = harness;
+        const ttl = suite.ttl ?? 1_000;
+        await here.register(greeter("1.0.0", "a"), { ttl });
+        await using watch = watching(harness, there, "greeter");
+        await harness.advance(2 * ttl);
+        await watch.until(() => watch.events.length > 0);
+        assert.deepEqual(shape(watch.records), ["1.0.0: a"]);
+        assert.equal(await here.renew?.(greeter("1.0.0", "a"), { ttl }) ?? true, true);
+        await (harness.end?.() ?? here[Symbol.asyncDispose]());
+        await watch.until(() => watch.records.length === 0);
+      });
+
+      run("a record that should outlive its process is refused", async ({ here, there }) => {
+        const registering = here.register(greeter("1.0.0", "a"), { ttl: MINUTE, detached: true });
+        await assert.rejects(registering, { status: "unimplemented" });
+        assert.deepEqual(await there.listServices(), []);
+      });
+    }
+
     run("getService returns nothing for an unknown service", async ({ there }) => {
       assert.deepEqual(await there.getService("nobody"), []);
       assert.deepEqual(await there.listServices(), []);
@@ -130,7 +162,7 @@ export function testRegistry(suite: RegistrySuite): void {
       assert.deepEqual(shape(await there.getService("greeter")), ["1.0.0: a"]);
     });
 
-    run("a node expires unless it is renewed", async ({ here, there, advance }) => {
+    expiring("a node expires unless it is renewed", async ({ here, there, advance }) => {
       const ttl = suite.ttl ?? 1_000;
       await here.register(greeter("1.0.0", "dies"), { ttl });
       await here.register(greeter("1.0.0", "lives"), { ttl });
@@ -233,7 +265,7 @@ export function testRegistry(suite: RegistrySuite): void {
       assert.deepEqual(changes.map((event) => event.type), ["create"]);
     });
 
-    run(
+    expiring(
       "a node that stops renewing is gone when its time to live ends, and back with its next renewal",
       async (harness) => {
         const { here, there } = harness;
@@ -468,50 +500,4 @@ function endpoint(name: string): EndpointRecord {
 
 function plain(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value));
-}
-
-function shape(records: readonly ServiceRecord[]): string[] {
-  return records
-    .map(({ version, nodes }) => `${version}: ${nodes.map(({ id }) => id).sort().join(" ")}`)
-    .sort();
-}
-
-interface Watching extends AsyncDisposable {
-  readonly events: readonly RegistryEvent[];
-  readonly records: readonly ServiceRecord[];
-  names(): string[];
-  until(is: () => boolean): Promise<void>;
-}
-
-/** Follows a watch and applies its events to a list of records. */
-function watching(harness: RegistryHarness, registry: Registry, service: string | undefined): Watching {
-  const controller = new AbortController();
-  const events: RegistryEvent[] = [];
-  let records: readonly ServiceRecord[] = [];
-  const following = (async () => {
-    for await (const event of registry.watch({ service, signal: controller.signal })) {
-      events.push(event);
-      records = applyEvent(records, event);
-    }
-  })();
-  return {
-    events,
-    get records() {
-      return records;
-    },
-    names: () => {
-      const names = events.flatMap((event) =>
-        event.type === "sync" ? event.services.map(({ name }) => name) : [event.service.name]
-      );
-      return [...new Set(names)].sort();
-    },
-    async until(is) {
-      for (let i = 0; i < 200 && !is(); i++) await harness.advance(50);
-      assert.ok(is(), `a watch of ${service ?? "all"} never saw ${is}; it knows ${shape(records)}`);
-    },
-    async [Symbol.asyncDispose]() {
-      controller.abort();
-      await following;
-    },
-  };
 }

@@ -6,8 +6,7 @@
 
 import { existsSync } from "node:fs";
 import type { CommandLine, Description } from "../command_line.ts";
-import type { EndpointDescription, EndpointRecord } from "../../plugin.ts";
-import { HTTP_BODY, HTTP_DOWNLOAD } from "../../runtime/model/http_route.ts";
+import { metadataOf } from "../unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
 import { describeFile } from "./describe_file.ts";
 import { type Described, describeRecord } from "./nodes.ts";
@@ -59,24 +58,12 @@ async function servicesOfFile(file: string, signal: AbortSignal): Promise<readon
     version: service.version,
     metadata: {},
     nodes: [],
-    endpoints: service.endpoints.map(recordOf),
+    endpoints: service.endpoints.map((one) => ({
+      name: one.name,
+      request: null,
+      response: null,
+      metadata: metadataOf(one),
+    })),
     describe: { ...service, node: "" },
   }));
-}
-
-function recordOf(
-  { name, member, kind = "unary", readOnly = false, http, body, download }: EndpointDescription,
-): EndpointRecord {
-  const metadata = { member, kind, stream: String(kind !== "unary"), readOnly: String(readOnly) };
-  return {
-    name,
-    request: null,
-    response: null,
-    metadata: {
-      ...metadata,
-      ...http !== undefined && { http },
-      ...body !== undefined && { [HTTP_BODY]: body },
-      ...download && { [HTTP_DOWNLOAD]: "true" },
-    },
-  };
 }

@@ -8,6 +8,7 @@ import { type CommandLine, type Description, MuonError } from "../command_line.t
 import { askEach, isWebServer, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 import { describeNodes } from "../describe_nodes.ts";
+import { isUnlisted, withMethods } from "../unlisted_methods.ts";
 
 export { toNode };
 
@@ -104,5 +105,16 @@ export async function describeRecord(
     }
     return undefined;
   });
-  return { ...record, describe: description };
+  return withMethods({ ...record, describe: description }, description);
+}
+
+/** Returns the records with their methods. The nodes are asked only if the registry does not know them. */
+export function withAllMethods(
+  line: Parameters<typeof describeRecord>[0],
+  records: readonly ServiceRecord[],
+  signal: AbortSignal,
+): Promise<ServiceRecord[]> {
+  return Promise.all(
+    records.map((record) => isUnlisted(record) ? describeRecord(line, record, signal) : record),
+  );
 }

@@ -50,12 +50,16 @@ export async function findService(
   if (records.length > 0) return records.toSorted((a, b) => order(a.version, b.version));
   const unreadable = unreadableIn(registry, name);
   if (unreadable !== undefined) throw new CommandError(unreadable, { next: "muon doctor" });
+  const detail = `No node of service "${name}" is known to the ${placeOf(registry)}`;
+  // It may be unable to list its services.
+  if (registry.readOnly) {
+    throw new CommandError(detail, { next: `check that it is listed in ${registry.address}` });
+  }
   const names = (await allServices(registry, signal)).map((service) => service.name);
   const meant = names.find((each) => each.endsWith(`.${name}`)) ??
     // gRPC names a service with its handler: acme.shop.v1.Shop.
     names.findLast((each) => name.startsWith(`${each}.`) && /^[A-Z]/.test(name.slice(each.length + 1))) ??
     nearest(name, names);
-  const detail = `No node of service "${name}" is known to the ${placeOf(registry)}`;
   if (meant !== undefined) throw new CommandError(`${detail}. Did you mean ${meant}?`, { next: "muon list" });
   throw new CommandError(names.length === 0 ? `${detail}, which is empty` : detail, {
     next: names.length === 0

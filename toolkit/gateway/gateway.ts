@@ -153,6 +153,7 @@ class GatewayCore implements Gateway {
       mesh,
       clock: this.#clock,
       changed: (catalog) => this.#follow(catalog),
+      undescribed: (why) => this.#options.log?.warn("a service has no routes", { why }),
     });
   }
 

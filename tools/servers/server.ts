@@ -114,7 +114,7 @@ export class Server implements AsyncDisposable {
 
   /** The address for clients, such as `redis://127.0.0.1:4711`. */
   get url(): string {
-    return this.#kind.url(this.port);
+    return this.#kind.url(this.port, this.setup.folder);
   }
 
   /** A command for people that connects to the server. */

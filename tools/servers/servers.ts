@@ -7,11 +7,16 @@
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
-import { createConnection } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { natsWebSocket } from "./nats_websocket.ts";
 import { rabbitMq } from "./rabbitmq.ts";
+import { DNS } from "./dns.ts";
+import { KUBERNETES } from "./kubernetes.ts";
+import { httpAnswers, tcpAnswers } from "./probes.ts";
+import { ZOOKEEPER } from "./zookeeper.ts";
+
+export { httpAnswers, tcpAnswers };
 
 /** Where one server runs. */
 export interface Setup {
@@ -51,8 +56,8 @@ export interface Program {
 export interface ServerKind extends Program {
   /** Number of ports. @default {1} */
   readonly ports?: number;
-  /** The address for clients, as a URL. */
-  readonly url: (port: number) => string;
+  /** The address for clients, as a URL. It may name files in the server's folder. */
+  readonly url: (port: number, folder?: string) => string;
   /** A command that shows that the server works, for people. */
   readonly attempt: (port: number) => string;
   /** Prepares the folder, once. @default {nothing to prepare} */
@@ -150,6 +155,9 @@ export const SERVERS = {
     stop: "SIGINT",
   },
   rabbitmq: rabbitMq(),
+  dns: DNS,
+  kubernetes: KUBERNETES,
+  zookeeper: ZOOKEEPER,
 } satisfies Readonly<Record<string, ServerKind>>;
 
 /** The name of a server. */
@@ -166,29 +174,4 @@ function postgresFolders(): string[] {
 export function asPostgres(command: readonly string[]): readonly string[] {
   if (process.getuid?.() !== 0) return command;
   return ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", ...command];
-}
-
-/** Whether a `GET` succeeds with what is expected, within a second. */
-export async function httpAnswers(url: string, expected: RegExp): Promise<boolean> {
-  try {
-    const response = await fetch(url, { signal: AbortSignal.timeout(1_000) });
-    return expected.test(await response.text()) && response.ok;
-  } catch {
-    return false;
-  }
-}
-
-/** Whether a server on 127.0.0.1 responds to `request` with what is expected, within a second. */
-export function tcpAnswers(port: number, request: string, expected: RegExp): Promise<boolean> {
-  const socket = createConnection({ host: "127.0.0.1", port });
-  return new Promise<boolean>((resolve) => {
-    let response = "";
-    socket.setTimeout(1_000, () => resolve(false));
-    socket.on("error", () => resolve(false)).on("close", () => resolve(false));
-    socket.on("data", (part) => {
-      response += part;
-      if (expected.test(response)) resolve(true);
-    });
-    socket.write(request);
-  }).finally(() => socket.destroy());
 }

@@ -76,6 +76,8 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     }
     this.#options = options;
     this.#told = options.chosen ?? true;
+    // As a default, it is refused only if it is used.
+    if (this.#told) this.#mustFindSubscribers();
     this.#loop = new FairLoop(system.platform);
     this.#log = options.log ?? SILENT;
     this.#maxMessage = options.maxMessage ?? LIMITS.maxMessage;
@@ -153,6 +155,7 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
 
   /** Throws if the broker is closed. Its first use also logs that events are not kept. */
   mustBeOpen(doing: string): void {
+    this.#mustFindSubscribers();
     if (!this.#told) {
       this.#told = true;
       this.#log.info(`events are not kept for subscribers that are not running${brokersThat("durable")}`, {
@@ -204,6 +207,14 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     if (now < this.#nextWarning) return;
     this.#nextWarning = now + WARNINGS;
     this.#log.warn("some subscribers did not accept an event", { topic, reason: detail });
+  }
+
+  #mustFindSubscribers(): void {
+    const { name, readOnly } = this.#options.registry;
+    if (!readOnly) return;
+    const detail =
+      `The http broker finds no subscriber in the read-only registry ${name}: set --broker, as to nats`;
+    throw new MuonError("unimplemented", detail, { id: "muon.broker" });
   }
 
   #encode(topic: string, message: Message, history: History = NEW): Uint8Array {

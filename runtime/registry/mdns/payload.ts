@@ -6,7 +6,7 @@
  */
 
 import { compress, decompress } from "../../util/compression.ts";
-import { text, utf8 } from "../../util/bytes.ts";
+import { fromHex, text, toHex, utf8 } from "../../util/bytes.ts";
 import type { ServiceRecord } from "../../model/record.ts";
 
 /** The largest JSON that is written or read, in bytes: as much as the backends of other registries take. */
@@ -94,16 +94,4 @@ export async function decodePayload(joined: string, zlib: Zlib): Promise<Payload
     service,
     record: (node) => ({ name: service, version, metadata: own, endpoints, nodes: [{ ...node, metadata }] }),
   };
-}
-
-function toHex(bytes: Uint8Array): string {
-  let hex = "";
-  for (const byte of bytes) hex += (byte + 0x100).toString(16).slice(1);
-  return hex;
-}
-
-function fromHex(hex: string): Uint8Array {
-  const bytes = new Uint8Array(hex.length / 2);
-  for (let i = 0; i < bytes.length; i++) bytes[i] = Number.parseInt(hex.slice(2 * i, 2 * i + 2), 16);
-  return bytes;
 }

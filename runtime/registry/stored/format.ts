@@ -75,9 +75,12 @@ export function groupOf(service: string): string {
  * ```
  */
 export function recordName(service: string, version: string, node: string): string {
-  return `${groupOf(service)}@${slug(version, 32)}~${
-    fnv1a64(utf8(JSON.stringify([service, version, node])))
-  }`;
+  return `${groupOf(service)}@${slug(version, 32)}~${hashOf(service, version, node)}`;
+}
+
+/** A hash of texts, as 16 hexadecimal digits: for keys in which the texts themselves are not allowed. */
+export function hashOf(...texts: readonly string[]): string {
+  return fnv1a64(utf8(JSON.stringify(texts)));
 }
 
 /** The group of a record's name. */

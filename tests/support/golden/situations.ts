@@ -180,6 +180,8 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
     return changeRegistry(run, { name: "etcd", watch: fail, register: fail });
   },
   "the registry is silent": (run) => changeRegistry(run, { async *watch() {} }),
+  "the registry is dns": (run) =>
+    changeRegistry(run, { name: "dns", readOnly: true, address: "{service}:8080" }),
   "the registry is gossip": (run) => changeRegistry(run, { name: "gossip" }),
   "the registry has a bug"(run) {
     const bug = new TypeError("nodes is not iterable");

@@ -7,7 +7,7 @@ import { withNativeTypes } from "../../../runtime/model/json_input.ts";
 import { Shape } from "../../../runtime/model/json_shape.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readItems } from "../input.ts";
-import { describeRecord, toNode } from "../nodes.ts";
+import { describeRecord, toNode, withAllMethods } from "../nodes.ts";
 import { findMethod, findNode, findService } from "../services.ts";
 import { jsonLine, jsonText } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
@@ -45,7 +45,11 @@ export default defineCommand({
       throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help call");
     }
     const mesh = await line.mesh();
-    const records = await findService(mesh.registry, service, io.signal);
+    const records = await withAllMethods(
+      line,
+      await findService(mesh.registry, service, io.signal),
+      io.signal,
+    );
     const endpoint = io.guest?.method(records, method) ?? findMethod(records, method);
     const { kind, stream } = endpoint?.metadata ?? {};
     const how = { io, type: endpoint?.request };

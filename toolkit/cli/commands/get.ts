@@ -1,8 +1,9 @@
 /** `muon get` */
 import type { EndpointRecord } from "../../../plugin.ts";
 import { readUsage, type Usage } from "../../resources.ts";
+import { isUnlisted, whyUnlisted } from "../../unlisted_methods.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
-import { type Described, describeRecord } from "../nodes.ts";
+import { type Described, describeRecord, withAllMethods } from "../nodes.ts";
 import {
   findMethod,
   findService,
@@ -44,7 +45,8 @@ export default defineCommand({
     if (extra !== undefined) {
       throw wrongUse(`get takes a service and a method, but also got ${extra}`, "muon help get");
     }
-    const records = await findService(await line.registry(), name, io.signal);
+    const listed = await findService(await line.registry(), name, io.signal);
+    const records = method === undefined ? listed : await withAllMethods(line, listed, io.signal);
     const endpoint = method === undefined ? undefined : findMethod(records, method);
     if (method !== undefined && endpoint === undefined) throw noSuchMethod(records, method);
     const described = await Promise.all(records.map(async (record) => {
@@ -86,6 +88,7 @@ function showService(io: Io, record: Described, further: boolean): void {
     flexible: true,
   }];
   io.out(`${table(columns, rows, { io, indent: "  " })}\n`);
+  if (isUnlisted(record) && record.describe === null) io.out(`  ${style.dim(clean(whyUnlisted(record)))}\n`);
   for (const endpoint of methodsOf([record])) {
     const { signature, description, notes } = methodText(record, endpoint, style);
     // A signature is cut, not wrapped: `muon get SERVICE METHOD` has all of it.

@@ -1,0 +1,11 @@
+/**
+ * Marks in the records of nodes that neither muon nor Go Micro has registered, such as those in DNS.
+ *
+ * @module
+ */
+
+/** Key of a service's metadata: the registry does not know its methods, so its nodes must be asked. */
+export const UNLISTED = "muon.unlisted";
+
+/** The `protocol` of a node for which the registry has no hint. No transport calls it. */
+export const UNKNOWN_PROTOCOL = "unknown";

@@ -1,0 +1,33 @@
+/**
+ * Search domains, as in resolv.conf(5). The runtimes' DNS clients do not agree on them.
+ *
+ * @module
+ */
+
+/** How a name is completed. */
+export interface Search {
+  /** The domains, in order. */
+  readonly domains: readonly string[];
+  /** A name with so many dots is tried as it is before the domains, any other after them. */
+  readonly dots: number;
+}
+
+/** Reads the text of `/etc/resolv.conf`. */
+export function parseResolvConf(text: string): Search {
+  let domains: readonly string[] = [];
+  let dots = 1;
+  for (const line of text.split("\n")) {
+    const [keyword, ...words] = line.replace(/[#;].*/, "").trim().split(/\s+/);
+    if (keyword === "search" || keyword === "domain") domains = words;
+    if (keyword === "options") dots = Number(/\bndots:(\d+)/.exec(words.join(" "))?.[1] ?? dots);
+  }
+  return { domains, dots };
+}
+
+/** Returns the complete names to try for a name, in order, without final dots. */
+export function candidatesOf(name: string, { domains, dots }: Search): readonly string[] {
+  if (name.endsWith(".")) return [name.slice(0, -1)];
+  const completed = domains.map((domain) => domain.replace(/\.$/, "")).filter((domain) => domain !== "")
+    .map((domain) => `${name}.${domain}`);
+  return name.split(".").length > dots ? [name, ...completed] : [...completed, name];
+}

@@ -1,0 +1,62 @@
+/**
+ * Follows a registry's watch in a test.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import type { ServiceRecord } from "../../runtime/model/record.ts";
+import { applyEvent } from "../../runtime/registry/hub.ts";
+import type { Registry, RegistryEvent } from "../../runtime/registry/registry.ts";
+
+/** Returns a line for each version, with the ids of its nodes. */
+export function shape(records: readonly ServiceRecord[]): string[] {
+  return records
+    .map(({ version, nodes }) => `${version}: ${nodes.map(({ id }) => id).sort().join(" ")}`)
+    .sort();
+}
+
+/** The events of a watch, and the records that they add up to. Disposing it ends the watch. */
+export interface Watching extends AsyncDisposable {
+  readonly events: readonly RegistryEvent[];
+  readonly records: readonly ServiceRecord[];
+  names(): string[];
+  until(is: () => boolean): Promise<void>;
+}
+
+/** Follows a watch and applies its events to a list of records. */
+export function watching(
+  harness: { advance(ms: number): Promise<void> },
+  registry: Registry,
+  service: string | undefined,
+): Watching {
+  const controller = new AbortController();
+  const events: RegistryEvent[] = [];
+  let records: readonly ServiceRecord[] = [];
+  const following = (async () => {
+    for await (const event of registry.watch({ service, signal: controller.signal })) {
+      events.push(event);
+      records = applyEvent(records, event);
+    }
+  })();
+  return {
+    events,
+    get records() {
+      return records;
+    },
+    names: () => {
+      const names = events.flatMap((event) =>
+        event.type === "sync" ? event.services.map(({ name }) => name) : [event.service.name]
+      );
+      return [...new Set(names)].sort();
+    },
+    async until(is) {
+      for (let i = 0; i < 200 && !is(); i++) await harness.advance(50);
+      assert.ok(is(), `a watch of ${service ?? "all"} never saw ${is}; it knows ${shape(records)}`);
+    },
+    async [Symbol.asyncDispose]() {
+      controller.abort();
+      await following;
+    },
+  };
+}

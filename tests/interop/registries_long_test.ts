@@ -1,0 +1,3 @@
+import { testWithGoMicro } from "./registries.ts";
+
+testWithGoMicro("consul");

@@ -1,0 +1,63 @@
+/**
+ * The methods of services whose registry does not know them, as DNS. Their nodes are asked for `Debug.Describe`.
+ *
+ * @module
+ */
+
+import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../plugin.ts";
+import { UNKNOWN_PROTOCOL, UNLISTED } from "../runtime/model/foreign_nodes.ts";
+import { HTTP_BODY, HTTP_DOWNLOAD } from "../runtime/model/http_route.ts";
+import { schemaHash } from "../runtime/model/description.ts";
+import { VALUE_LEVELS, valueRecordOf } from "../runtime/model/value_record.ts";
+
+/** Whether only the nodes of a record know its methods. */
+export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {
+  return metadata[UNLISTED] === "true" && endpoints.length === 0;
+}
+
+/** Whether muon knows how to call any node of a record. */
+export function hasProtocol({ nodes }: ServiceRecord): boolean {
+  return nodes.some(({ metadata }) => metadata.protocol !== UNKNOWN_PROTOCOL);
+}
+
+/** Says why the methods of such a record stay unknown. */
+export function whyUnlisted(record: ServiceRecord): string {
+  return `the registry lists no methods of ${record.name}, and ${
+    hasProtocol(record)
+      ? "its nodes do not respond to Debug.Describe"
+      : "does not know its protocol: add ?protocol=muon, grpc or connect to the registry's address"
+  }`;
+}
+
+/** Returns such a record with the methods that its nodes have described, and any other as it is. */
+export function withMethods<T extends ServiceRecord>(
+  record: T,
+  description: Description | null | undefined,
+): T {
+  if (!description || !isUnlisted(record)) return record;
+  const endpoints = description.endpoints.filter((one) => typeof one?.name === "string").map((one) => {
+    const method = one.name.slice(one.name.indexOf(".") + 1);
+    return {
+      name: one.name,
+      request: valueRecordOf(`${method}Request`, one.input ?? {}, VALUE_LEVELS),
+      response: valueRecordOf(`${method}Response`, one.output ?? {}, VALUE_LEVELS),
+      metadata: { ...metadataOf(one), idempotent: String(one.idempotent), schema: schemaHash(one) },
+    };
+  });
+  return { ...record, endpoints };
+}
+
+/** Returns what the record of an endpoint says about how it is called. */
+export function metadataOf(
+  { member, kind = "unary", readOnly = false, http, body, download }: EndpointDescription,
+): EndpointRecord["metadata"] {
+  return {
+    member,
+    kind,
+    stream: String(kind !== "unary"),
+    readOnly: String(readOnly),
+    ...http !== undefined && { http },
+    ...body !== undefined && { [HTTP_BODY]: body },
+    ...download && { [HTTP_DOWNLOAD]: "true" },
+  };
+}
