@@ -56,7 +56,7 @@ export class NatsSocket {
   close(): void {
     this.#closed.abort();
     this.#socket?.terminate();
-    queueMicrotask(() => this.onclose?.({ wasClean: true, reason: "" }));
+    void Promise.resolve().then(() => this.onclose?.({ wasClean: true, reason: "" }));
   }
 
   #end(reason: string): void {
