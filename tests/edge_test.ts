@@ -214,6 +214,12 @@ describe("edge", () => {
     assert.equal(told.records[0]!.record.nodes[0]!.metadata.secure, "false");
   });
 
+  test("refuses a registry that is not in its namespace", () => {
+    const { registry } = new Told();
+    assert.throws(() => made({ namespace: "shop", registry }), /is not in the namespace "shop"/);
+    made({ namespace: "shop", registry: { ...registry, namespace: "shop" } });
+  });
+
   test("registers nowhere without an address to advertise", async () => {
     const told = new Told();
     const { call } = made({ registry: told.registry });

@@ -17,7 +17,7 @@ import {
   type ScanOptions,
 } from "../kv/bucket.ts";
 import { LOCKS } from "../kv/fence.ts";
-import type { KvOptions } from "../kv/kv.ts";
+import type { KvEntry, KvOptions } from "../kv/kv.ts";
 import { checkName, isField } from "../kv/names.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
 import { databases, searchable } from "./databases.ts";
@@ -32,8 +32,13 @@ import {
   type Query,
 } from "./query.ts";
 
-/** Number of rows that are read at a time. */
+/** Number of rows that are read at a time, at first. */
 export const PAGE = 256;
+/**
+ * When the next page is twice as large: if one took from `slow` to `limit` ms, and is below these sizes. For a range in the
+ * order of keys, each page reads the whole range of the index.
+ */
+const GROWTH = { slow: 20, limit: 1_000, rows: 8_192, bytes: 4 * 2 ** 20 } as const;
 /** How long the first query waits for the indexes, in ms. */
 const INDEXING = 2_000;
 /** Maximum size of a text in an index, in bytes. With the key, it must fit into a third of a PostgreSQL page. */
@@ -47,7 +52,7 @@ export interface Row<T> extends Entry<T> {
 
 /** A bucket that can be searched. An invalid query fails with `invalid_argument`. */
 export interface Table<T> extends Bucket<T> {
-  /** Returns the rows that match. It reads 256 at a time, so it may see writes that happen meanwhile. */
+  /** Returns the rows that match. It reads them in pages, so it may see writes that happen meanwhile. */
   find(query?: Query<T>, options?: ScanOptions): AsyncIterable<Row<T>>;
   /** Returns the number of rows that match `where`. */
   count(query?: Pick<Query<T>, "where">): Promise<number>;
@@ -172,9 +177,16 @@ export class TableCore extends BucketCore {
   async *find(query: AnyQuery = {}, { onInvalid }: ScanOptions = {}): AsyncGenerator<Row<unknown>, void> {
     const compiled = compile(this.#shared.name, query);
     if (!this.#shared.indexed) await this.#indexSoon();
-    for (let { after, limit } = compiled; limit > 0;) {
-      const page = { ...compiled, after, limit: Math.min(limit, PAGE) };
-      const entries = await this.#use("find", (db, options) => db.find(page, options));
+    const now = () => this.#shared.context?.system.clock.now() ?? 0;
+    for (let { after, limit } = compiled, size = PAGE; limit > 0;) {
+      const page = { ...compiled, after, limit: Math.min(limit, size) };
+      const entries = await this.#use("find", async (db, options) => {
+        const began = now();
+        const found = await db.find(page, options);
+        // The service muon.db takes no larger pages.
+        if (db.name !== "muon" && isWorthGrowing(found, now() - began)) size = 2 * found.length;
+        return found;
+      });
       for (const entry of entries) {
         after = positionOf(entry, compiled);
         const row = await this.decodeOrSkip(entry, onInvalid);
@@ -215,4 +227,9 @@ export class TableCore extends BucketCore {
     const { name, store } = this.#shared;
     return store.use((kv, options) => work(searchable(kv), options), this.#call, `${operation} ${name}`);
   }
+}
+
+function isWorthGrowing(page: readonly KvEntry[], took: number): boolean {
+  return took >= GROWTH.slow && took <= GROWTH.limit && page.length < GROWTH.rows &&
+    page.reduce((bytes, { value }) => bytes + value.length, 0) < GROWTH.bytes;
 }

@@ -9,6 +9,7 @@ import { VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { withStore } from "../../tests/support/stores.ts";
 import { osCredentials } from "../auth/credentials.ts";
+import { KvMemory, MemoryKv } from "../kv/drivers/memory.ts";
 import { kvDefinition } from "../kv/service.ts";
 import { lock, type Query, table } from "../mod.ts";
 import { serveOs } from "../services.ts";
@@ -181,4 +182,23 @@ describe("the services muon.db and muon.kv", () => {
     await using lease = await waiting;
     await user.use(orders).set("1", ann, { lease });
   });
+});
+
+test("pages grow while they are slow", async () => {
+  const clock = new VirtualClock();
+  const limits = [];
+  class Slow extends MemoryKv {
+    async find(query) {
+      if (query.limit > 1 && limits.push(query.limit) < 3) await clock.advance(50);
+      return await super.find(query);
+    }
+  }
+  const create = ({ system }) => new Slow(system, new KvMemory(system));
+  await using mesh = await connect({
+    ...withStore({ db: "slow:" }, createVirtualSystem({ clock })),
+    plugins: [definePlugin({ kind: "db", name: "slow", create })],
+  });
+  for (let key = 0; key < 2_000; key++) await mesh.use(orders).set(`${key}`, ann);
+  assert.equal(new Set(await Array.fromAsync(mesh.use(orders).find(), ({ key }) => key)).size, 2_000);
+  assert.deepEqual(limits, [256, 512, 1_024, 1_024]);
 });

@@ -30,7 +30,7 @@ for (const [name, { engine, options, write, check }] of Object.entries(SAMPLES))
 
   await using shared = await ENGINES[engine]();
   // A new store would get the newest format. The release creates it here, although it finds nothing in it.
-  if (name === "store_postgres") {
+  if (name === "store_postgres" || name === "store_nats") {
     await check(old, await optionsOf(old, options(shared.url)), kept).catch(() => {});
   }
   const ofCurrent = await write(current, await optionsOf(current, options(shared.url)));

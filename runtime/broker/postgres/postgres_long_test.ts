@@ -9,6 +9,7 @@ import {
   testBrokerOutages,
 } from "../../../testing/conformance/broker.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
+import { breakableLink } from "../../../tests/support/breakable_link.ts";
 import { open, postgresHarness, until } from "../../../tests/support/postgres_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { without } from "../../../tools/programs.ts";
@@ -32,26 +33,32 @@ testBroker({
   create: (settings) => postgresHarness(pooler.url, settings),
 });
 
-test(
-  "a failover to a synchronous standby loses no event, and keeps the order of a key",
-  { skip },
-  async () => {
+for (const fault of ["dies", "falls silent"]) {
+  test(`no event is lost or overtaken if the primary ${fault}, and a synchronous standby takes over`, {
+    skip,
+  }, async () => {
     await using cluster = await startCluster("postgres-standby");
     const [primary, standby] = cluster.members;
-    await using broker = await open(cluster.url);
+    const link = await breakableLink(primary.port);
+    using _ = { [Symbol.dispose]: link.kill };
+    await using broker = await open(cluster.url.replace(primary.address, link.address));
     await assert.rejects(open(standby.url), /takes no writes/);
     const got = new Set();
     await broker.subscribe("t", ({ message }) => void got.add(Number(message.id)), { queue: "q" });
     for (let id = 0; id < 600; id++) {
-      if (id === 300) void primary.kill().then(() => psql(standby, "SELECT pg_promote()"));
+      if (id === 300) {
+        void Promise.resolve(fault === "dies" ? primary.kill() : link.freeze()).then(() =>
+          psql(standby, "SELECT pg_promote()")
+        );
+      }
       await until(() =>
         broker.publish("t", { ...messageOf(`${id}`), key: "k" }).then(() => true, () => false)
       );
     }
     await until(() => got.size === 600);
     assert.deepEqual([...got], [...Array(600).keys()]);
-  },
-);
+  });
+}
 
 test("TLS and a password are checked", { skip }, async () => {
   await using server = await startServer("postgres");
