@@ -247,12 +247,6 @@ export function closeChannel(channel: Channel): Promise<void> {
   return channel.close().catch(ignore);
 }
 
-/** Returns bytes in the class that amqplib demands, without a copy. */
-export function bufferOf(bytes: Uint8Array): Parameters<Channel["publish"]>[2] {
-  // deno-lint-ignore muon/globals -- every runtime that loads amqplib has it
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-}
-
 /** Returns why a request has failed. */
 export function failureIn(error: unknown): Failure {
   return FAILURES.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";

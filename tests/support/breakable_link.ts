@@ -15,6 +15,8 @@ export interface BreakableLink {
   freeze(): void;
   /** Passes them on again. */
   thaw(): void;
+  /** Closes all connections. */
+  cut(): void;
   /** Closes all connections, and accepts no more. */
   kill(): void;
 }
@@ -40,6 +42,7 @@ export async function breakableLink(port: number): Promise<BreakableLink> {
       for (const work of held ?? []) work();
       held = undefined;
     },
+    cut: () => sockets.forEach((socket) => socket.destroy()),
     kill() {
       if (server.listening) server.close();
       for (const socket of sockets) socket.destroy();

@@ -5,19 +5,46 @@
  */
 
 import { randomUUID } from "node:crypto";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ConfirmChannel, connect } from "amqplib";
-import { system as machine } from "../../mod.ts";
+import { z } from "zod";
+import { Method, Service, system as machine } from "../../mod.ts";
 import type { DeadLetter } from "../../runtime/broker/broker.ts";
 import {
   createRabbitMqBroker,
   type RabbitMqBroker,
   type RabbitMqBrokerOptions,
 } from "../../runtime/broker/rabbitmq/rabbitmq.ts";
+import { lineLogger, type Logger } from "../../runtime/system/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
+import type { Server } from "../../tools/servers/server.ts";
 import { breakableLink } from "./breakable_link.ts";
+import { until } from "./engines.ts";
 
 const system = await machine();
+
+/** A service for the transport. */
+@Service("s")
+export class Pinger {
+  readonly #hanging: (() => void) | undefined;
+
+  /** @param hanging Called when `hang` has begun. */
+  constructor(hanging?: () => void) {
+    this.#hanging = hanging;
+  }
+
+  @Method({ output: z.string() })
+  ping(): string {
+    return "pong";
+  }
+
+  @Method()
+  hang(): Promise<void> {
+    return new Promise(() => this.#hanging?.());
+  }
+}
 
 /** Creates a broker. */
 export function open(address: string, options: Partial<RabbitMqBrokerOptions> = {}): Promise<RabbitMqBroker> {
@@ -36,10 +63,19 @@ export async function foreignClient(url: string): Promise<ConfirmChannel & Async
   return Object.assign(channel.on("error", () => {}), { [Symbol.asyncDispose]: () => connection.close() });
 }
 
-/** Creates three brokers of a new namespace. */
-export async function rabbitHarness(url: string, { attempts }: BrokerSettings): Promise<BrokerHarness> {
-  const namespace = unique();
-  const options = { namespace, retry: { attempts, backoff: 40, maxBackoff: 120 } };
+/** Returns a log, and the lines that it has written. */
+export function recordedLog(): { readonly log: Logger; readonly lines: readonly string[] } {
+  const lines: string[] = [];
+  return { log: lineLogger((line) => lines.push(line), { time: false }), lines };
+}
+
+/** Creates three brokers of a new namespace. With `server`, the suite also makes that lose its data. */
+export async function rabbitHarness(
+  url: string,
+  { attempts, server }: BrokerSettings & { readonly server?: Server },
+): Promise<BrokerHarness> {
+  const { log, lines } = recordedLog();
+  const options = { namespace: unique(), log, retry: { attempts, backoff: 40, maxBackoff: 120 } };
   const [here, there, other] = await Promise.all([
     open(url, { ...options, maxMessage: 200_000 }),
     open(url, options),
@@ -56,6 +92,15 @@ export async function rabbitHarness(url: string, { attempts }: BrokerSettings): 
     backlog: "ready",
     lateSuccess: false,
     tooLarge: 200_001,
+    ...(server && {
+      async empty() {
+        await server.kill();
+        await rm(join(server.setup.folder, "data"), { recursive: true });
+        await server.restart();
+        // RabbitMQ keeps no event for a queue that is not back yet.
+        await until(() => lines.filter((line) => line.includes("is created again")).length === 2);
+      },
+    }),
     async start() {
       const link = await breakableLink(Number(new URL(url).port));
       const broker = await open(link.address, {

@@ -14,7 +14,9 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { buildGo } from "../../tests/interop/go.ts";
 import type { ProgramName } from "../programs.ts";
+import { fromConda } from "./install.ts";
 import { poolerOf, psql, standbyOf } from "./postgres.ts";
+import { configure, nodeName } from "./rabbitmq.ts";
 import { freePorts, type Server, type StartOptions, startServer } from "./server.ts";
 import { httpAnswers, type ServerName, tcpAnswers } from "./servers.ts";
 
@@ -43,6 +45,11 @@ interface ClusterKind {
 /** Builds a current `nats-server`, and returns its path. Debian's loses updates in a cluster. */
 export function currentNats(): string {
   return buildGo("tools/servers/nats_go", "github.com/nats-io/nats-server/v2");
+}
+
+/** Installs a current RabbitMQ, and returns its path. */
+export function currentRabbitMq(): string {
+  return join(fromConda("rabbitmq-server=4.2.5"), "lib/rabbitmq/sbin/rabbitmq-server");
 }
 
 /** Replicas copy the data at once, not after 5 seconds. */
@@ -135,6 +142,27 @@ export const CLUSTERS = {
     async start(start) {
       const [server] = await start("postgres", [{}]);
       return (await start("postgres", [poolerOf(server!)]))[0]!.url;
+    },
+  },
+  "rabbitmq-current": {
+    needs: ["micromamba"],
+    start: async (start) => `amqp://${addresses(await start("rabbitmq", [{ program: currentRabbitMq() }]))}`,
+  },
+  "rabbitmq-cluster": {
+    needs: ["micromamba"],
+    async start(start) {
+      const [epmd] = await freePorts();
+      const ports = await portsOf(3, 2);
+      const lines = [
+        "cluster_formation.peer_discovery_backend = classic_config",
+        ...ports.map(([port], n) => `cluster_formation.classic_config.nodes.${n + 1} = ${nodeName(port!)}`),
+      ];
+      const members = ports.map((own): StartOptions => ({
+        program: currentRabbitMq(),
+        ports: [...own, epmd!],
+        kind: { prepare: (setup) => configure(setup, lines) },
+      }));
+      return `amqp://${addresses(await start("rabbitmq", members))}`;
     },
   },
   /** A primary, its replica, and three Sentinels, in this order. */

@@ -5,7 +5,8 @@
  */
 
 import type { ConfirmChannel, Message as AmqpMessage } from "amqplib";
-import { bufferOf, codeOf, CODES, failureIn, type RabbitMq, RECONNECT } from "../../engine/rabbitmq.ts";
+import { bufferOf } from "../../engine/buffer.ts";
+import { codeOf, CODES, failureIn, type RabbitMq, RECONNECT } from "../../engine/rabbitmq.ts";
 import { messageOf } from "../../model/errors.ts";
 import { type Clock, sleep } from "../../system/clock.ts";
 import { RefusedMessage } from "../broker.ts";

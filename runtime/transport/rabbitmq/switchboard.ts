@@ -9,7 +9,8 @@
  */
 
 import type { Channel, Message } from "amqplib";
-import { bufferOf, closeChannel, type RabbitMq } from "../../engine/rabbitmq.ts";
+import { bufferOf } from "../../engine/buffer.ts";
+import { closeChannel, type RabbitMq } from "../../engine/rabbitmq.ts";
 import type { Clock } from "../../system/clock.ts";
 import { untilAborted } from "../../util/async.ts";
 import { EMPTY } from "../../util/bytes.ts";

@@ -18,6 +18,7 @@ import (
 
 	"go-micro.dev/v5/broker"
 	natsbroker "go-micro.dev/v5/broker/nats"
+	"go-micro.dev/v5/broker/rabbitmq"
 	"go-micro.dev/v5/client"
 	raw "go-micro.dev/v5/codec/bytes"
 	merrors "go-micro.dev/v5/errors"
@@ -369,7 +370,9 @@ func (p *Peer) subscribe(c *Command) (*Answer, error) {
 func main() {
 	p := &Peer{registry: registry.NewMemoryRegistry()}
 	p.broker = broker.NewHttpBroker(broker.Registry(p.registry))
-	if len(os.Args) > 1 {
+	if len(os.Args) > 1 && strings.HasPrefix(os.Args[1], "amqp://") {
+		p.broker = rabbitmq.NewBroker(broker.Addrs(os.Args[1]))
+	} else if len(os.Args) > 1 {
 		p.registry = natsregistry.NewNatsRegistry(registry.Addrs(os.Args[1]))
 		p.broker = natsbroker.NewNatsBroker(broker.Addrs(os.Args[1]))
 	}
