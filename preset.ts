@@ -35,6 +35,7 @@ export const BUILT_IN: BuiltIn = {
       http: () => import("./runtime/broker/http/http.ts"),
       jetstream: () => import("./runtime/broker/jetstream/jetstream.ts"),
       nats: () => import("./runtime/broker/nats/nats.ts"),
+      nsq: () => import("./runtime/broker/nsq/nsq.ts"),
       postgres: () => import("./runtime/broker/postgres/postgres.ts"),
       rabbitmq: () => import("./runtime/broker/rabbitmq/rabbitmq.ts"),
       redis: () => import("./runtime/broker/redis/redis.ts"),

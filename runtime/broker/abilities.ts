@@ -28,6 +28,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     schedule: true,
   },
   nats: { durable: false, ack: true, replay: false, ordered: false, delay: true, wildcard: true },
+  nsq: { durable: false, ack: true, replay: false, ordered: false, delay: true, wildcard: false },
   redis: {
     durable: true,
     ack: true,

@@ -10,6 +10,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { natsWebSocket } from "./nats_websocket.ts";
+import { nsqd, nsqlookupd } from "./nsq.ts";
 import { rabbitMq } from "./rabbitmq.ts";
 import { DNS } from "./dns.ts";
 import { KUBERNETES } from "./kubernetes.ts";
@@ -158,6 +159,8 @@ export const SERVERS = {
   dns: DNS,
   kubernetes: KUBERNETES,
   zookeeper: ZOOKEEPER,
+  nsq: nsqd(),
+  nsqlookupd: nsqlookupd(),
 } satisfies Readonly<Record<string, ServerKind>>;
 
 /** The name of a server. */

@@ -41,7 +41,7 @@ export function testFaults(run: Run): void {
   });
 
   run("an event that crashes the process takes no other along, also of another topic", async (harness) => {
-    if (harness.start === undefined) return;
+    if (harness.start === undefined || !harness.there.can.durable) return;
     const topics = [TOPIC, "other"];
     for (const topic of topics) {
       await (await harness.there.subscribe(topic, () => {}, { queue })).drain();

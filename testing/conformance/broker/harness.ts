@@ -35,6 +35,8 @@ export interface BrokerHarness extends AsyncDisposable {
   readonly backlog?: "all" | "ready";
   /** `false`: the server takes no acknowledgement from a process that has lost its reservation. @default {true} */
   readonly lateSuccess?: boolean;
+  /** Whether a retry goes to any member of the queue, and not first to the same. @default {can.durable} */
+  readonly retriesOnServer?: boolean;
   /** The dead letters of the subscribers. */
   deadLetters(): readonly { readonly message: Message; readonly reason: string; readonly attempts: number }[];
   /** Returns the brokers' time, in ms since the epoch. @default {Date.now} */
@@ -116,6 +118,11 @@ export async function until(harness: BrokerHarness, condition: () => boolean, li
 /** Returns what `accepted` must be for that many subscribers. */
 export function acceptedBy(subscribers: number, { counts = true }: BrokerHarness): number {
   return counts === "any" ? Math.min(1, subscribers) : counts ? subscribers : 1;
+}
+
+/** Whether retries wait on the server, and not in the memory of a subscriber. */
+export function retriesOnServer(harness: BrokerHarness): boolean {
+  return harness.retriesOnServer ?? harness.there.can.durable;
 }
 
 /** Returns what the promise rejects with. */

@@ -7,7 +7,17 @@
 import assert from "node:assert/strict";
 import type { Broker, Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { acceptedBy, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import {
+  acceptedBy,
+  collect,
+  ids,
+  messageOf,
+  retriesOnServer,
+  type Run,
+  sorted,
+  TOPIC,
+  until,
+} from "./harness.ts";
 
 /** Defines the tests of this file. */
 export function testRedelivery(run: Run): void {
@@ -29,7 +39,7 @@ export function testRedelivery(run: Run): void {
     await until(harness, () => got.length === 1);
     await harness.advance(500);
     // In-memory brokers use up the attempts of one member before they try another.
-    if (!there.can.durable) assert.equal(failed, 3);
+    if (!retriesOnServer(harness)) assert.equal(failed, 3);
     const [{ message, attempt, topic }] = got as [Delivery];
     assert.deepEqual([ids(got), topic, attempt], [["1"], TOPIC, failed + 1]);
     assert.equal(text(message.body), "whole");
@@ -79,15 +89,15 @@ export function testRedelivery(run: Run): void {
     await until(harness, () => harness.deadLetters().length === 1);
     await harness.advance(500);
     const { a = [], b = [], c = [] } = attempts;
-    const { durable } = harness.there.can;
-    if (durable) assert.deepEqual([...a, ...b, ...c].toSorted(), [1, 2, 3]);
+    const shared = retriesOnServer(harness);
+    if (shared) assert.deepEqual([...a, ...b, ...c].toSorted(), [1, 2, 3]);
     else assert.deepEqual([a, b, c].toSorted(([x = 0], [y = 0]) => x - y), [[1, 2, 3], [4, 5, 6], [7, 8, 9]]);
     assert.deepEqual(attempts.apart, [1], "another queue hears nothing of it");
     const [letter] = harness.deadLetters();
     assert.deepEqual([letter!.message.id, letter!.reason, letter!.attempts], [
       "1",
       "no disk",
-      durable ? 3 : 9,
+      shared ? 3 : 9,
     ]);
     assert.equal(harness.deadLetters().length, 1);
   });
@@ -130,7 +140,7 @@ export function testRedelivery(run: Run): void {
   });
 
   run("a member that drains does not wait to try again: another does", async (harness) => {
-    if (harness.there.can.durable) return; // The broker keeps the event until it is due.
+    if (retriesOnServer(harness)) return; // The broker keeps the event until it is due.
     let failed = 0;
     const draining = await harness.there.subscribe(TOPIC, (): DeliveryResult => {
       failed++;

@@ -1,0 +1,63 @@
+/**
+ * Asks nsqlookupd which nsqd have a topic.
+ *
+ * @module
+ */
+
+import { hostAndPort, type Server } from "../../engine/address.ts";
+import { EngineError, reasonOf } from "../../engine/errors.ts";
+import type { Clock } from "../../system/clock.ts";
+
+/** How long nsqlookupd may take to respond, in ms. */
+const TIMEOUT = 5_000;
+
+/** Options of {@link lookUp}. */
+export interface LookupOptions {
+  /** The nsqlookupd. */
+  readonly servers: readonly Server[];
+  /** Sends the requests. */
+  readonly fetch: typeof globalThis.fetch;
+  /** Clock. */
+  readonly clock: Clock;
+}
+
+/**
+ * Returns the nsqd that any nsqlookupd names, as they do not share what they know.
+ *
+ * @throws {EngineError} If there are some, and none responds.
+ */
+export async function lookUp(topic: string, options: LookupOptions): Promise<readonly Server[]> {
+  const results = await Promise.allSettled(options.servers.map((server) => ask(server, topic, options)));
+  const failed = results.filter((result) => result.status === "rejected");
+  if (failed.length === 0 || failed.length < results.length) {
+    return results.flatMap((result) => result.status === "fulfilled" ? result.value : []);
+  }
+  const { reason: cause } = failed[0]!;
+  throw new EngineError("unreachable", `nsqlookupd cannot look up "${topic}": ${reasonOf(cause)}`, {
+    engine: "NSQ",
+    servers: options.servers.map(hostAndPort).join(", "),
+    cause,
+  });
+}
+
+async function ask(
+  server: Server,
+  topic: string,
+  { fetch, clock }: LookupOptions,
+): Promise<readonly Server[]> {
+  const late = new AbortController();
+  const timer = clock.after(TIMEOUT, () => late.abort(new Error("it does not respond")));
+  try {
+    const url = `http${server.secure ? "s" : ""}://${hostAndPort(server)}/lookup?topic=${topic}`;
+    const response = await fetch(url, { signal: late.signal });
+    const { producers, message } = Object(await response.json());
+    if (message === "TOPIC_NOT_FOUND") return [];
+    if (!Array.isArray(producers)) {
+      throw new Error(`it responds with status ${response.status}, and no producers`);
+    }
+    return producers.map(({ broadcast_address: host, tcp_port: port }) => ({ host, port, secure: false }))
+      .filter(({ host, port }) => typeof host === "string" && host !== "" && port > 0 && port < 65_536);
+  } finally {
+    timer.cancel();
+  }
+}
