@@ -19,3 +19,15 @@ for (const rounds of [5, 0]) {
     ordered: true,
   }]);
 }
+for (const rounds of [5, 0]) {
+  testChaos({ events: 100_000, rounds, pause: 10 * rounds }, [{
+    broker: "rabbitmq",
+    server: "rabbitmq",
+    ordered: false,
+  }]);
+}
+testChaos({ events: 20_000, rounds: 1, pause: 200 }, [{
+  broker: "rabbitmq",
+  cluster: "rabbitmq-cluster",
+  ordered: false,
+}]);

@@ -7,12 +7,22 @@ import type { ServerName } from "../../tools/servers/servers.ts";
 import { PER_EVENT } from "../events/comparison.ts";
 import type { Question } from "../question.ts";
 
-/** The brokers on a server. */
-const ENGINES = [
+/** A broker on a server. */
+interface Engine {
+  readonly broker: string;
+  readonly server: ServerName;
+  readonly library: string;
+  /** Its only goal, as a share of the bare library's events a second. @default {0.8, and a goal for the CPU} */
+  readonly rate?: number;
+}
+
+const ENGINES: readonly Engine[] = [
   { broker: "jetstream", server: "nats", library: "@nats-io/jetstream" },
+  { broker: "nsq", server: "nsq", library: "nsqjs", rate: 0.7 },
   { broker: "postgres", server: "postgres", library: "postgres" },
+  { broker: "rabbitmq", server: "rabbitmq", library: "amqplib", rate: 0.7 },
   { broker: "redis", server: "redis", library: "ioredis" },
-] as const;
+];
 
 const BARE = "node:sqlite alone";
 const MUON = "muon, sqlite broker";
@@ -42,13 +52,11 @@ const sqlite: Question = {
     "Both wait for the disk once for each transaction. The faster the disk, the more muon's CPU time counts.",
 };
 
-export default [sqlite, ...ENGINES.map(compareWithLibrary)];
+export default [sqlite, ...ENGINES.map(compareWithLibrary), ...ENGINES.map(backlog)];
 
 /** Returns the question `publish_<broker>`. The load with the library alone is `bare_<broker>.ts`. */
-function compareWithLibrary(
-  options: { readonly broker: string; readonly server: ServerName; readonly library: string },
-): Question {
-  const { broker, library } = options;
+function compareWithLibrary(options: Engine): Question {
+  const { broker, library, rate = 0.8 } = options;
   const name = `publish_${broker}`;
   const server = { script: "events/server.ts", args: [options.server] };
   const compared = { divide: `muon, ${broker} broker`, by: `${library} alone` };
@@ -68,11 +76,52 @@ function compareWithLibrary(
     ...PER_EVENT,
     baseline: compared.by,
     goals: [
-      { says: "CPU an event ≤ 1.3 × the bare library's", measure: "cpu", ...compared, atMost: 1.3 },
-      { says: "events a second ≥ 0.8 × the bare library's", measure: "rate", ...compared, atLeast: 0.8 },
+      ...options.rate === undefined
+        ? [{ says: "CPU an event ≤ 1.3 × the bare library's", measure: "cpu", ...compared, atMost: 1.3 }]
+        : [],
+      { says: `events a second ≥ ${rate} × the bare library's`, measure: "rate", ...compared, atLeast: rate },
     ],
     notes:
       `One process publishes each event as JSON, receives it and acknowledges it. The CPU time is that of this process,
 without the server's. muon adds an id, a trace, headers, a context for the handler, retries and dead letters.`,
+  };
+}
+
+/** Returns the question `publish_backlog_<broker>`. */
+function backlog({ broker, server }: Engine): Question {
+  const name = `muon, ${broker} broker`;
+  return {
+    name: `publish_backlog_${broker}`,
+    asks:
+      `Does a process need more memory with the broker \`${broker}\` if 1,000,000 events wait, and not 100,000?`,
+    needs: [server],
+    order: 88,
+    calls: 1_000_000,
+    quickCalls: 100,
+    inflight: 64,
+    variants: [{
+      name,
+      kind: "muon",
+      server: { script: "events/server.ts", args: [server] },
+      load: { script: "publish/backlog.ts", args: [broker] },
+    }],
+    measures: [
+      { key: "tenth", title: "most memory, 100,000", unit: "MB", digits: 0 },
+      { key: "whole", title: "most memory, 1,000,000", unit: "MB", digits: 0 },
+      { key: "growth", title: "growth", unit: "×" },
+    ],
+    figures: ({ load: { tenth, whole } }) => ({
+      tenth: tenth! / 1e6,
+      whole: whole! / 1e6,
+      growth: whole! / tenth!,
+    }),
+    baseline: name,
+    goals: [{
+      says: "memory ≤ 1.3 × that with a tenth of the events",
+      measure: "growth",
+      divide: name,
+      atMost: 1.3,
+    }],
+    notes: "One process publishes the events for a queue without members, and then handles them.",
   };
 }

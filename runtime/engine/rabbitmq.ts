@@ -13,6 +13,7 @@ import type { DialTlsOptions } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
 import { type Address, type AddressForm, parseAddress, type Server } from "./address.ts";
 import { EngineError, type Failure } from "./errors.ts";
+import { type Socket, writeTogether } from "./node_streams.ts";
 
 type Library = Pick<typeof import("amqplib"), "connect">;
 
@@ -220,6 +221,7 @@ export class RabbitMq implements AsyncDisposable {
 
   #watch(model: ChannelModel): ChannelModel {
     const { address: { text: servers }, log } = this.#options;
+    writeTogether(socketOf(model));
     return model.on("error", ignore).on("blocked", (reason: string) => {
       this.blocked = reason;
       log.warn("RabbitMQ takes no messages for now", { servers, reason });
@@ -252,9 +254,13 @@ export function failureIn(error: unknown): Failure {
   return FAILURES.find(([pattern]) => pattern.test(messageOf(error)))?.[1] ?? "unreachable";
 }
 
+function socketOf({ connection }: ChannelModel): Socket {
+  return (connection as unknown as { readonly stream: Socket }).stream;
+}
+
 /** amqplib only half-closes its socket, which then stays open as long as the server is silent. */
-function destroy({ connection }: ChannelModel): void {
-  (connection as unknown as { stream: { destroy(error: Error): void } }).stream.destroy(new Error("closed"));
+function destroy(model: ChannelModel): void {
+  socketOf(model).destroy(new Error("closed"));
 }
 
 function ignore(): undefined {}

@@ -7,11 +7,11 @@
 
 import { type Address, hostAndPort, type Server } from "../../engine/address.ts";
 import { EngineError, type Failure } from "../../engine/errors.ts";
+import { bufferOf, type Socket, writeTogether } from "../../engine/node_streams.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
 import { loadPackage, rethrow } from "../../system/packages.ts";
 import type { DialTlsOptions } from "../../system/platform.ts";
-import { bufferOf } from "../../engine/buffer.ts";
 import { utf8 } from "../../util/bytes.ts";
 
 /** How long nsqd may take to accept a connection, in ms. */
@@ -50,7 +50,7 @@ export interface NsqMessage {
 
 /** What muon uses of the package's connections, for which it has no types. */
 interface Client {
-  readonly conn: { end(): void; _host?: string } | null;
+  readonly conn: Socket & { _host?: string } | null;
   readonly lastReceivedTimestamp: number | null;
   readonly statemachine: { readonly identifyResponse: { readonly tls_v1?: boolean } | null };
   connect(): void;
@@ -152,6 +152,7 @@ export class Connection {
     await Promise.race([ready.promise, connection.#closed.promise]);
     connection.#timer.cancel();
     if (connection.ended !== undefined) throw nsqError("connect", connection.ended, { host, port });
+    writeTogether(client.conn!);
     connection.#watch();
     return connection;
   }

@@ -5,7 +5,8 @@
  */
 
 import type { Channel, Message as AmqpMessage } from "amqplib";
-import { closeChannel, type RabbitMq } from "../../engine/rabbitmq.ts";
+import { closeChannel } from "../../engine/rabbitmq.ts";
+import type { Site } from "./topology.ts";
 
 /** Largest prefetch count of AMQP. */
 const MAX_PREFETCH = 65_535;
@@ -19,17 +20,23 @@ export class Feed {
   /** Why the channel has ended. */
   ended: Error | undefined;
   readonly #channel: Channel;
+  readonly #platform: Site["platform"];
+  /** The delivery tags of messages without a result, lowest first. */
+  readonly #open = new Set<number>();
+  /** Messages that are acknowledged at the end of this turn. */
+  #handled: AmqpMessage[] = [];
   #tag = "";
   #stopping: Promise<unknown> | undefined;
 
-  private constructor(channel: Channel, queue: string) {
+  private constructor(channel: Channel, queue: string, platform: Site["platform"]) {
+    this.#platform = platform;
     this.#channel = channel;
     this.queue = queue;
   }
 
   /** Starts to consume. `changed` is called when a message arrives, or the channel ends. */
   static async open(
-    rabbit: RabbitMq,
+    { rabbit, platform }: Site,
     { queue, prefetch, changed }: {
       readonly queue: string;
       readonly prefetch: number;
@@ -37,7 +44,7 @@ export class Feed {
     },
   ): Promise<Feed> {
     const channel = await rabbit.channel();
-    const feed = new Feed(channel, queue);
+    const feed = new Feed(channel, queue, platform);
     const end = (why: Error): void => {
       feed.ended ??= why;
       feed.arrived.length = 0;
@@ -51,6 +58,7 @@ export class Feed {
           end(new Error("the queue was deleted, or its node is away"));
           return void closeChannel(channel);
         }
+        feed.#open.add(message.fields.deliveryTag);
         feed.arrived.push(message);
         changed();
       });
@@ -69,22 +77,47 @@ export class Feed {
 
   /** Asks the server for one message, if it has any. */
   async fetch(): Promise<AmqpMessage | undefined> {
-    return this.arrived.shift() ?? (await this.#channel.get(this.queue) || undefined);
+    if (this.arrived.length > 0) return this.arrived.shift();
+    const message = await this.#channel.get(this.queue) || undefined;
+    if (message !== undefined) this.#open.add(message.fields.deliveryTag);
+    return message;
   }
 
   /** Removes a message from the queue. */
   ack(message: AmqpMessage): void {
-    if (this.ended === undefined) this.#channel.ack(message);
+    if (!this.#open.delete(message.fields.deliveryTag)) return;
+    if (this.#handled.push(message) === 1) this.#platform.endOfTurn(() => this.#flush());
   }
 
   /** Gives a message back: to the queue, or else to its dead letter exchange. */
   reject(message: AmqpMessage, { requeue }: { readonly requeue: boolean }): void {
-    if (this.ended === undefined) this.#channel.reject(message, requeue);
+    const isOpen = this.#open.delete(message.fields.deliveryTag);
+    if (isOpen && this.ended === undefined) this.#channel.reject(message, requeue);
   }
 
   /** Closes the channel, after the acknowledgements that were sent. */
   close(): Promise<void> {
+    this.#flush();
     this.ended ??= new Error("the subscription was closed");
     return closeChannel(this.#channel);
+  }
+
+  /** Each acknowledgement is an entry in the queue's log, so one stands for all messages before the first open one. */
+  #flush(): void {
+    const handled = this.#handled;
+    this.#handled = [];
+    if (this.ended !== undefined) return;
+    const [firstOpen = Infinity] = this.#open;
+    let last: AmqpMessage | undefined;
+    try {
+      for (const message of handled) {
+        const tag = message.fields.deliveryTag;
+        if (tag > firstOpen) this.#channel.ack(message);
+        else if (last === undefined || tag > last.fields.deliveryTag) last = message;
+      }
+      if (last !== undefined) this.#channel.ack(last, true);
+    } catch {
+      // The connection is closing, and the server delivers them again.
+    }
   }
 }

@@ -69,7 +69,11 @@ export class RabbitMember implements Member {
         if (members === undefined || !isDenied(error)) throw error;
       });
       if (queue !== undefined && !members) await this.#announce({ topic, queue, name });
-      const feed = await Feed.open(rabbit, { queue: name, prefetch, changed: () => this.#changes.wake() });
+      const feed = await Feed.open(this.#site, {
+        queue: name,
+        prefetch,
+        changed: () => this.#changes.wake(),
+      });
       if (before !== undefined && members === undefined) {
         log.error("the queue was lost with its events, and is created again", { topic, queue });
         if (queue === undefined) void this.#delete(before);

@@ -79,7 +79,7 @@ export interface RabbitMqBroker extends Broker {
  */
 export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
   const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
-  const { clock, entropy } = system;
+  const { clock, entropy, platform } = system;
   const lease = checkLease(options.lease ?? LEASE);
   const address = parseRabbitMqAddress(options.address, OPTIONS);
   const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
@@ -88,7 +88,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const names = new Names({ namespace, exchange, queue });
   const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
   const direct = new Sender(publishing, { exchange: "", clock });
-  const site: Site = { rabbit: publishing.another(), direct, names, clock, entropy, log };
+  const site: Site = { rabbit: publishing.another(), direct, names, clock, entropy, platform, log };
   const driver: QueueDriver = {
     ...rabbitDriver(site, { publishing, lease, format: format as MessageFormat }),
     namespace,

@@ -5,7 +5,7 @@
  */
 
 import type { ConfirmChannel, Message as AmqpMessage } from "amqplib";
-import { bufferOf } from "../../engine/buffer.ts";
+import { bufferOf } from "../../engine/node_streams.ts";
 import { codeOf, CODES, failureIn, type RabbitMq, RECONNECT } from "../../engine/rabbitmq.ts";
 import { messageOf } from "../../model/errors.ts";
 import { type Clock, sleep } from "../../system/clock.ts";

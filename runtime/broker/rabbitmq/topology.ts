@@ -9,6 +9,7 @@ import { codeOf, CODES, type RabbitMq } from "../../engine/rabbitmq.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { Entropy } from "../../system/entropy.ts";
 import type { Logger } from "../../system/log.ts";
+import type { Platform } from "../../system/platform.ts";
 import type { Outgoing } from "./message.ts";
 import type { Names } from "./names.ts";
 import type { Sender } from "./sender.ts";
@@ -23,6 +24,8 @@ export interface Site {
   readonly names: Names;
   /** Clock. */
   readonly clock: Clock;
+  /** The end of the turn. */
+  readonly platform: Pick<Platform, "endOfTurn">;
   /** Source of ids. */
   readonly entropy: Entropy;
   /** Log. */

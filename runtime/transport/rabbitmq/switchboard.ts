@@ -9,7 +9,7 @@
  */
 
 import type { Channel, Message } from "amqplib";
-import { bufferOf } from "../../engine/buffer.ts";
+import { bufferOf } from "../../engine/node_streams.ts";
 import { closeChannel, type RabbitMq } from "../../engine/rabbitmq.ts";
 import type { Clock } from "../../system/clock.ts";
 import { untilAborted } from "../../util/async.ts";
