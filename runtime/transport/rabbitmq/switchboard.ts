@@ -1,7 +1,7 @@
 /**
  * All connections of a process, over one queue.
  *
- * A message's `type` is `open`, `accept`, `data` or `close`, and its `reply_to` the sender's queue. Its `correlation_id`
+ * A message's `type` is `open`, `accept`, `data`, `probe` or `close`, and its `reply_to` the sender's queue. Its `correlation_id`
  * is the number of the connection at the caller, after `>` if the caller sends it, and `<` otherwise. Nothing is
  * persistent or acknowledged: muon.v1 needs each frame once and in order, so a connection ends when one may be lost.
  *
@@ -11,13 +11,15 @@
 import type { Channel, Message } from "amqplib";
 import { bufferOf } from "../../engine/node_streams.ts";
 import { closeChannel, type RabbitMq } from "../../engine/rabbitmq.ts";
-import type { Clock } from "../../system/clock.ts";
+import type { Clock, Timer } from "../../system/clock.ts";
 import { untilAborted } from "../../util/async.ts";
 import { EMPTY } from "../../util/bytes.ts";
 import type { TransportSocket } from "../sockets/socket_transport.ts";
 
 /** How long a node may take to accept a connection, in ms. */
 const ACCEPT = 5_000;
+/** Interval of probes on silent connections, in ms. The server tells only a sender that the other side is gone. */
+const PROBE = 1_000;
 
 /** Creates a queue that ends with its channel, and consumes it. */
 export async function consumeExclusive(
@@ -53,6 +55,8 @@ class Line {
   readonly accepted = Promise.withResolvers<void>();
   /** `true` after an orderly end. */
   ended: Error | true | undefined;
+  /** Whether the other side has sent something since the last round of probes. */
+  heard = true;
   #arrived: Uint8Array[] = [];
   #wake: (() => void) | undefined;
 
@@ -99,6 +103,7 @@ export class Switchboard {
   readonly #lines = new Map<string, Line>();
   #channel!: Channel;
   #dialed = 0;
+  #probing: Timer | undefined;
   #drained: PromiseWithResolvers<void> | undefined;
 
   private constructor(options: SwitchboardOptions) {
@@ -150,7 +155,19 @@ export class Switchboard {
   #add(peer: string, id: string): Line {
     const line = new Line(peer, id);
     this.#lines.set(keyOf(peer, id), line);
+    this.#probeLater();
     return line;
+  }
+
+  #probeLater(): void {
+    this.#probing ??= this.#options.clock.after(PROBE, () => {
+      this.#probing = undefined;
+      for (const line of this.#lines.values()) {
+        if (!line.heard) this.#send(line, "probe");
+        line.heard = false;
+      }
+      if (this.#lines.size > 0) this.#probeLater();
+    }, { background: true });
   }
 
   #socket(line: Line): TransportSocket {
@@ -191,7 +208,10 @@ export class Switchboard {
     if (line === undefined) {
       // The other side has a connection that this one has given up.
       if (type !== "close") this.#send(new Line(replyTo, id), "close");
-    } else if (type === "data") line.receive(new Uint8Array(content));
+      return;
+    }
+    line.heard = true;
+    if (type === "data") line.receive(new Uint8Array(content));
     else if (type === "close") this.#end(line);
     else if (type === "accept") {
       line.peer = replyTo;
