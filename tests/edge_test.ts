@@ -214,10 +214,12 @@ describe("edge", () => {
     assert.equal(told.records[0]!.record.nodes[0]!.metadata.secure, "false");
   });
 
-  test("refuses a registry that is not in its namespace", () => {
+  test("refuses a registry that is not in its namespace", async () => {
     const { registry } = new Told();
-    assert.throws(() => made({ namespace: "shop", registry }), /is not in the namespace "shop"/);
-    made({ namespace: "shop", registry: { ...registry, namespace: "shop" } });
+    const other = made({ namespace: "shop", registry });
+    await assert.rejects(other.call("Hello"), /is not in the namespace "shop"/);
+    const same = made({ namespace: "shop", registry: { ...registry, namespace: "shop" } });
+    assert.equal((await same.call("Hello")).status, 200);
   });
 
   test("registers nowhere without an address to advertise", async () => {
