@@ -99,6 +99,8 @@ describe("on a read-only registry", { skip: without("dns") }, () => {
     assert.match(await muon("get greeter"), /hello\(\{ n: number \}\)/);
     assert.match(await muon("get greeter hello"), /takes +\{ n: number \}/);
     assert.match(await muon("call greeter hello n=41"), /0:42/);
+    assert.match(await muon("types greeter"), /hello\(/);
+    assert.match(await muon("openapi greeter"), /\/hello\/\{n\}/);
     assert.match(await muon("get nobody"), /No node of service "nobody"/);
     assert.match(await muon("list"), /cannot list services: name them/);
   });

@@ -13,7 +13,8 @@ test(
     // Nothing can be downloaded in the network namespace.
     installed("kubernetes");
     const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/kubernetes_guide.ts");
-    const network = 'ip link set lo up && ip address add 192.0.2.1/32 dev lo && exec "$@"';
+    const network = "ip link add eth0 type veth peer name eth1 && ip address add 192.0.2.1/24 dev eth0 && " +
+      'for link in lo eth0 eth1; do ip link set $link up; done && exec "$@"';
     await using run = spawnProgram(pathOf("namespaces"), {
       args: ["-n", "sh", "-c", network, "sh", file, ...args],
       env,

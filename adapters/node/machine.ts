@@ -127,7 +127,8 @@ function machinePlatform(
     processes: machineProcesses(procFiles),
     datagrams,
     peers: async () => (await import("./peers.ts")).machinePeers,
-    dns: async (servers) => (await import("./dns.ts")).createDns(servers),
+    dns: async (servers) =>
+      (await import("./dns.ts")).createDns(servers, { hidesFailures: own.runtime === "deno" }),
     env,
     envNames: own.envNames ?? (() => Object.keys(process.env)),
     parseArgs,

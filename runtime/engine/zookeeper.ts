@@ -95,9 +95,10 @@ export class ZooKeeperSession {
   /** Returns the connection, or tries each server once. */
   connection(): Promise<ZooKeeperConnection> {
     return this.#connecting ??= this.#connect().then((connection) => {
-      connection.lost.catch(() => this.#connecting = undefined);
+      connection.lost.throwIfAborted();
+      connection.lost.addEventListener("abort", () => this.#connecting = undefined);
       return connection;
-    }, (error) => {
+    }).catch((error) => {
       this.#connecting = undefined;
       throw error;
     });
@@ -137,8 +138,8 @@ export class ZooKeeperSession {
 export class ZooKeeperConnection {
   /** Resolves when the server has accepted the session. */
   readonly opened: Promise<Credentials>;
-  /** Rejects when the connection has ended. */
-  readonly lost: Promise<never>;
+  /** Is aborted when the connection has ended, with the error. */
+  readonly lost: AbortSignal;
   /** Are called with the path of each watch that fires. A watch fires once. */
   readonly listeners: Set<(path: string) => void> = new Set();
   /** Whether the server has said that the session is over. */
@@ -153,7 +154,7 @@ export class ZooKeeperConnection {
   readonly #watcher = ({ path }: Library.Event): void => {
     for (const listener of this.listeners) listener(path);
   };
-  #error: EngineError | undefined;
+  readonly #ending = new AbortController();
   #heartbeat: Timer | undefined;
 
   constructor(
@@ -167,8 +168,7 @@ export class ZooKeeperConnection {
     const options = { sessionTimeout: how.timeout, ...how.credentials };
     const client = this.#client = this.#library.createClient(hostAndPort(how.server), options);
     this.#manager = (client as unknown as { connectionManager: ConnectionManager }).connectionManager;
-    this.lost = new Promise((_, reject) => this.#waiting.add(reject));
-    this.lost.catch(() => {});
+    this.lost = this.#ending.signal;
     if (user !== "") client.addAuthInfo("digest", this.#bytesOf(`${user}:${password}`));
     this.opened = this.#request<Credentials>(
       "",
@@ -256,7 +256,7 @@ export class ZooKeeperConnection {
       }
     };
     client.once("connected", () => {
-      if (this.#error !== undefined) return manager.socket?.destroy();
+      if (this.lost.aborted) return manager.socket?.destroy();
       manager.socket?.unref();
       this.#beat();
       done(null, { sessionId: client.getSessionId(), sessionPassword: client.getSessionPassword() });
@@ -280,7 +280,7 @@ export class ZooKeeperConnection {
     const wait = Math.min(HEARTBEAT, this.#client.getSessionTimeout() / 3);
     this.#heartbeat = this.#ensemble.clock.after(wait, () => {
       this.#request("/", (done) => this.#client.exists("/", done)).catch(() => {})
-        .then(() => this.#error ?? this.#beat());
+        .then(() => this.lost.aborted || this.#beat());
     });
   }
 
@@ -303,7 +303,7 @@ export class ZooKeeperConnection {
 
   /** Resolves to `undefined` if the path is missing, exists already, or has another version. */
   #request<T>(path: string, send: (done: Callback<T>) => void, timeout = TIMEOUT): Promise<T | undefined> {
-    if (this.#error !== undefined) return Promise.reject(this.#error);
+    if (this.lost.aborted) return Promise.reject(this.lost.reason);
     const { promise, resolve, reject } = Promise.withResolvers<T | undefined>();
     const late = () => this.#end(`no response within ${timeout / 1_000} s`);
     const timer = this.#ensemble.clock.after(timeout, late, { background: false });
@@ -329,8 +329,9 @@ export class ZooKeeperConnection {
   }
 
   #end(reason: string, failure: Failure = "unreachable"): void {
-    if (this.#error !== undefined) return;
-    const error = this.#error = this.#errorOf(failure, reason);
+    if (this.lost.aborted) return;
+    const error = this.#errorOf(failure, reason);
+    this.#ending.abort(error);
     this.#heartbeat?.cancel();
     this.#manager.socket?.destroy();
     for (const reject of this.#waiting) reject(error);

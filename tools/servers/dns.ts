@@ -36,7 +36,7 @@ export const DNS: ServerKind = {
     ...[`--conf-file=${folder}/zone.conf`, `--addn-hosts=${folder}/hosts`],
   ],
   ready({ ports: [port] }) {
-    const resolver = new Resolver({ timeout: 200, tries: 1 });
+    const resolver = new Resolver({ timeout: 50, tries: 1 });
     resolver.setServers([`127.0.0.1:${port}`]);
     return resolver.resolve4("ready.test.").then(() => true, () => false);
   },

@@ -69,7 +69,7 @@ export async function createDnsRegistry(options: DnsRegistryOptions): Promise<Re
 async function searchOf({ servers, options }: DnsAddress, { files }: Platform): Promise<Search> {
   const domains = options.get("search")?.split(",");
   if (domains !== undefined || servers.length > 0) return { domains: domains ?? [], dots: 1 };
-  const bytes = await files?.read("/etc/resolv.conf").catch(() => undefined);
+  const bytes = await files?.read("/etc/resolv.conf");
   return parseResolvConf(bytes === undefined ? "" : looseText(bytes));
 }
 

@@ -267,6 +267,20 @@ describe("kubernetes registry", { skip }, () => {
     assert.equal(count(/cannot be read/), 0);
   });
 
+  test("a watch notices a server that has gone silent, and continues", async () => {
+    const { inPod } = await newNamespace();
+    await using registry = await inPod("one");
+    await using watch = watchOf(registry, "greeter");
+    await registry.register(greeter("1", "a"), LONG);
+    await watch.sees("a");
+    {
+      using _ = server.freeze();
+      await until(() => registry.away > 0);
+    }
+    await registry.register(greeter("1", "b"), LONG);
+    await watch.sees("a", "b");
+  });
+
   test("watches keep their nodes while the server is away, and continue", async () => {
     const { inPod } = await newNamespace();
     const { log, count } = recordedLog();

@@ -132,7 +132,7 @@ export class Ephemerals implements RecordWriter {
   async #keep(session: ZooKeeperSession, first: ZooKeeperConnection): Promise<void> {
     const { signal } = this.#ending;
     this.#kept.add(session);
-    await first.lost.catch(() => {});
+    await lossOf(first);
     while (!signal.aborted) {
       try {
         await sleep(this.#options.ensemble.clock, RETRY, { signal, background: true });
@@ -142,7 +142,7 @@ export class Ephemerals implements RecordWriter {
             if (own.session === session) await this.#write(connection, own);
           }
         });
-        await connection.lost;
+        await lossOf(connection);
       } catch {
         // Renewals fail, too, and that is logged.
       }
@@ -175,6 +175,12 @@ export class Ephemerals implements RecordWriter {
       ? { path: second, there: atSecond }
       : { path: usual, there: atUsual };
   }
+}
+
+function lossOf({ lost }: ZooKeeperConnection): Promise<unknown> {
+  return new Promise((resolve) =>
+    lost.aborted ? resolve(undefined) : lost.addEventListener("abort", resolve)
+  );
 }
 
 /** Readers report an invalid record. */

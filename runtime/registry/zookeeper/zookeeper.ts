@@ -11,6 +11,7 @@ import {
   type ZooKeeperConnection,
   ZooKeeperSession,
 } from "../../engine/zookeeper.ts";
+import { failureOf } from "../../engine/errors.ts";
 import type { ServiceRecord } from "../../model/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { type Clock, sleep } from "../../system/clock.ts";
@@ -142,12 +143,11 @@ class ZooKeeperBackend implements FollowedBackend {
       if (watched.names.delete(path) || watched.records.delete(path)) changed.resolve();
     };
     connection.listeners.add(listener);
-    connection.lost.catch((error) => signal.aborted || changed.reject(error));
+    const ending = AbortSignal.any([signal, connection.lost]);
     try {
       for (;;) {
-        changed.promise.catch(() => {});
         report(await this.#walk(connection, service, watched));
-        await untilAborted(changed.promise, signal);
+        await untilAborted(changed.promise, ending);
         changed = Promise.withResolvers();
       }
     } finally {
@@ -182,8 +182,19 @@ class ZooKeeperBackend implements FollowedBackend {
     };
     return await flatMap(this.#trees, async (tree) => {
       const services = service === undefined ? await below(tree.root) : [pathOfService(tree.root, service)];
-      const nodes = await flatMap(services, below);
-      return await flatMap(nodes, (path) => remembered(watched?.records, path, () => recordsAt(path, tree)));
+      return await flatMap(services, async (place) => {
+        try {
+          const nodes = await below(place);
+          return await flatMap(
+            nodes,
+            (path) => remembered(watched?.records, path, () => recordsAt(path, tree)),
+          );
+        } catch (error) {
+          // A service that this account may not read hides no other.
+          if (service !== undefined || failureOf(error) !== "denied") throw error;
+          return this.#skipped.note(place, error);
+        }
+      });
     });
   }
 }

@@ -13,11 +13,10 @@ import {
   idsOf,
   LONG,
   recordedLog,
-  until,
   watchOf,
 } from "../../../tests/support/registries.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
-import { freePorts, startServer } from "../../../tools/servers/server.ts";
+import { freePorts } from "../../../tools/servers/server.ts";
 import { createZooKeeperRegistry } from "./zookeeper.ts";
 
 const { clock } = await system();
@@ -159,30 +158,16 @@ describe("zookeeper registry", { skip }, () => {
     await second.register(greeter("1", "a"), LONG);
   });
 
-  test("nodes and watches come back after a restart, and after the server has lost its data", async () => {
-    const first = await startServer("zookeeper");
-    const { log, count } = recordedLog();
-    await using writer = await open(first.address);
-    await using reader = await open(first.address, { log });
-    await using watch = watchOf(reader, "greeter");
-    try {
-      await writer.register(greeter("1", "a"), LONG);
-      await watch.sees("a");
-      await first.kill();
-      await until(() => count(/registry cannot be read/) === 1);
-      await assert.rejects(writer.renew(greeter("1", "a"), LONG), { status: "unavailable" });
-      await watch.sees("a");
-      await first.restart();
-      await writer.register(greeter("1", "b"), LONG);
-      await watch.sees("a", "b");
-    } finally {
-      await first[Symbol.asyncDispose]();
-    }
-    await using _ = await startServer("zookeeper", { ports: first.setup.ports });
-    await using third = await open(first.address);
-    await third.register(greeter("1", "c"), LONG);
-    await until(async () => (await idsOf(third)).length === 3);
-    await watch.sees("a", "b", "c");
-    assert.equal(reader.away, 0);
+  test("a service that may not be read is an error, and hides no other", async () => {
+    const base = newBase();
+    using bare = await bareClient();
+    await using registry = await open(address + base);
+    await registry.register(greeter("1", "a"), LONG);
+    const { ACL, Id, Permission } = zookeeper;
+    await bare.call("create", `${base}/micro-registry/secret`, [
+      new ACL(Permission.ALL, new Id("digest", "a:b")),
+    ]);
+    await assert.rejects(registry.getService("secret"), /no right for/);
+    assert.deepEqual(await registry.listServices(), [{ name: "greeter", version: "1" }]);
   });
 });
