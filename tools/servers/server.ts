@@ -20,6 +20,7 @@ import { mkdtemp } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { installed } from "./install.ts";
 import { type ServerKind, type ServerName, SERVERS, type Setup } from "./servers.ts";
@@ -140,8 +141,12 @@ export class Server implements AsyncDisposable {
   /** Freezes the server until the result is disposed: its connections stay open, and it responds to nothing. */
   freeze(): Disposable {
     const child = this.#child;
-    child?.kill("SIGSTOP");
-    return { [Symbol.dispose]: () => void child?.kill("SIGCONT") };
+    // After one `child.kill`, Deno takes the process for ended, and sends it no further signal.
+    const send = (signal: NodeJS.Signals) => {
+      if (child !== undefined && !hasEnded(child)) process.kill(child.pid!, signal);
+    };
+    send("SIGSTOP");
+    return { [Symbol.dispose]: () => send("SIGCONT") };
   }
 
   /** Stops the server in an orderly way. Its data stay. */
