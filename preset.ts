@@ -51,6 +51,11 @@ export const BUILT_IN: BuiltIn = {
       memory: () => import("./runtime/transport/memory/memory.ts"),
     },
   },
+  reserved: {
+    registry: ["file", "denokv", "etcd", "gossip", "mdns", "muon", "nats", "memory"],
+    broker: ["sqlite", "http", "jetstream", "nats", "redis", "memory"],
+    transport: ["grpc", "http", "mucp", "nats", "ws", "memory"],
+  },
   deprecated: { registry: { kv: () => import("./deprecated/kv_registry.ts") } },
   strategies: STRATEGY_NAMES,
   defaults: { registry: "file", broker: "sqlite", transport: "ws", selector: "random" },

@@ -10,7 +10,12 @@ import { EVENT, TOPIC } from "../events/events.ts";
 import { loop, measure, settings, usage } from "../load.ts";
 
 const { address, calls, inflight } = settings();
-const options = { registry: "memory", transport: "memory", broker: `${process.argv[2]}://${address}`, log: SILENT };
+const options = {
+  registry: "memory",
+  transport: "memory",
+  broker: `${process.argv[2]}://${address}`,
+  log: SILENT,
+};
 const publisher = createService({ ...options, name: "publisher" });
 
 async function drain(events: number): Promise<void> {

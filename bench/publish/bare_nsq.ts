@@ -6,7 +6,11 @@ import { settings } from "../load.ts";
 const { address } = settings();
 const [host, port] = address.split(":");
 const writer = new nsqjs.Writer(host!, Number(port));
-const reader = new nsqjs.Reader(TOPIC, "bench", { nsqdTCPAddresses: [address], maxInFlight: 64, outputBufferTimeout: 25 });
+const reader = new nsqjs.Reader(TOPIC, "bench", {
+  nsqdTCPAddresses: [address],
+  maxInFlight: 64,
+  outputBufferTimeout: 25,
+});
 
 reader.on("message", (message) => {
   handle(message.json());

@@ -66,7 +66,7 @@ export async function chooseParts(places: Places, catalog: PluginCatalog): Promi
   const from = new Map<Setting, string>();
   const notes: string[] = [];
   for (const kind of CHOICE_KINDS) {
-    const layers = layersOf(kind, places, notes);
+    const layers = layersOf(kind, places, { notes, catalog });
     const winner = layers.find(({ choice }) => choice !== undefined);
     let chosen = winner?.choice;
     // The default broker depends on the registry, and a tool that only reads the registry needs no transport.
@@ -108,14 +108,15 @@ export async function chooseParts(places: Places, catalog: PluginCatalog): Promi
 function layersOf(
   kind: ChoiceKind,
   { line, others, code, codeOnly }: Places,
-  notes: string[],
+  { notes, catalog }: { readonly notes: string[]; readonly catalog: PluginCatalog },
 ): readonly Layer[] {
+  const isPlugin = (name: string) => catalog.has(kind, name);
   const written = (lookup: Lookup, place: Layer["place"]): Layer => {
     const choice = lookup(kind);
     const address = kind === "selector" ? undefined : lookup(`${kind}_address`);
     const unused = choice === undefined ? undefined : FLAGS[kind]!.unusedValues?.[choice.value];
     if (unused !== undefined) notes.push(`${choice!.from} ${choice!.value} has no effect: ${unused}`);
-    return layerOf(place, { choice: unused === undefined ? choice : undefined, address });
+    return layerOf(place, { choice: unused === undefined ? choice : undefined, address, isPlugin });
   };
   const given = code[kind];
   const address = isConfigured(given) && given.settings.address !== undefined
@@ -124,7 +125,7 @@ function layersOf(
     ? undefined
     : { value: code[`${kind}Address`]!, from: `the option ${kind}Address` };
   const choice = given === undefined ? undefined : { value: given, from: `the option ${kind}` };
-  const inCode = layerOf("code", { choice, address });
+  const inCode = layerOf("code", { choice, address, isPlugin });
   if (codeOnly && kind !== "selector") {
     notes.push(...ignoredInSandbox([kind, `${kind}_address`], [line, ...others]));
     return [inCode];
@@ -154,7 +155,8 @@ const TLS_SCHEMES: Readonly<Record<string, string>> = {
  */
 function layerOf(
   place: Layer["place"],
-  { choice, address }: {
+  { choice, address, isPlugin }: {
+    readonly isPlugin: (name: string) => boolean;
     readonly choice: { readonly value: string | object; readonly from: string } | undefined;
     readonly address: Written | undefined;
   },
@@ -165,7 +167,7 @@ function layerOf(
     : null;
   if (url === null) return { place, choice: choice?.value, address: address?.value, from };
   const [whole, scheme = "", after = ""] = url;
-  const secure = after !== "" && Object.hasOwn(TLS_SCHEMES, scheme);
+  const secure = after !== "" && Object.hasOwn(TLS_SCHEMES, scheme) && !isPlugin(scheme);
   const name = secure ? TLS_SCHEMES[scheme] : scheme;
   const rest = secure ? whole : after;
   if (rest !== "" && address !== undefined) {

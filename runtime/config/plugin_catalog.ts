@@ -39,6 +39,8 @@ export type PluginLoader = () => Promise<{ readonly default: PluginDefinition }>
 export interface BuiltIn {
   /** Loaders by kind and name. Only chosen plugins are loaded. */
   readonly plugins: Readonly<Record<Exclude<ChoiceKind, "selector">, Readonly<Record<string, PluginLoader>>>>;
+  /** The names that no plugin of a program may have. Over any other built-in one, that plugin wins. @default {all} */
+  readonly reserved?: Readonly<Record<Exclude<ChoiceKind, "selector">, readonly string[]>>;
   /** Names that still work and are not listed. A program's own plugin wins over them. @default {none} */
   readonly deprecated?: Readonly<Partial<Record<PluginKind, Readonly<Record<string, PluginLoader>>>>>;
   /** Names of the load balancing strategies. They are not plugins, because a single call can choose one, too. */
@@ -85,7 +87,7 @@ export class PluginCatalog {
     const { options } = from;
     for (const plugin of options.plugins ?? []) {
       const kind = CHOICE_KINDS.find((one) => one === plugin.kind);
-      if (kind !== undefined && this.#isBuiltIn(kind, plugin.name)) {
+      if (kind !== undefined && this.#isReserved(kind, plugin.name)) {
         throw new TypeError(
           `The ${plugin.kind} plugin "${plugin.name}" has the name of one of muon's own; give it another name`,
         );
@@ -126,6 +128,11 @@ export class PluginCatalog {
     };
   }
 
+  /** Whether a plugin of this name was added. */
+  has(kind: PluginKind, name: string): boolean {
+    return this.#plugins.some((plugin) => plugin.kind === kind && plugin.name === name);
+  }
+
   /**
    * Finds the plugin or strategy with a name, and loads it.
    *
@@ -135,9 +142,9 @@ export class PluginCatalog {
    * @throws {StartError} If loading the module fails.
    */
   async find(kind: ChoiceKind, name: string, from: string): Promise<PluginDefinition | string> {
-    if (this.#isBuiltIn(kind, name)) {
+    if (this.#isBuiltIn(kind, name) && (this.#isReserved(kind, name) || !this.has(kind, name))) {
       if (kind === "selector") return name;
-      const plugin = await loadPlugin(this.#builtIn.plugins[kind][name]!);
+      const plugin = this.#withFreeFlags(await loadPlugin(this.#builtIn.plugins[kind][name]!));
       this.#add(plugin);
       return plugin;
     }
@@ -226,10 +233,26 @@ export class PluginCatalog {
     return kind === "selector" ? strategies.includes(name) : Object.hasOwn(plugins[kind], name);
   }
 
+  #isReserved(kind: ChoiceKind, name: string): boolean {
+    return (kind === "selector" ? undefined : this.#builtIn.reserved?.[kind].includes(name)) ??
+      this.#isBuiltIn(kind, name);
+  }
+
+  /** Returns a built-in plugin without the flags that the program or its plugins have, too. */
+  #withFreeFlags(plugin: PluginDefinition): PluginDefinition {
+    const all = Object.entries(plugin.flags ?? {});
+    const free = all.filter(([name, flag]) =>
+      !Object.hasOwn(this.#own, name) && (this.#flags.get(name)?.flag ?? flag) === flag
+    );
+    if (free.length === all.length) return plugin;
+    return this.#plugins.find((known) => Object.getPrototypeOf(known) === plugin) ??
+      Object.create(plugin, { flags: { value: Object.fromEntries(free) } });
+  }
+
   #add(plugin: PluginDefinition): void {
     if (this.#plugins.includes(plugin)) return;
     const { kind, name, flags = {} } = plugin;
-    if (this.#plugins.some((other) => other.kind === kind && other.name === name)) {
+    if (this.has(kind, name)) {
       throw new TypeError(`Two ${kind} plugins have the name "${name}"; give one of them another name`);
     }
     try {

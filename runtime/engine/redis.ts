@@ -12,6 +12,7 @@ import type { DialTlsOptions } from "../system/platform.ts";
 import { loadPackage, PackageError, rethrow } from "../system/packages.ts";
 import { hostAndPort } from "./address.ts";
 import { EngineError, type Failure } from "./errors.ts";
+import { bufferOf } from "./node_streams.ts";
 import { RedisAddress } from "./redis_address.ts";
 import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./redis_primary.ts";
 
@@ -423,12 +424,6 @@ function isTemporary(error: unknown): boolean {
 function isFinal(error: unknown): boolean {
   return error instanceof MuonError || /certificate/i.test(messageOf(error)) ||
     ["login", "denied", "refused"].includes(adviceFor(error)?.[1] ?? "");
-}
-
-/** `ioredis` writes only a `Buffer` as bytes. */
-export function bufferOf(bytes: Uint8Array): Uint8Array {
-  // deno-lint-ignore muon/globals
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

@@ -10,6 +10,8 @@ import {
   type Registry,
   type SubscribeOptions,
 } from "../../plugin.ts";
+import { BUILT_IN } from "../../preset.ts";
+import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { brokersThat } from "../broker/abilities.ts";
 import { createMemoryBroker, MemoryBus } from "../broker/memory.ts";
 import { utf8 } from "../util/bytes.ts";
@@ -476,3 +478,23 @@ function methodsOf(registry: Registry) {
     watch: registry.watch.bind(registry),
   };
 }
+
+describe("what a released program has of its own wins over later built-in ones", () => {
+  for (const name of ["nsq", "postgres", "amqp"]) {
+    test(`a plugin named ${name}`, async () => {
+      const addresses = [];
+      const create = ({ address, system }) => (addresses.push(address), createMemoryBroker({ system }));
+      const plugins = [definePlugin({ kind: "broker", name, create })];
+      await using _ = await connect({ registry: "memory", broker: `${name}://127.0.0.1:1`, plugins });
+      assert.deepEqual(addresses, ["127.0.0.1:1"]);
+    });
+  }
+
+  test("a flag that a broker has got", async () => {
+    const own = { broker_lease: { type: "string", help: "Its own" } } as const;
+    const catalog = new PluginCatalog({ platform: {}, builtIn: BUILT_IN, options: {}, own });
+    const plugin = await catalog.find("broker", "sqlite", "--broker");
+    assert.deepEqual([plugin.name, Object.keys(plugin.flags)], ["sqlite", ["broker_retention"]]);
+    assert.equal(await catalog.find("broker", "sqlite", "--broker"), plugin);
+  });
+});

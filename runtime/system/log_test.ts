@@ -318,6 +318,7 @@ test("the tokens in an address of NATS, and the password in one of PostgreSQL, a
       "nats:X@a,X@b,tls://X@c",
       "jetstream:wss://X@a/path",
       "nats://ada:X@a",
+      "nsq://X@a",
       "host=a password=X user=ada",
     ]
   ) assert.equal(redact(text.replaceAll("X", "s3cret")), text.replaceAll("X", "[redacted]"));

@@ -17,8 +17,8 @@ const SECRET_END_CAMEL = /[a-z\d](?:Pwd|Pass|Auth|O(?:tp|TP)|P(?:in|IN)|Session(
 const SECRET_KEYS = new Map<string, boolean>();
 const MOST_KEYS = 1_000;
 const URL_PASSWORD = /(\w:\/\/[^\s/:@]*:)[^\s/]+(?=@)/g;
-/** In the address of NATS, a user without a password is a token. Each server of a list may have one. */
-const NATS_ADDRESS = /\b(?:nats|jetstream|tls|wss?):\S{1,4096}@/g;
+/** In the address of NATS or NSQ, a user without a password is a token. Each server of a list may have one. */
+const NATS_ADDRESS = /\b(?:nats|jetstream|tls|wss?|nsq):\S{1,4096}@/g;
 const NATS_TOKEN = /(^\w+:(?!\/)|\/\/|,)[^/:@,]+(?=@)/g;
 /** As in the connection strings of PostgreSQL. */
 const SPACED_PASSWORD = /( password=)(?:'(?:[^'\\]|\\.)*'|[^\s"]+)/g;

@@ -9,7 +9,8 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
-import { argumentOf, bufferOf, infoOf, RedisLink } from "../../../runtime/engine/redis.ts";
+import { bufferOf } from "../../../runtime/engine/node_streams.ts";
+import { argumentOf, infoOf, RedisLink } from "../../../runtime/engine/redis.ts";
 import {
   bucketOf,
   byUtf8,
