@@ -7,7 +7,7 @@
 import { Resolver } from "node:dns/promises";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ServerKind, Setup } from "./servers.ts";
+import type { ServerKind, Setup } from "./kind.ts";
 
 /** Replaces the records, each a line of dnsmasq's configuration. They count from the server's next start. */
 export function writeZone({ folder }: Setup, lines: readonly string[]): void {

@@ -10,7 +10,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { join } from "node:path";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
-import type { ServerKind, Setup } from "./servers.ts";
+import type { ServerKind, Setup } from "./kind.ts";
 
 /** Starts etcd so that it ends with the API server, which takes the place of the shell. */
 const WITH_ETCD =

@@ -6,7 +6,8 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { httpAnswers, type ServerKind } from "./servers.ts";
+import type { ServerKind } from "./kind.ts";
+import { httpAnswers } from "./probes.ts";
 
 /**
  * Returns how to start it. Its ports are those for WebSocket, for monitoring and for TCP.

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { httpAnswers, type ServerKind } from "./servers.ts";
+import type { ServerKind } from "./kind.ts";
+import { httpAnswers } from "./probes.ts";
 
 /** Returns the server `nsq`, which is nsqd. Its second port is for HTTP. */
 export function nsqd(): ServerKind {

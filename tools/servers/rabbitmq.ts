@@ -7,7 +7,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
-import { type ServerKind, type Setup, tcpAnswers } from "./servers.ts";
+import type { ServerKind, Setup } from "./kind.ts";
+import { tcpAnswers } from "./probes.ts";
 
 /**
  * Erlang's port mapper would be a daemon that outlives the server, so it runs as a child that ends with its parent. The

@@ -7,7 +7,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { tcpAnswers } from "./probes.ts";
-import type { ServerKind, Setup } from "./servers.ts";
+import type { ServerKind, Setup } from "./kind.ts";
 
 /** Writes the configuration, with more lines. A session lasts from 0.4 to 60 seconds. */
 export function configureZooKeeper({ folder, ports: [port] }: Setup, lines: readonly string[] = []): void {
