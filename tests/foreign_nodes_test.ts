@@ -101,6 +101,7 @@ describe("on a read-only registry", { skip: without("dns") }, () => {
     assert.match(await muon("call greeter hello n=41"), /0:42/);
     assert.match(await muon("types greeter"), /hello\(/);
     assert.match(await muon("openapi greeter"), /\/hello\/\{n\}/);
+    assert.match(await muon("health greeter"), /127.0.0.1:\d+ +127.0.0.1:\d+ +ok/);
     assert.match(await muon("get nobody"), /No node of service "nobody"/);
     assert.match(await muon("list"), /cannot list services: name them/);
   });
@@ -121,7 +122,7 @@ describe("on a read-only registry", { skip: without("dns") }, () => {
   });
 });
 
-test("a node whose protocol nobody names is not called, and the error says what to do", async () => {
+test("a node whose protocol nobody names is neither called nor checked, and the error says what to do", async () => {
   await using mesh = await connect({ registry: "memory", log: SILENT });
   const nodes = [{ id: "a", address: "127.0.0.1:1", metadata: { protocol: "unknown" } }];
   await mesh.registry.register({ name: "greeter", version: "", metadata: {}, endpoints: [], nodes }, {
@@ -131,4 +132,9 @@ test("a node whose protocol nobody names is not called, and the error says what 
     mesh.client(definitionOf(Greeter)).hello({ n: 1 }),
     /names no protocol: add \?protocol=/,
   );
+  const code = { registry: mesh.registry };
+  assert.match(await runMuon("list", { code }), /greeter/);
+  for (const command of ["health", "doctor"]) {
+    assert.doesNotMatch(await runMuon(command, { code }), /greeter/);
+  }
 });

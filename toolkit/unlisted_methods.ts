@@ -5,7 +5,7 @@
  */
 
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../plugin.ts";
-import { UNKNOWN_PROTOCOL, UNLISTED } from "../runtime/model/foreign_nodes.ts";
+import { hasProtocol, UNLISTED } from "../runtime/model/foreign_nodes.ts";
 import { HTTP_BODY, HTTP_DOWNLOAD } from "../runtime/model/http_route.ts";
 import { schemaHash } from "../runtime/model/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../runtime/model/value_record.ts";
@@ -13,11 +13,6 @@ import { VALUE_LEVELS, valueRecordOf } from "../runtime/model/value_record.ts";
 /** Whether only the nodes of a record know its methods. */
 export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {
   return metadata[UNLISTED] === "true" && endpoints.length === 0;
-}
-
-/** Whether muon knows how to call any node of a record. */
-export function hasProtocol({ nodes }: ServiceRecord): boolean {
-  return nodes.some(({ metadata }) => metadata.protocol !== UNKNOWN_PROTOCOL);
 }
 
 /** Says why the methods of such a record stay unknown. */

@@ -15,6 +15,7 @@ import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { askEach, nameOf, type Place, placesOf } from "../nodes/places.ts";
 import type { Monitor, NodeChange, NodeHealth, NodeStats, ServiceHealth } from "./monitor.ts";
 import { checkNode, type Finding, statsOf } from "./probe.ts";
+import { hasProtocol } from "../../runtime/model/foreign_nodes.ts";
 
 /** Longest time between two checks of a node, in ms. Up to a fifth less, at random, spreads the checks. */
 const INTERVAL = 10_000;
@@ -130,7 +131,7 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
         clock,
         random,
         log,
-        changed: (name, records) => this.#changed(name, records),
+        changed: (name, records) => this.#changed(name, records.filter(hasProtocol)),
       });
       this.#watch.first.catch(() => this.#watch = undefined);
     }

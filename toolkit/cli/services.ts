@@ -7,6 +7,7 @@
 import { BROKER_SERVICE, type CommandLine, endpointOf, nearest } from "../command_line.ts";
 import type { EndpointRecord, Node, Registry, ServiceRecord } from "../../plugin.ts";
 import { CommandError, wrongUse } from "./command.ts";
+import { hasProtocol, UNLISTED } from "../../runtime/model/foreign_nodes.ts";
 
 /** A service with its records, one a version. */
 export interface KnownService {
@@ -74,7 +75,7 @@ export function unreadableIn(registry: Registry, service?: string): string | und
   return record && `Cannot read the registry record ${record}`;
 }
 
-/** The services that a command is about: the one that is named, or all. */
+/** The services that a command is about: the one that is named, or all that can be called. */
 export async function servicesOf(line: CommandLine, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
   const [name, extra] = withoutWord(line.words, "service");
   if (extra !== undefined) {
@@ -82,7 +83,7 @@ export async function servicesOf(line: CommandLine, signal: AbortSignal): Promis
   }
   const registry = await line.registry();
   return name === undefined
-    ? (await allServices(registry, signal)).flatMap(({ records }) => records)
+    ? (await allServices(registry, signal)).flatMap(({ records }) => records).filter(hasProtocol)
     : await findService(registry, name, signal);
 }
 
@@ -174,11 +175,17 @@ const SHORT = 8;
 /** How nodes are called in tables: their ids without the service's name, cut as far as that stays clear. */
 export function shortIds(records: readonly ServiceRecord[]): ReadonlyMap<Node, string> {
   const bare = new Map<Node, string>();
-  for (const { name, nodes } of records) for (const node of nodes) bare.set(node, bareId(name, node));
+  // The ids of other programs' nodes are names and addresses, which a cut would garble.
+  const whole = new Set(records.flatMap(({ metadata, nodes }) => metadata[UNLISTED] === "true" ? nodes : []));
+  for (const { name, nodes } of records) {
+    for (const node of nodes) if (!whole.has(node)) bare.set(node, bareId(name, node));
+  }
   const ids = [...new Set(bare.values())];
   let length = SHORT;
   while (new Set(ids.map((id) => id.slice(0, length))).size < ids.length) length++;
-  return new Map([...bare].map(([node, id]) => [node, id.slice(0, length)]));
+  return new Map(
+    records.flatMap(({ nodes }) => nodes).map((node) => [node, bare.get(node)?.slice(0, length) ?? node.id]),
+  );
 }
 
 /**

@@ -13,6 +13,7 @@ import { schemaOf } from "../value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
 import { fields } from "./stats.ts";
 import { callTo } from "./targets.ts";
+import { withMethods } from "../unlisted_methods.ts";
 
 /** How long a node has to respond, in ms. */
 const PATIENCE = 2_000;
@@ -83,7 +84,7 @@ export class Descriptions {
     const uses = Array.isArray(description?.uses) ? description.uses.map(String) : [];
     return {
       version: record.version,
-      methods: methodsOf([record]).map((method) =>
+      methods: methodsOf([withMethods(record, description)]).map((method) =>
         detailsOf(method, described.find(({ name }) => name === method.name))
       ),
       subscriptions: subscriptions.map(({ topic, queue = "", event }) => ({

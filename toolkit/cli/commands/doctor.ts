@@ -10,6 +10,7 @@ import { allServices, memberOf, methodsOf, placeOf, shortIds, unreadableIn } fro
 import { jsonLine } from "../view/json.ts";
 import { fields } from "../../web/stats.ts";
 import { clean, styleOf } from "../view/style.ts";
+import { hasProtocol } from "../../../runtime/model/foreign_nodes.ts";
 
 /** Seconds by which clocks may differ before records seem too old or too new. */
 const CLOCK_SKEW = 2;
@@ -42,7 +43,9 @@ export default defineCommand({
     const started = clock.now();
     let records: readonly ServiceRecord[] = [];
     try {
-      records = (await allServices(registry, io.signal)).flatMap((service) => service.records);
+      records = (await allServices(registry, io.signal)).flatMap((service) => service.records).filter(
+        hasProtocol,
+      );
       const ms = Math.round(clock.now() - started);
       const what = `${records.length} ${records.length === 1 ? "record" : "records"} read in ${ms} ms`;
       const unreadable = unreadableIn(registry);
