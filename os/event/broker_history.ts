@@ -94,8 +94,9 @@ export class BrokerHistory implements EventHistory {
     const { topic, since = 0, until = Infinity, root: wanted } = query;
     const from = startOf(query, options.follow);
     try {
-      for await (const { key, metadata, ...stored } of this.#caller.read(topic, { from, ...options })) {
-        if (stored.time >= until) return;
+      for await (
+        const { key, metadata, ...stored } of this.#caller.read(topic, { from, until, ...options })
+      ) {
         const root = traceIdOf(metadata.get(TRACEPARENT));
         if (stored.time < since || (wanted !== undefined && root !== wanted)) continue;
         yield {

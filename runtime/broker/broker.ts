@@ -174,6 +174,13 @@ export interface BrokerAbilities {
   /** Can keep a message until a given time, and cancel it before. @default {false} */
   readonly schedule?: boolean;
   /**
+   * Divides a topic into partitions, and gives each to one member of a queue, which also gets the retries. Only messages
+   * with the same key are stored and read in order.
+   *
+   * @default {false}
+   */
+  readonly partitioned?: boolean;
+  /**
    * Largest value of a header, in bytes. An event whose exact form does not fit into its header is sent as CBOR only.
    *
    * @default {no limit}

@@ -21,6 +21,13 @@ export type ReadFrom =
 export interface ReadOptions {
   /** Where to start. @default {"first"} */
   readonly from?: ReadFrom;
+  /**
+   * Leaves out events from this time on, in ms since the epoch. The first of them ends the iteration, unless the broker
+   * has partitions, where earlier ones may follow it.
+   *
+   * @default {none are left out}
+   */
+  readonly until?: number;
   /** Whether to wait for new events after the stored ones, until `signal` is aborted. @default {false} */
   readonly follow?: boolean;
   /** Ends the iteration, without an error. */

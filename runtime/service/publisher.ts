@@ -248,7 +248,11 @@ export class Publisher {
     const options = withoutNull(given);
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
+    const { until = Infinity } = options;
     const problem = fromProblem(options.from) ??
+      (typeof until === "number" && !Number.isNaN(until)
+        ? undefined
+        : "until must be a time in ms since the epoch") ??
       (typeof topic === "string" ? undefined : schemaProblem(topic, "schema"));
     if (problem !== undefined) throw new TypeError(`read "${name}": ${problem}`);
     if (broker.read === undefined || broker.can?.replay !== true) {
@@ -261,14 +265,23 @@ export class Publisher {
     return this.#read(broker.read(name, options), {
       name,
       schema: typeof topic === "string" ? undefined : topic.schema,
+      until,
     });
   }
 
   async *#read(
     stored: AsyncIterable<StoredMessage>,
-    { name, schema }: { readonly name: string; readonly schema: AnySchema | undefined },
+    { name, schema, until }: {
+      readonly name: string;
+      readonly schema: AnySchema | undefined;
+      readonly until: number;
+    },
   ): AsyncGenerator<StoredEvent<never>, void> {
     for await (const { position, time, message } of stored) {
+      if (time >= until) {
+        if (this.#options.broker.can.partitioned) continue;
+        return;
+      }
       let event: unknown;
       try {
         event = decodeEvent(message, this.#options.codecs, schema);

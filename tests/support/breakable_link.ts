@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Buffer } from "node:buffer";
 import { once } from "node:events";
 import { connect, createServer, type Socket } from "node:net";
 
@@ -21,13 +22,17 @@ export interface BreakableLink {
   kill(): void;
 }
 
-/** Starts a proxy for the server at a port of this host. */
-export async function breakableLink(port: number): Promise<BreakableLink> {
+/** Starts a proxy for the server at a port of this host. `rewrite` may change what the server sends, in place. */
+export async function breakableLink(
+  port: number,
+  rewrite?: (data: Buffer, proxyPort: number) => void,
+): Promise<BreakableLink> {
   const sockets = new Set<Socket>();
   let held: (() => void)[] | undefined;
   const pass = (work: () => void): void => held === undefined ? work() : void held.push(work);
   const server = createServer((client) => {
     const upstream = connect(port, "127.0.0.1");
+    if (rewrite !== undefined) upstream.on("data", (data: Buffer) => rewrite(data, client.localPort!));
     for (const [from, to] of [[client, upstream], [upstream, client]] as const) {
       sockets.add(from.setNoDelay());
       from.on("data", (data) => pass(() => to.write(data))).on("error", () => {});

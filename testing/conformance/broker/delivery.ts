@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { aborted, acceptedBy, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 
@@ -32,6 +33,15 @@ export function testDelivery(run: Run): void {
 
   run("headers of as many bytes as a call's metadata may have arrive", async (harness) => {
     const got = await collect(harness.there, TOPIC);
+    const { maxHeader } = harness.here.can;
+    if (maxHeader !== undefined && maxHeader < LIMITS.maxMetadata) {
+      const most = { ...messageOf("1").header, "x-much": "x".repeat(maxHeader) };
+      const more = { ...most, "x-much": `\u20ac${most["x-much"].slice(2)}` };
+      await assert.rejects(harness.here.publish(TOPIC, { ...messageOf("0"), header: more }), RefusedMessage);
+      await harness.here.publish(TOPIC, { ...messageOf("1"), header: most });
+      await until(harness, () => got.length === 1);
+      return assert.deepEqual({ ...got[0]!.message.header }, most);
+    }
     const header = {
       ...messageOf("1").header,
       "x-much": "x".repeat(LIMITS.maxMetadata / 4),

@@ -122,7 +122,9 @@ export function testDurable(run: Run): void {
   run("a queue that is new begins with the events that its first subscriber asks for", async (harness) => {
     const { here, there, other } = harness;
     if (!there.can.replay) return;
-    for (const id of ["1", "2"]) await here.publish(TOPIC, messageOf(id));
+    // Only a key keeps the order over partitions.
+    const key = there.can.partitioned ? "k" : undefined;
+    for (const id of ["1", "2"]) await here.publish(TOPIC, { ...messageOf(id), key });
     const got: string[] = [];
     const handle = ({ message }: Delivery) => void got.push(message.id);
     const first = await there.subscribe(TOPIC, handle, { queue, from: "first" });

@@ -36,8 +36,10 @@ export function testFaults(run: Run): void {
       return await until(harness, () => started + again.length >= 6);
     }
     for (let i = 0; i < 25; i++) await harness.advance(100);
-    assert.deepEqual([started, sorted(again)], [2, ["keyed", "plain"]]);
-    assert.deepEqual(harness.deadLetters(), []);
+    if (harness.lateSuccess === "keyless") await until(harness, () => again.length === 3);
+    const keyed = harness.lateSuccess === "keyless" ? ["keyed", "keyed"] : ["keyed"];
+    assert.deepEqual([started, sorted(again)], [2, [...keyed, "plain"]]);
+    if (harness.lateSuccess !== "keyless") assert.deepEqual(harness.deadLetters(), []);
   });
 
   run("an event that crashes the process takes no other along, also of another topic", async (harness) => {
@@ -71,7 +73,15 @@ export function testFaults(run: Run): void {
       process.kill();
       crashes++;
     }
-    assert.deepEqual(harness.deadLetters().map(({ message }) => message.id), [poison]);
+    const buried = harness.deadLetters().map(({ message }) => message.id);
+    if (harness.suspects === false) {
+      return assert.deepEqual([buried.includes(poison), new Set([...handled, ...buried]).size, crashes], [
+        true,
+        12,
+        3,
+      ]);
+    }
+    assert.deepEqual(buried, [poison]);
     assert.deepEqual([new Set(handled).size, crashes], [11, 3]);
   });
 
@@ -86,7 +96,8 @@ export function testFaults(run: Run): void {
     const got: string[] = [];
     await there.subscribe(TOPIC, ({ message }) => (got.push(message.id), { retry: 60_000 }), { queue });
     await until(harness, () => got.length === 2, 3_000);
-    assert.deepEqual(got, ["0", "cold"]);
+    // Only a broker with one log for a topic has an order between keys.
+    assert.deepEqual(there.can.replay && !there.can.partitioned ? got : sorted(got), ["0", "cold"]);
   });
 
   run(

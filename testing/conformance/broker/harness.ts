@@ -33,10 +33,19 @@ export interface BrokerHarness extends AsyncDisposable {
   readonly counts?: boolean | "any";
   /** `"ready"`: `queues` counts only the events that no member has, and does not know the oldest. @default {"all"} */
   readonly backlog?: "all" | "ready";
-  /** `false`: the server takes no acknowledgement from a process that has lost its reservation. @default {true} */
-  readonly lateSuccess?: boolean;
+  /**
+   * `false`: the server takes no acknowledgement from a process that has lost its reservation. `"keyless"`: it does, but a
+   * retry with a key waits in its member, and is not stopped by it.
+   *
+   * @default {true}
+   */
+  readonly lateSuccess?: boolean | "keyless";
+  /** `false`: the server may give each retry to the member that has just failed. @default {true} */
+  readonly avoidsMember?: boolean;
   /** Whether a retry goes to any member of the queue, and not first to the same. @default {can.durable} */
   readonly retriesOnServer?: boolean;
+  /** `false`: the server counts each delivery, so a crash uses up an attempt of every event that it interrupts. @default {true} */
+  readonly suspects?: boolean;
   /** The dead letters of the subscribers. */
   deadLetters(): readonly { readonly message: Message; readonly reason: string; readonly attempts: number }[];
   /** Returns the brokers' time, in ms since the epoch. @default {Date.now} */

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { Broker, Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts";
+import type { Broker, Delivery, DeliveryResult, Subscription } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import {
   acceptedBy,
@@ -28,8 +28,10 @@ export function testRedelivery(run: Run): void {
     const { here, there, other } = harness;
     let failed = 0;
     const joined = Promise.withResolvers<void>();
-    await there.subscribe(TOPIC, async () => {
+    const first: Subscription = await there.subscribe(TOPIC, async () => {
       await joined.promise;
+      // Otherwise it may get every attempt.
+      if (there.can.partitioned || harness.avoidsMember === false) void first.drain();
       failed++;
       return fails();
     }, { queue });
