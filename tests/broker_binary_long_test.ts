@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { without } from "../tools/programs.ts";
 import { binaryOf, ROOT, RUNTIMES } from "../tools/runtimes.ts";
+import { emulatorVariables } from "../tools/servers/pubsub.ts";
 import { startServer } from "../tools/servers/server.ts";
 import { spawnOn, spawnProgram } from "./processes.ts";
 
@@ -20,10 +21,14 @@ before(() => {
 });
 after(() => rmSync(folder, { recursive: true }));
 
-for (const name of ["nsq", "rabbitmq"] as const) {
+for (const name of ["kafka", "nsq", "pubsub", "rabbitmq"] as const) {
   test(name, { skip: without(name), timeout: 300_000 }, async () => {
     await using server = await startServer(name);
-    const env = { MICRO_BROKER: server.url, MICRO_TRANSPORT: name === "rabbitmq" ? server.url : "memory" };
+    const env = {
+      MICRO_BROKER: server.url,
+      MICRO_TRANSPORT: name === "rabbitmq" ? server.url : "memory",
+      ...name === "pubsub" && emulatorVariables(server.address),
+    };
     const starts = RUNTIMES.map((runtime) => () => spawnOn(runtime, PROGRAM, { env }));
     for (const start of [() => spawnProgram(binary, { cwd: folder, env }), ...starts]) {
       await using program = start();

@@ -7,7 +7,9 @@ import process from "node:process";
 import { createService, SILENT } from "../../mod.ts";
 import { settings } from "../load.ts";
 import { EVENT, handle, publishAndHandle, TOPIC } from "../events/events.ts";
+import { keepToEmulator } from "./emulator.ts";
 
+keepToEmulator(process.argv[2]);
 const service = createService({
   name: "bench",
   registry: "memory",

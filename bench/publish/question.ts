@@ -14,10 +14,14 @@ interface Engine {
   readonly library: string;
   /** Its only goal, as a share of the bare library's events a second. @default {0.8, and a goal for the CPU} */
   readonly rate?: number;
+  /** Whether its server is an emulator that slows down with each waiting event. @default {false} */
+  readonly small?: boolean;
 }
 
 const ENGINES: readonly Engine[] = [
+  { broker: "googlepubsub", server: "pubsub", library: "@google-cloud/pubsub", rate: 0.7, small: true },
   { broker: "jetstream", server: "nats", library: "@nats-io/jetstream" },
+  { broker: "kafka", server: "kafka", library: "@platformatic/kafka", rate: 0.7 },
   { broker: "nsq", server: "nsq", library: "nsqjs", rate: 0.7 },
   { broker: "postgres", server: "postgres", library: "postgres" },
   { broker: "rabbitmq", server: "rabbitmq", library: "amqplib", rate: 0.7 },
@@ -52,7 +56,11 @@ const sqlite: Question = {
     "Both wait for the disk once for each transaction. The faster the disk, the more muon's CPU time counts.",
 };
 
-export default [sqlite, ...ENGINES.map(compareWithLibrary), ...ENGINES.map(backlog)];
+export default [
+  sqlite,
+  ...ENGINES.map(compareWithLibrary),
+  ...ENGINES.filter(({ small }) => !small).map(backlog),
+];
 
 /** Returns the question `publish_<broker>`. The load with the library alone is `bare_<broker>.ts`. */
 function compareWithLibrary(options: Engine): Question {
@@ -66,7 +74,7 @@ function compareWithLibrary(options: Engine): Question {
       `What does it cost to publish an event of 200 bytes with the broker \`${broker}\`, and to handle it?`,
     needs: [options.server],
     order: 87,
-    calls: 30_000,
+    calls: options.small ? 5_000 : 30_000,
     quickCalls: 100,
     inflight: 64,
     variants: [

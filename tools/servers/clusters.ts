@@ -15,6 +15,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { buildGo } from "../../tests/interop/go.ts";
 import type { ProgramName } from "../programs.ts";
 import { fromConda } from "./install.ts";
+import { isInSync, kafka } from "./kafka.ts";
 import { poolerOf, psql, standbyOf } from "./postgres.ts";
 import { configure, nodeName } from "./rabbitmq.ts";
 import { freePorts, type Server, type StartOptions, startServer } from "./server.ts";
@@ -68,6 +69,15 @@ export const CLUSTERS = {
       }));
       return `etcd://${addresses(await start("etcd", members))}`;
     },
+  },
+  "kafka-cluster": {
+    needs: ["kafka"],
+    async start(start) {
+      const ports = await portsOf(3, 2);
+      const kind = kafka({ controllers: ports.map(([, controller]) => controller!) });
+      return `kafka://${addresses(await start("kafka", ports.map((ports) => ({ ports, kind }))))}`;
+    },
+    isHealthy: ({ port }) => isInSync(port),
   },
   "consul-cluster": {
     needs: ["consul"],

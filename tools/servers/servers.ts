@@ -9,8 +9,10 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
+import { kafka } from "./kafka.ts";
 import { natsWebSocket } from "./nats_websocket.ts";
 import { nsqd, nsqlookupd } from "./nsq.ts";
+import { pubSub } from "./pubsub.ts";
 import { rabbitMq } from "./rabbitmq.ts";
 import { DNS } from "./dns.ts";
 import type { ServerKind } from "./kind.ts";
@@ -111,6 +113,8 @@ export const SERVERS = {
   zookeeper: ZOOKEEPER,
   nsq: nsqd(),
   nsqlookupd: nsqlookupd(),
+  kafka: kafka(),
+  pubsub: pubSub(),
 } satisfies Readonly<Record<string, ServerKind>>;
 
 /** The name of a server. */

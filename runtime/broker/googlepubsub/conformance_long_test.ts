@@ -1,0 +1,14 @@
+import { testBroker, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { emulatorOrSkip, pubSubHarness } from "../../../tests/support/pubsub_brokers.ts";
+
+const { skip, port } = await emulatorOrSkip();
+
+const suite = {
+  name: "googlepubsub",
+  skip,
+  bounded: false,
+  create: (settings) => pubSubHarness(port, settings),
+};
+
+testBroker(suite);
+testBrokerOutages(suite);

@@ -1,0 +1,137 @@
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { once } from "node:events";
+import { after, describe, test } from "node:test";
+import { connect, createService, SILENT } from "../../../mod.ts";
+import { messageOf } from "../../../testing/conformance/broker.ts";
+import { emulatorOrSkip, open } from "../../../tests/support/pubsub_brokers.ts";
+import { until } from "../../../tests/support/engines.ts";
+import { lineLogger } from "../../system/log.ts";
+import { text } from "../../util/bytes.ts";
+
+const { skip, url } = await emulatorOrSkip();
+const { PubSub } = await import("@google-cloud/pubsub");
+const client = new PubSub({ fallback: false });
+after(() => client.close());
+const SUBSCRIPTION = { ackDeadlineSeconds: 10, enableMessageOrdering: true };
+
+async function collect(broker, topic: string, options = {}) {
+  const got = [];
+  await broker.subscribe(topic, ({ message }) => void got.push(message), options);
+  return got;
+}
+
+function logged() {
+  const lines: string[] = [];
+  return { lines, log: lineLogger((line) => lines.push(line), { time: false }) };
+}
+
+describe("googlepubsub broker", { skip }, () => {
+  test("Google's client reads what muon wrote, and the reverse", async () => {
+    const [topic] = await client.createTopic("both");
+    const [subscription] = await topic.createSubscription("foreign", SUBSCRIPTION);
+    await using broker = await open(url);
+    const got = await collect(broker, "both", { queue: "queue" });
+    await broker.publish("both", { ...messageOf("1", '{"n":1}'), key: "k" });
+    const [{ data, attributes, orderingKey }] = await once(subscription, "message");
+    await subscription.close();
+    assert.deepEqual([`${data}`, attributes.tenant, attributes["Micro-Id"], orderingKey], [
+      '{"n":1}',
+      "acme",
+      "1",
+      "k",
+    ]);
+
+    const id = await topic.publishMessage({ data: Buffer.from("2"), attributes: { from: "afar" } });
+    await until(() => got.length === 2);
+    const { body, header } = got.find((message) => message.id === id);
+    assert.deepEqual([text(body), header.from, header["Content-Type"]], ["2", "afar", "application/json"]);
+  });
+
+  test("a subscription that exists is used as it is, or refused with the reason", async () => {
+    const [topic] = await client.createTopic("old");
+    await topic.createSubscription("billing", { ackDeadlineSeconds: 10 });
+    await using strict = await open(`${url}?subscriptions=plain`);
+    await assert.rejects(strict.subscribe("old", () => {}, { queue: "billing" }), /\?ordered=false/);
+    await assert.rejects(strict.subscribe("new", () => {}, { queue: "billing" }), /belongs to .*topics\/old/);
+
+    const { lines, log } = logged();
+    await using broker = await open(`${url}?subscriptions=plain&ordered=false`, {
+      log,
+      retry: { attempts: 2, backoff: 1 },
+    });
+    assert.equal(broker.can.ordered, false);
+    const attempts = [];
+    await broker.subscribe("old", ({ attempt }) => (attempts.push(attempt), { retry: 0 }), {
+      queue: "billing",
+    });
+    await broker.publish("old", messageOf("1"));
+    await until(() => broker.deadLetters.total === 1);
+    assert.deepEqual(attempts, [1, 2]);
+    assert.match(lines.join("\n"), /does not count attempts/);
+  });
+
+  test("a queue never expires, and a subscription without one is removed", async () => {
+    await using broker = await open(url);
+    await broker.subscribe("kept", () => {}, { queue: "queue" });
+    const listener = await broker.subscribe("kept", () => {});
+    const policies = async () => {
+      const [all] = await client.topic("kept").getSubscriptions();
+      const metadata = await Promise.all(all.map((one) => one.getMetadata()));
+      return metadata.map(([{ expirationPolicy }]) => Number(expirationPolicy.ttl?.seconds ?? 0)).sort();
+    };
+    assert.deepEqual(await policies(), [0, 86_400]);
+    await listener.drain();
+    assert.deepEqual(await policies(), [0]);
+  });
+
+  test("a subscription that was deleted is created again, with an error in the log", async () => {
+    const { lines, log } = logged();
+    await using broker = await open(url, { log });
+    const got = await collect(broker, "lost", { queue: "queue" });
+    await client.subscription("queue.lost").delete();
+    await until(() => /deleted with its events/.test(lines.join("\n")));
+    await broker.publish("lost", messageOf("1"));
+    await until(() => got.length === 1);
+  });
+
+  test("namespaces are apart", async () => {
+    await using staging = await open(url, { namespace: "staging" });
+    await using plain = await open(url);
+    const got = [
+      await collect(staging, "apart", { queue: "q" }),
+      await collect(plain, "apart", { queue: "q" }),
+    ];
+    await staging.publish("apart", messageOf("staging"));
+    await plain.publish("apart", messageOf("plain"));
+    await until(() => got.flat().length === 2);
+    assert.deepEqual(got.map((messages) => messages.map(({ id }) => id)), [["staging"], ["plain"]]);
+  });
+
+  test("an event whose exact form is too large for a header arrives as it was", async () => {
+    const options = { registry: "memory", transport: "memory", broker: url, log: SILENT };
+    const got = [];
+    await using service = createService({ ...options, name: "dates" }).subscribe(
+      "dates",
+      (event) => void got.push(event),
+    );
+    await service.start();
+    await using mesh = await connect(options);
+    const event = { at: new Date(5), text: "x".repeat(2_000) };
+    await mesh.publish("dates", event);
+    await until(() => got.length === 1);
+    assert.deepEqual(got, [event]);
+  });
+
+  test("replay, a wrong address and a later format are refused", async () => {
+    await using broker = await open(url);
+    await assert.rejects(broker.subscribe("any", () => {}, { from: "first" }), { status: "unimplemented" });
+    await assert.rejects(
+      open("127.0.0.1:1/test"),
+      /PubSub at 127.0.0.1:1\/test: .*(ECONNREFUSED|Failed to connect)/,
+    );
+    const [topic] = await client.createTopic("marker");
+    await topic.createSubscription("muon.ns.later.muon.format.2", SUBSCRIPTION);
+    await assert.rejects(open(url, { namespace: "later" }), /written by a later version/);
+  });
+});

@@ -1,0 +1,170 @@
+/**
+ * Dead letters: a topic, and a subscription that keeps its messages. Pub/Sub cannot list them, so they are pulled and
+ * given back.
+ *
+ * @module
+ */
+
+import { looseText, plainBytes, utf8 } from "../../util/bytes.ts";
+import type { DeadLetter, Message } from "../broker.ts";
+import { readNative, writeNative } from "../native.ts";
+import type { LetterStore, StoredLetter } from "../stored_letters.ts";
+import type { Names } from "./address.ts";
+import { CODES, type PubSubLink, type Pulled, timeOf, unless } from "./link.ts";
+import { outgoing, type Publisher } from "./publisher.ts";
+
+/** Most letters, and bytes, that are looked at together. */
+const [MOST, MOST_BYTES] = [10_000, 64 * 1_048_576];
+/** Attributes of a letter besides those of its event: muon's, and those that a dead letter policy adds. */
+const ADDED = /^(Muon-Letter-|CloudPubSubDeadLetter)/;
+
+/** Returns the message that a delivery has. */
+export function messageOf(topic: string, { message }: Pulled, header = message.attributes): Message {
+  const { data, orderingKey, messageId: id } = message;
+  return readNative(topic, { header, body: plainBytes(data), key: orderingKey || undefined, id });
+}
+
+/** The dead letters of all processes. */
+export class PubSubLetters implements LetterStore {
+  readonly #link: PubSubLink;
+  readonly #names: Names;
+  readonly #publisher: Publisher;
+  /** The subscription that has given up each letter that was listed last. */
+  #sources = new Map<string, string>();
+  #added = 0;
+  #looking: Promise<unknown> = Promise.resolve();
+
+  constructor(link: PubSubLink, names: Names, publisher: Publisher) {
+    this.#link = link;
+    this.#names = names;
+    this.#publisher = publisher;
+  }
+
+  get size(): number {
+    return this.#sources.size + this.#added;
+  }
+
+  /** Creates the topic and the subscription if they are missing. A topic alone would drop the letters. */
+  async prepare(): Promise<void> {
+    const id = this.#names.letters;
+    if (await this.#link.find(id) === undefined) {
+      await this.#link.subscribe(id, id, { ackDeadlineSeconds: 60 });
+    }
+  }
+
+  /** Stores a letter that a subscription has given up. */
+  async add(subscription: string, letter: Omit<DeadLetter, "time">): Promise<void> {
+    const { topic, queue, attempts, reason, message } = letter;
+    const { header, body } = writeNative(topic, message);
+    const attributes = {
+      ...header,
+      "Muon-Letter-Subscription": subscription,
+      "Muon-Letter-Attempts": `${attempts}`,
+      "Muon-Letter-Reason": looseText(utf8(reason).subarray(0, 1_020)),
+      ...queue !== undefined && { "Muon-Letter-Queue": queue },
+    };
+    await this.prepare().catch(unless(CODES.denied));
+    await this.#publisher.publish(this.#names.letters, { data: body, attributes, orderingKey: "" });
+    this.#added++;
+  }
+
+  async *list(): AsyncGenerator<StoredLetter, void> {
+    const all = (await this.#look()).toSorted((a, b) => timeOf(a) - timeOf(b));
+    for (const pulled of all) yield { id: pulled.message.messageId, letter: letterOf(pulled) };
+  }
+
+  async remove(id: string): Promise<boolean> {
+    return (await this.#look({ id, use: () => Promise.resolve() })).some(({ message }) =>
+      message.messageId === id
+    );
+  }
+
+  async redrive(id: string, { topic, message }: DeadLetter): Promise<"delivered" | "missing" | "closed"> {
+    const link = this.#link;
+    const source = this.#sources.get(id);
+    if (source === undefined) return "missing";
+    const subscription = await link.find(source);
+    if (subscription === undefined) return "closed";
+    const own = this.#names.redrive(source);
+    const {
+      ackDeadlineSeconds = 10,
+      enableMessageOrdering = false,
+      expirationPolicy = {},
+      deadLetterPolicy = null,
+    } = subscription;
+    const use = async (): Promise<void> => {
+      if (await link.find(own) === undefined) {
+        await link.subscribe(own, own, {
+          ackDeadlineSeconds,
+          enableMessageOrdering,
+          expirationPolicy,
+          deadLetterPolicy,
+        });
+      }
+      await this.#publisher.publish(own, outgoing(topic, message));
+    };
+    return (await this.#look({ id, use })).some(({ message }) => message.messageId === id)
+      ? "delivered"
+      : "missing";
+  }
+
+  /** Pulls the letters, and gives them back. One that is wanted is deleted instead, after it was used. */
+  #look(wanted?: { readonly id: string; readonly use: () => Promise<void> }): Promise<Pulled[]> {
+    const link = this.#link;
+    const { letters } = this.#names;
+    const looking = this.#looking.then(async () => {
+      const held = new Map<string, Pulled>();
+      let used: Pulled | undefined;
+      try {
+        for (let bytes = 0, size = -1; held.size > size && held.size < MOST && bytes < MOST_BYTES;) {
+          size = held.size;
+          for (const pulled of await link.pullPresent(letters, 1_000).catch(unless(CODES.missing)) ?? []) {
+            held.set(pulled.message.messageId, pulled);
+            bytes += pulled.message.data.length;
+          }
+          const found = wanted && held.get(wanted.id);
+          if (found === undefined) continue;
+          await wanted!.use();
+          await link.settle(letters, [found.ackId]);
+          used = found;
+          this.#sources.delete(wanted!.id);
+          break;
+        }
+      } finally {
+        await link.settle(
+          letters,
+          [...held.values()].filter((one) => one !== used).map(({ ackId }) => ackId),
+          0,
+        );
+      }
+      if (wanted === undefined) {
+        this.#sources = new Map(Array.from(held, ([id, pulled]) => [id, sourceOf(pulled)]));
+        this.#added = 0;
+      }
+      return [...held.values()];
+    });
+    this.#looking = looking.catch(() => {});
+    return looking;
+  }
+}
+
+function sourceOf({ message: { attributes } }: Pulled): string {
+  return attributes["Muon-Letter-Subscription"] ?? attributes.CloudPubSubDeadLetterSourceSubscription ??
+    "unknown";
+}
+
+function letterOf(pulled: Pulled): DeadLetter {
+  const { attributes } = pulled.message;
+  const topic = attributes["Micro-Topic"] ?? "unknown";
+  const header = Object.fromEntries(Object.entries(attributes).filter(([name]) => !ADDED.test(name)));
+  return {
+    topic,
+    queue: attributes["Muon-Letter-Queue"] ?? attributes.CloudPubSubDeadLetterSourceSubscription,
+    message: messageOf(topic, pulled, header),
+    attempts:
+      Number(attributes["Muon-Letter-Attempts"] ?? attributes.CloudPubSubDeadLetterSourceDeliveryCount) || 0,
+    reason: attributes["Muon-Letter-Reason"] ??
+      "Pub/Sub has given it up, by the dead letter policy of its subscription",
+    time: timeOf(pulled),
+  };
+}

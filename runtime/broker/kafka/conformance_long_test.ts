@@ -1,0 +1,11 @@
+import { testBroker, testBrokerBacklog, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { kafkaHarness } from "../../../tests/support/kafka_brokers.ts";
+import { serverOrSkip } from "../../../tests/support/server.ts";
+
+const { skip, port } = await serverOrSkip("kafka");
+
+const suite = { name: "kafka", skip, bounded: false, create: (settings) => kafkaHarness(port, settings) };
+
+testBroker(suite);
+testBrokerBacklog(suite, 100_000);
+testBrokerOutages(suite);

@@ -1,0 +1,84 @@
+/**
+ * Dead letters in a compacted topic. A letter is the event as a native message, with one more header.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import { EMPTY } from "../../util/bytes.ts";
+import type { DeadLetter, Message } from "../broker.ts";
+import { readNative, writeNative } from "../native.ts";
+import type { LetterStore, StoredLetter } from "../stored_letters.ts";
+import type { Place } from "./names.ts";
+import { headerOf, type KafkaRecord } from "./records.ts";
+import type { Table } from "./table.ts";
+
+/** The header with topic, queue, attempts and reason, as JSON. */
+const LETTER = "Muon-Letter";
+
+/** The dead letters of all processes. */
+export class KafkaLetters implements LetterStore {
+  readonly #table: Table;
+  readonly #resend: (place: Place, message: Message) => Promise<boolean>;
+
+  /** @param resend Sends a message to one queue. Returns `false` if the queue does not exist. */
+  constructor(table: Table, resend: (place: Place, message: Message) => Promise<boolean>) {
+    this.#table = table;
+    this.#resend = resend;
+  }
+
+  get size(): number {
+    return this.#table.size;
+  }
+
+  /** Stores a letter. It replaces one with the same id. */
+  add(id: string, { topic, queue, attempts, reason, message }: DeadLetter): Promise<void> {
+    const { header, body } = writeNative(topic, message);
+    const about = JSON.stringify({ topic, queue, attempts, reason });
+    return this.#table.put({ key: id, header: { ...header, [LETTER]: about }, body });
+  }
+
+  async *list(): AsyncGenerator<StoredLetter, void> {
+    for await (const record of this.#table.list()) {
+      const letter = letterOf(record);
+      if (letter !== undefined) yield { id: record.key!, letter };
+    }
+  }
+
+  async remove(id: string): Promise<boolean> {
+    if (await this.#table.get(id) === undefined) return false;
+    await this.#table.put({ key: id, header: {}, body: undefined });
+    return true;
+  }
+
+  async redrive(
+    id: string,
+    { topic, queue, message }: DeadLetter,
+  ): Promise<"delivered" | "missing" | "closed"> {
+    if (await this.#table.get(id) === undefined) return "missing";
+    if (queue === undefined) {
+      throw new MuonError(
+        "failed_precondition",
+        `event "${message.id}" cannot be delivered again: on Kafka, only a queue can be sent its dead letters, and ` +
+          `the subscription to "${topic}" that gave it up has none`,
+        { id: "muon.broker" },
+      );
+    }
+    if (!await this.#resend({ topic, queue }, message)) return "closed";
+    await this.#table.put({ key: id, header: {}, body: undefined });
+    return "delivered";
+  }
+}
+
+/** Returns `undefined` for a record that another program has written. */
+function letterOf(record: KafkaRecord): DeadLetter | undefined {
+  const { [LETTER]: about = "", ...header } = headerOf(record);
+  try {
+    const { topic, queue, attempts, reason } = JSON.parse(about);
+    if (typeof topic !== "string" || typeof reason !== "string") return undefined;
+    const message = readNative(topic, { header, body: record.value ?? EMPTY });
+    return { topic, queue, attempts, reason, message, time: record.time };
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,188 @@
+/**
+ * The events of one partition that a subscription has fetched and not finished. No I/O.
+ *
+ * @module
+ */
+
+import { type Run, UNTOUCHED, writeProgress } from "./progress.ts";
+import type { Cursor, Fetched, KafkaRecord } from "./records.ts";
+
+/** More is fetched while fewer events than this could begin. */
+const READY = 256;
+/** Nothing is fetched while so many events, or bytes, wait for their key or a retry. */
+const [MOST, MOST_BYTES] = [10_000, 8_388_608];
+
+/** An event that is not done. */
+export interface Entry {
+  /** Its record. */
+  readonly record: KafkaRecord;
+  /** Number of deliveries that have begun. */
+  attempts: number;
+  /** Whether the last one has no result. */
+  interrupted: boolean;
+  /** When the next may begin, in ms since the epoch. 0: now. */
+  due: number;
+  /** Whether the subscription has it. */
+  taken: boolean;
+  /** Whether a member that has lost the partition has handled it. */
+  settled: boolean;
+  /** The next event with its key. */
+  behind: Entry | undefined;
+}
+
+/** Runs keys side by side, and each key in order. */
+export class Partition implements Cursor {
+  readonly topic: Cursor["topic"];
+  readonly index: number;
+  next: number;
+  /** Number of events that the subscription has. */
+  taken = 0;
+  /** Whether {@link checkpoint} has changed since it was stored. */
+  dirty = false;
+  /** Whether it goes to another member as soon as its handlers have finished. */
+  yielding = false;
+  /** Whether it is no longer this member's. */
+  lost = false;
+  /** When the first retry is due, in ms since the epoch. */
+  due = Infinity;
+  /** In the order of their offsets. */
+  readonly #open = new Map<number, Entry>();
+  /** The newest open event of each key. */
+  readonly #last = new Map<string, Entry>();
+  readonly #settled = new Set<number>();
+  #ready: Entry[] = [];
+  #delayed: Entry[] = [];
+  /** What earlier owners know of the offsets from `next` on. */
+  #inherited: Run[];
+  /** No event from this offset on has been touched. */
+  #frontier: number;
+  #bytes = 0;
+
+  constructor({ topic, index, next }: Cursor, inherited: readonly Run[] = []) {
+    this.topic = topic;
+    this.index = index;
+    this.next = next;
+    this.#inherited = [...inherited];
+    this.#frontier = inherited.at(-1)?.to ?? next;
+  }
+
+  /** Whether more should be fetched. */
+  get hungry(): boolean {
+    return !this.yielding && this.#ready.length < READY && this.#open.size < MOST && this.#bytes < MOST_BYTES;
+  }
+
+  /** Counts the events before an offset that are not done. */
+  countBefore(end: number): number {
+    return this.#open.keys().filter((offset) => offset < end).toArray().length + Math.max(0, end - this.next);
+  }
+
+  /** Adds what was fetched from `next` on. */
+  add({ records, next }: Omit<Fetched, "end">): void {
+    for (const record of records) {
+      const { offset, key } = record;
+      while (this.#inherited.length > 0 && this.#inherited[0]!.to <= offset) this.#inherited.shift();
+      const known = this.#inherited.length > 0 ? this.#inherited[0]!.open : UNTOUCHED;
+      if (known === undefined || this.#settled.delete(offset)) continue;
+      const { attempts, interrupted, due } = known;
+      const entry = { record, attempts, interrupted, due, taken: false, settled: false, behind: undefined };
+      const before = key === undefined ? undefined : this.#last.get(key);
+      this.#open.set(offset, entry);
+      this.#bytes += sizeOf(record);
+      if (key !== undefined) this.#last.set(key, entry);
+      if (before === undefined) this.#offer(entry);
+      else before.behind = entry;
+    }
+    // Without this, a queue would seem to lag behind the markers of transactions.
+    if (this.#open.size === 0 && next > this.next) this.dirty = true;
+    this.next = next;
+  }
+
+  /** Begins again at an offset, and forgets all events. */
+  rewind(offset: number): void {
+    for (const entry of this.#open.values()) this.#giveBack(entry);
+    for (const known of [this.#open, this.#last, this.#settled]) known.clear();
+    [this.#ready, this.#delayed, this.#inherited, this.#bytes] = [[], [], [], 0];
+    this.next = this.#frontier = offset;
+    this.dirty = true;
+  }
+
+  /** Returns an event that may begin, and that lies before `end`. */
+  take(now: number, end: number = Infinity): Entry | undefined {
+    if (this.due <= now) {
+      const delayed = this.#delayed;
+      [this.#delayed, this.due] = [[], Infinity];
+      for (const entry of delayed) this.#offer(entry.due <= now ? Object.assign(entry, { due: 0 }) : entry);
+    }
+    for (let entry; (entry = this.#ready.shift()) !== undefined;) {
+      if (entry.record.offset >= end) continue;
+      entry.taken = true;
+      this.taken++;
+      this.#frontier = Math.max(this.#frontier, entry.record.offset + 1);
+      if (!entry.settled) return entry;
+      this.finish(entry);
+    }
+    return undefined;
+  }
+
+  /** Ends an event that was taken. The next one with its key may begin. */
+  finish(entry: Entry): void {
+    const { record, behind } = entry;
+    if (!this.#giveBack(entry)) return;
+    this.#open.delete(record.offset);
+    this.#bytes -= sizeOf(record);
+    if (behind !== undefined) this.#offer(behind);
+    else if (record.key !== undefined) this.#last.delete(record.key);
+  }
+
+  /** Lets an event that was taken begin again at a time, or at once with 0. */
+  postpone(entry: Entry, due: number): void {
+    if (!this.#giveBack(entry)) return;
+    entry.due = entry.settled ? 0 : Math.ceil(due);
+    this.#offer(entry);
+  }
+
+  /** Notes that another member has handled an event. */
+  settle(offset: number): void {
+    const entry = this.#open.get(offset);
+    if (offset >= this.next) this.#settled.add(offset);
+    if (entry === undefined) return;
+    entry.settled = true;
+    if (entry.due > 0) entry.due = this.due = 1;
+  }
+
+  /** Returns what to commit: the oldest offset that is not done, and what has happened after it. */
+  checkpoint(): { readonly offset: number; readonly metadata: string } {
+    const offset = this.#open.keys().next().value ?? this.next;
+    return { offset, metadata: writeProgress(this.topic.id, this.#runs(offset)) };
+  }
+
+  *#runs(from: number): Generator<Run> {
+    const fetched = Math.min(this.#frontier, this.next);
+    for (const [offset, open] of this.#open) {
+      if (offset >= fetched) break;
+      if (offset > from) yield { from, to: offset, open: undefined };
+      yield { from: offset, to: from = offset + 1, open };
+    }
+    if (fetched > from) yield { from, to: fetched, open: undefined };
+    for (const run of this.#inherited) {
+      if (run.to > this.next) yield { ...run, from: Math.max(run.from, this.next) };
+    }
+  }
+
+  #giveBack(entry: Entry): boolean {
+    if (!entry.taken) return false;
+    entry.taken = false;
+    this.taken--;
+    return this.dirty = true;
+  }
+
+  #offer(entry: Entry): void {
+    if (entry.due === 0) return void this.#ready.push(entry);
+    this.#delayed.push(entry);
+    this.due = Math.min(this.due, entry.due);
+  }
+}
+
+function sizeOf({ value, headers }: KafkaRecord): number {
+  return headers.reduce((size, [, value]) => size + (value?.length ?? 0), value?.length ?? 0);
+}
