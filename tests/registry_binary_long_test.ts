@@ -35,7 +35,11 @@ for (const name of ["consul", "dns", "kubernetes", "zookeeper"] as const) {
       consul: `consul://${server.address}`,
       dns: `dns:{service}.test:${port}?server=${server.address}`,
     };
-    const env = { MICRO_REGISTRY: urls[name] ?? server.url, MICRO_BROKER: "memory", POD_NAME: "one" };
+    const env = {
+      MICRO_REGISTRY: urls[name] ?? server.url,
+      MICRO_BROKER: name === "dns" ? "memory" : "http",
+      POD_NAME: "one",
+    };
     await using greeter = spawnProgram(binary, {
       cwd: folder,
       env: { ...env, MICRO_SERVER_ADDRESS: `127.0.0.1:${port}` },
@@ -44,7 +48,7 @@ for (const name of ["consul", "dns", "kubernetes", "zookeeper"] as const) {
     for (const runtime of RUNTIMES) {
       await using caller = spawnOn(runtime, "tests/fixtures/undisposed_caller.ts", { env });
       assert.equal(await caller.exited, 0, caller.stderr);
-      assert.equal(caller.stdout, "Hello Ann\n");
+      assert.equal(caller.stdout, `Hello Ann\naccepted by ${name === "dns" ? 0 : 1}\n`);
     }
   });
 }
