@@ -86,6 +86,9 @@ function open(): Promise<Registry> {
   return (engine === "consul" ? createConsulRegistry : createKubernetesRegistry)({ address, system });
 }
 
+// A watch of ZooKeeper does not keep the process alive.
+setInterval(() => {}, 60_000);
+
 const writer = await open();
 const lasting = { ttl: 3_600_000 };
 await writer.register(recordOf(VERSION, OTHERS), lasting);
