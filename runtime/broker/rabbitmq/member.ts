@@ -42,6 +42,8 @@ export class RabbitMember implements Member {
   #origin: Origin | undefined;
   #signal: AbortSignal | undefined;
   #retired = false;
+  /** The last channel whose end was reported. */
+  #reported: Feed | undefined;
 
   constructor(site: Site, options: MemberOptions) {
     this.lease = options.lease;
@@ -94,10 +96,7 @@ export class RabbitMember implements Member {
       await this.#changes.after(this.#changes.count, { signal });
     }
     if (signal.aborted) return [];
-    if (feed.ended !== undefined) {
-      if (!this.#retired) await this.open();
-      return [];
-    }
+    if (feed.ended !== undefined) return await this.#recover(feed).then(() => []);
     const messages = feed.arrived.splice(0, count);
     const last = this.#retired && messages.length === 0 ? await feed.fetch() : undefined;
     if (last !== undefined) messages.push(last);
@@ -141,6 +140,14 @@ export class RabbitMember implements Member {
       origin.dropped += await this.#delete(origin);
     }
     return origin.dropped;
+  }
+
+  /** Fails once, so that the reason is logged and a pause follows. Then it opens a new channel. */
+  async #recover(feed: Feed): Promise<void> {
+    if (this.#retired) return;
+    if (this.#reported === feed) return await this.open();
+    this.#reported = feed;
+    throw this.#site.rabbit.error(`deliver the events of "${this.#options.topic}"`, feed.ended);
   }
 
   /** Stops consuming, and hands over the messages that have arrived: the server would count them as deliveries. */

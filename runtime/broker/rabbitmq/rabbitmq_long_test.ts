@@ -22,7 +22,7 @@ import {
   unique,
 } from "../../../tests/support/rabbitmq_brokers.ts";
 import { without } from "../../../tools/programs.ts";
-import { currentRabbitMq } from "../../../tools/servers/clusters.ts";
+import { currentRabbitMq, startCluster } from "../../../tools/servers/clusters.ts";
 import { configure } from "../../../tools/servers/rabbitmq.ts";
 import { freePorts, startServer } from "../../../tools/servers/server.ts";
 import transport from "../../transport/rabbitmq/rabbitmq.ts";
@@ -149,6 +149,27 @@ describe("RabbitMQ 4", { skip }, () => {
       detail: /low on memory/,
     });
   });
+
+  test(
+    "three nodes keep a queue's events and retries when its leader is killed",
+    { timeout: 180_000 },
+    async () => {
+      await using cluster = await startCluster("rabbitmq-cluster");
+      await using broker = await open(cluster.url);
+      let failed = 0;
+      const first = await broker.subscribe("t", () => (failed++, { retry: 3_000 }), { queue: "q" });
+      await broker.publish("t", messageOf("retried"));
+      await until(() => failed === 1);
+      await first.drain();
+      await broker.publish("t", messageOf("waiting"));
+      // A queue's leader is the node that has created it, which is the first of the address.
+      await cluster.members[0].kill();
+      await until(() => broker.publish("t", messageOf("later")));
+      const got = new Set();
+      await broker.subscribe("t", ({ message }) => void got.add(message.id), { queue: "q" });
+      await until(() => got.size === 3);
+    },
+  );
 
   test("a wrong address is named", async () => {
     const [port] = await freePorts();
