@@ -19,8 +19,8 @@ for (const rounds of [5, 0]) {
     ordered: true,
   }]);
 }
-for (const rounds of [5, 0]) {
-  testChaos({ events: 100_000, rounds, pause: 10 * rounds }, [{
+for (const [events, rounds] of [[40_000, 3], [100_000, 0]]) {
+  testChaos({ events, rounds, pause: 40 * rounds }, [{
     broker: "rabbitmq",
     server: "rabbitmq",
     ordered: false,

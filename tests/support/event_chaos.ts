@@ -112,6 +112,12 @@ async function run(kind: Setup, { events, rounds, pause, old }: Chaos, seed: num
       cwd,
     });
     stack.defer(async () => void await program.stop("SIGKILL"));
+    // As a supervisor would: a server that is killed may take longer to start than a new process waits for it.
+    void program.exited.then(() => {
+      if (
+        programs[i] === program && !stack.disposed && /failed to start: Cannot connect/.test(program.stderr)
+      ) start(i);
+    });
     return programs[i] = program;
   };
   const reach = async (goal: number, count: () => number): Promise<void> => {
