@@ -118,8 +118,7 @@ export class PubSubMember implements Member {
     }
     try {
       await this.retire();
-      const pulled = await link.pullPresent(id, 1_000);
-      this.#accept(id, pulled);
+      if (!this.#retired!.empty) this.#accept(id, await link.pullPresent(id, 1_000));
       await Promise.all(
         this.#held.all().map((item) => this.#bury(item, "its subscription was closed", item.attempt - 1)),
       );
