@@ -60,6 +60,8 @@ export class GroupMember implements Owner {
   #draining = false;
   #toldDraining = false;
   #nextBeat = 0;
+  /** When the last heartbeat that was accepted was sent. */
+  #lastBeat = -Infinity;
   #commitBy = Infinity;
   #waiting: PromiseWithResolvers<void>[] = [];
   /** Successes that are not committed. They become late if the partitions are lost. */
@@ -76,6 +78,10 @@ export class GroupMember implements Owner {
     this.#work = new Changes(cluster.clock, this.#pulse);
     this.#loop = this.#run();
     cluster.closed.addEventListener("abort", this.close);
+  }
+
+  get certain(): boolean {
+    return !this.#mustJoin && this.#cluster.clock.now() - this.#lastBeat < this.#seat.lease / 2;
   }
 
   /** Resolves when it has joined, and has committed where new partitions begin. */
@@ -122,6 +128,7 @@ export class GroupMember implements Owner {
   async leave(): Promise<void> {
     const { group, connections } = this.#seat;
     this.#draining = true;
+    for (const partition of this.partitions) partition.unclaim();
     try {
       if (this.partitions.some(({ dirty }) => dirty) || this.#unsaved.length > 0) await this.save();
     } finally {
@@ -184,12 +191,14 @@ export class GroupMember implements Owner {
     const { kafka, clock } = this.#cluster;
     const { group, connections, member } = this.#seat;
     if (this.#mustJoin) return await this.#join(node);
-    if (clock.now() < this.#nextBeat) return await this.#commit(node);
+    const now = clock.now();
+    if (now < this.#nextBeat) return await this.#commit(node);
     const { errorCode } = await connections.send(
       node,
       (to) => kafka.heartbeatV4.api.async(to, group, this.#generation, member, null),
     );
     connections.check(errorCode, `stay in the group "${group}"`);
+    this.#lastBeat = now;
     this.#nextBeat = clock.now() + this.#pulse;
     this.#mustJoin ||= this.#late.length > 0 || this.#draining !== this.#toldDraining ||
       this.partitions.some(({ yielding, taken }) => yielding && taken === 0);
@@ -218,6 +227,7 @@ export class GroupMember implements Owner {
 
   async #join(node: Node): Promise<void> {
     this.paused = true;
+    for (const partition of this.partitions) partition.unclaim();
     // A partition that cannot be committed now stays with this member, and is committed after the rebalance.
     if (this.partitions.some(({ dirty }) => dirty)) await this.#commit(node).catch(() => {});
     const topics = this.#topics;

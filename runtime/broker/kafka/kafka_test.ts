@@ -186,6 +186,33 @@ describe("a partition", () => {
     }
   });
 
+  test("claimed events begin without a commit; after a crash they need one, and have lost no attempt", () => {
+    const records = [0, 1, 2].map((offset) => record(offset, "k"));
+    const partition = new Partition({ topic, index: 0, next: 0 });
+    partition.add({ records, next: 3 });
+    const first = partition.take(1)!;
+    const stored = partition.claim(Object.assign(first, { attempts: 1, interrupted: true }));
+    const { offset, metadata } = partition.checkpoint();
+    partition.finish(first);
+    const second = partition.take(1)!;
+    assert.equal(partition.isClaimed(second), false);
+    stored();
+    assert.equal(partition.isClaimed(second), true);
+    partition.unclaim();
+    assert.deepEqual([metadata, partition.checkpoint().metadata], [
+      "muon1 0123abcd 1r1 2r0",
+      "muon1 0123abcd",
+    ]);
+
+    const heir = new Partition({ topic, index: 0, next: offset }, readProgress(topic.id, offset, metadata));
+    heir.add({ records, next: 3 });
+    const again = heir.take(1)!;
+    heir.claim(again)();
+    heir.finish(again);
+    const next = heir.take(1)!;
+    assert.deepEqual([next.attempts, heir.isClaimed(next)], [0, false]);
+  });
+
   test("what waits behind a key is bounded", () => {
     const partition = new Partition({ topic, index: 0, next: 0 });
     for (let next = 0; partition.hungry; next++) {

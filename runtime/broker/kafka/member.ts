@@ -142,12 +142,19 @@ export class KafkaMember implements Member {
 
   /**
    * Commits the attempts before their handlers begin, or an event that crashes the process would come for ever. The
-   * commit also proves that the partitions are still this member's.
+   * commit also proves that the partitions are still this member's. It takes several ms, so it claims further events.
    */
   async #reserve(picked: (readonly [Partition, Entry])[], signal: AbortSignal): Promise<Reserved[]> {
+    const claimed = this.#owner.certain && picked.every(([partition, entry]) => partition.isClaimed(entry));
     const all = picked.map(([partition, entry]) => this.#reservation(partition, entry));
+    if (claimed) {
+      this.#owner.changed();
+      return all;
+    }
+    const claims = Array.from(new Map(picked), ([partition, last]) => partition.claim(last));
     try {
       await untilAborted(this.#owner.save(), signal);
+      for (const stored of claims) stored();
       return all.filter((_, i) => !picked[i]![0].lost);
     } catch (error) {
       for (const reserved of all) void reserved.release({ begun: false });
@@ -189,7 +196,7 @@ export class KafkaMember implements Member {
         partition.finish(entry);
         ended(true);
         // The next suspect may crash the process.
-        if (suspect) return owner.save();
+        if (suspect && before > 0) return owner.save();
       },
       retry: (delay) => {
         entry.interrupted = false;

@@ -13,6 +13,8 @@ export interface Owner {
   readonly partitions: readonly Partition[];
   /** Whether no event may begin at the moment. */
   readonly paused: boolean;
+  /** Whether the partitions are surely still its own. */
+  readonly certain: boolean;
   /** Why it cannot keep its partitions. */
   readonly problem: Error | undefined;
   /** Tells it that topics were created, or have got more partitions. */
@@ -31,6 +33,7 @@ export interface Owner {
 export class SoleOwner implements Owner {
   partitions: readonly Partition[];
   readonly paused = false;
+  readonly certain = true;
   readonly problem = undefined;
 
   /** @param start The first offset of each partition. */

@@ -4,13 +4,17 @@
  * @module
  */
 
-import { type Run, UNTOUCHED, writeProgress } from "./progress.ts";
+import { type Attempts, type Run, UNTOUCHED, writeProgress } from "./progress.ts";
 import type { Cursor, Fetched, KafkaRecord } from "./records.ts";
 
 /** More is fetched while fewer events than this could begin. */
 const READY = 256;
 /** Nothing is fetched while so many events, or bytes, wait for their key or a retry. */
 const [MOST, MOST_BYTES] = [10_000, 8_388_608];
+/** How many offsets are claimed ahead. After a crash, each of them needs a commit before it begins. */
+const AHEAD = 256;
+/** What is stored of an event that is claimed: it may have begun, so its next delivery is counted before it begins. */
+const CLAIMED: Attempts = { attempts: 0, interrupted: true, due: 0 };
 
 /** An event that is not done. */
 export interface Entry {
@@ -57,6 +61,9 @@ export class Partition implements Cursor {
   /** No event from this offset on has been touched. */
   #frontier: number;
   #bytes = 0;
+  /** The ends of the offsets that are claimed, and of those whose claim is stored. */
+  #claimed = 0;
+  #stored = 0;
 
   constructor({ topic, index, next }: Cursor, inherited: readonly Run[] = []) {
     this.topic = topic;
@@ -103,6 +110,7 @@ export class Partition implements Cursor {
     for (const known of [this.#open, this.#last, this.#settled]) known.clear();
     [this.#ready, this.#delayed, this.#inherited, this.#bytes] = [[], [], [], 0];
     this.next = this.#frontier = offset;
+    this.unclaim();
     this.dirty = true;
   }
 
@@ -122,6 +130,28 @@ export class Partition implements Cursor {
       this.finish(entry);
     }
     return undefined;
+  }
+
+  /**
+   * Claims the fetched events that follow one that was taken, so that their first deliveries need not wait for a commit.
+   * Call the result when the checkpoint is stored.
+   */
+  claim({ record }: Entry): () => void {
+    const end = this.#claimed = Math.max(this.#claimed, Math.min(this.next, record.offset + AHEAD));
+    this.#frontier = Math.max(this.#frontier, end);
+    this.dirty = true;
+    return () => void (this.#stored = Math.min(end, this.#claimed));
+  }
+
+  /** Whether this is the first delivery of an event whose claim is stored. */
+  isClaimed({ record, attempts, interrupted }: Entry): boolean {
+    return attempts === 0 && !interrupted && record.offset < this.#stored;
+  }
+
+  /** Withdraws the claims, before the partition may go to another member. */
+  unclaim(): void {
+    this.dirty ||= this.#claimed > (this.#open.keys().next().value ?? Infinity);
+    this.#claimed = this.#stored = 0;
   }
 
   /** Ends an event that was taken. The next one with its key may begin. */
@@ -161,7 +191,11 @@ export class Partition implements Cursor {
     for (const [offset, open] of this.#open) {
       if (offset >= fetched) break;
       if (offset > from) yield { from, to: offset, open: undefined };
-      yield { from: offset, to: from = offset + 1, open };
+      yield {
+        from: offset,
+        to: from = offset + 1,
+        open: open.attempts === 0 && offset < this.#claimed ? CLAIMED : open,
+      };
     }
     if (fetched > from) yield { from, to: fetched, open: undefined };
     for (const run of this.#inherited) {
