@@ -7,7 +7,7 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ServerKind, Setup } from "./servers.ts";
+import type { ServerKind, Setup } from "./kind.ts";
 
 /** Options of {@link kafka}. */
 export interface KafkaOptions {

@@ -6,7 +6,7 @@
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ServerKind } from "./servers.ts";
+import type { ServerKind } from "./kind.ts";
 
 /** Returns how to start it. It keeps everything in memory. */
 export function pubSub(): ServerKind {
