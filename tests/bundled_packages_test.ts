@@ -14,8 +14,16 @@ const esbuild =
   /npx (esbuild[^]*)--outfile/.exec(await blockWith("docs/guides/single_file.md", "esbuild"))![1];
 const BUNDLERS = {
   bun: { build: "bun build --compile main.ts --outfile ../one", run: "./one", outside: [] },
-  deno: { build: "deno bundle -o ../one.js main.ts", run: "deno run -A one.js", outside: ["@deno/kv"] },
-  esbuild: { build: `${esbuild} --outfile=../one.mjs`, run: "node one.mjs", outside: ["@deno/kv"] },
+  deno: {
+    build: "deno bundle --external snappystream -o ../one.js main.ts",
+    run: "deno run -A one.js",
+    outside: ["@deno/kv"],
+  },
+  esbuild: {
+    build: `${esbuild} --external:snappystream --outfile=../one.mjs`,
+    run: "node one.mjs",
+    outside: ["@deno/kv"],
+  },
 };
 
 async function projectWith(packages: readonly string[]) {

@@ -8,6 +8,7 @@ import { without } from "../tools/programs.ts";
 import { ROOT } from "../tools/runtimes.ts";
 import { writeZone } from "../tools/servers/dns.ts";
 import { askKubernetes } from "../tools/servers/kubernetes.ts";
+import { emulatorVariables } from "../tools/servers/pubsub.ts";
 import { freePorts, startServer } from "../tools/servers/server.ts";
 import { builtPackage } from "./support/package.ts";
 import { blockWith, Project } from "./support/project.ts";
@@ -35,6 +36,11 @@ const ENGINES = {
   "registry etcd": ["etcd", ({ address }) => ({ MICRO_REGISTRY: `etcd://${address}` })],
   "registry kubernetes": ["kubernetes", inPods],
   "registry zookeeper": ["zookeeper", ({ url }) => ({ MICRO_REGISTRY: url })],
+  "broker googlepubsub": [
+    "pubsub",
+    ({ url, address }) => ({ MICRO_BROKER: url, ...emulatorVariables(address) }),
+  ],
+  "broker kafka": ["kafka", ({ url }) => ({ MICRO_BROKER: url })],
   "broker nsq": ["nsq", ({ url }) => ({ MICRO_BROKER: url })],
   "broker postgres": ["postgres", ({ url }) => ({ MICRO_BROKER: url })],
   "broker redis": ["redis", ({ url }) => ({ MICRO_BROKER: url })],

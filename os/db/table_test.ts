@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, type Context, createService, Method, Service } from "../../mod.ts";
-import { definePlugin } from "../../plugin.ts";
+import { definePlugin, type PluginContext } from "../../plugin.ts";
 import type { Recent } from "../../runtime/model/span.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { VirtualClock } from "../../testing.ts";
@@ -186,14 +186,14 @@ describe("the services muon.db and muon.kv", () => {
 
 test("pages grow while they are slow", async () => {
   const clock = new VirtualClock();
-  const limits = [];
+  const limits: number[] = [];
   class Slow extends MemoryKv {
-    async find(query) {
+    override async find(query: Parameters<MemoryKv["find"]>[0]) {
       if (query.limit > 1 && limits.push(query.limit) < 3) await clock.advance(50);
       return await super.find(query);
     }
   }
-  const create = ({ system }) => new Slow(system, new KvMemory(system));
+  const create = ({ system }: PluginContext) => new Slow(system, new KvMemory(system));
   await using mesh = await connect({
     ...withStore({ db: "slow:" }, createVirtualSystem({ clock })),
     plugins: [definePlugin({ kind: "db", name: "slow", create })],

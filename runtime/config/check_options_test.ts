@@ -22,7 +22,7 @@ for (const [of, give] of Object.entries(WAYS)) {
         assert.match(
           error.message,
           new RegExp(
-            `^Unknown option "regstry" of ${of}; there are registry, .*; did you mean "registry"\\?$`,
+            `^Unknown option "regstry" of ${of}; there are namespace, registry, .*; did you mean "registry"\\?$`,
           ),
         );
         return true;
