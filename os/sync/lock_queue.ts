@@ -1,5 +1,5 @@
 /**
- * The processes that wait for a lock, in the order of their arrival. The queue only makes a lock fair: whoever ignores it
+ * The processes that wait for a lock, in the order of their arrival. The queue only makes a lock fair: a process that ignores it
  * still cannot get a lock that is held.
  *
  * @module

@@ -18,7 +18,7 @@ const CHUNK = 2 ** 20;
 /**
  * Writes a backup that only this user can read. The file appears when it is complete, and on the disk.
  *
- * @param about `store` and `time` are for people. `progress` is told the number of entries.
+ * @param about `store` and `time` are for people. `progress` receives the number of entries.
  * @returns The number of entries.
  * @throws {MuonError} `failed_precondition`, if it cannot be written, or another kind of file is at the path.
  */

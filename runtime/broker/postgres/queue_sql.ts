@@ -37,7 +37,7 @@ export function headOf(topic: string): string {
  * - `muon_broker_start` returns the position after which to read, or NULL if events that are asked for were deleted.
  * - `muon_broker_take` returns the events that it has reserved. Without any, it returns one row that says in how many ms
  *   some are due; and none if the queue is gone.
- * - `muon_broker_report` stores results. `done` has the positions of successes, which count whoever has the event now.
+ * - `muon_broker_report` stores results. `done` has the positions of successes, which count even if another member has the event now.
  *
  * @param schema The quoted name of their schema.
  */
