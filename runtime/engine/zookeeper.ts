@@ -35,7 +35,8 @@ interface ConnectionManager {
 }
 
 type Buffer = ReturnType<Library.Client["getSessionId"]>;
-type Callback<T> = (error: Error | Library.Exception | null | undefined, result: T) => void;
+type Failed = Error | Library.Exception | null | undefined;
+type Callback<T> = (error: Failed, result: T) => void;
 
 /** The servers, and the client's package. */
 export interface Ensemble {
@@ -193,7 +194,7 @@ export class ZooKeeperConnection {
   /** Returns what a path holds. With `watch`, the listeners learn when that changes, if the path exists. */
   get(path: string, watch = false): Promise<Znode | undefined> {
     return this.#request<Znode>(path, (done) => {
-      const got = (error: Parameters<Callback<unknown>>[0], data: Buffer | undefined, stat?: Library.Stat) =>
+      const got = (error: Failed, data: Buffer | undefined, stat?: Library.Stat) =>
         done(error, {
           text: data ? looseText(data) : "",
           version: stat?.version ?? -1,
@@ -222,12 +223,16 @@ export class ZooKeeperConnection {
       if (replaces !== undefined) transaction.remove(path, replaces.version);
       transaction.create(path, data, this.#rights(), this.#library.CreateMode.EPHEMERAL);
     }
-    return await this.#request(path, (done) => transaction.commit((error) => done(error, true))) ?? false;
+    return await this.#request(path, (done) => transaction.commit((error: Failed) => done(error, true))) ??
+      false;
   }
 
   /** Removes a path, unless it has changed. */
   async remove(path: string, { version }: Znode): Promise<void> {
-    await this.#request(path, (done) => this.#client.remove(path, version, (error) => done(error, true)));
+    await this.#request(
+      path,
+      (done) => this.#client.remove(path, version, (error: Failed) => done(error, true)),
+    );
   }
 
   /** Ends the session. */

@@ -191,7 +191,7 @@ describe("run", () => {
     const wrong: readonly [Parameters<typeof world>[0], RegExp][] = [
       [
         { args: ["--registry=memry"] },
-        /^Unknown registry "memry" \(--registry\); there is file, denokv,.*did you mean "memory"/,
+        /^Unknown registry "memry" \(--registry\); there is file, consul, denokv,.*did you mean "memory"/,
       ],
       [
         { args: ["--selector=blackls"] },
