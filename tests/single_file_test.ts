@@ -19,6 +19,10 @@ const runtime = currentRuntime();
 const GREETER = join(ROOT, "examples", "greeter");
 const SAID = "Hello John\n1\n2\n3\npublished, accepted by 1\n";
 
+/** Large clients that the checkout has and the greeter does not need. `bundled_packages_test.ts` bundles them. */
+const UNWANTED = ["@google-cloud/pubsub", "@platformatic/kafka", "nsqjs"];
+const EXTERNAL = UNWANTED.map((name) => `--external=${name}`);
+
 /** A program in one file: what is started, and with what. */
 interface SingleFile {
   readonly file: string;
@@ -32,23 +36,31 @@ type Make = (
 async function binaryOfBun(script: string, { minify, out }: Parameters<Make>[1]): Promise<SingleFile> {
   // What docs/guides/single_file.md says; --bytecode starts sooner, and needs --format=esm for the top-level await.
   const smaller = minify ? ["--minify", "--bytecode", "--format=esm"] : [];
-  await exec(binaryOf("bun"), ["build", "--compile", ...smaller, script, "--outfile", out], { cwd: ROOT });
+  await exec(binaryOf("bun"), ["build", "--compile", ...EXTERNAL, ...smaller, script, "--outfile", out], {
+    cwd: ROOT,
+  });
   return { file: out, args: [] };
 }
 
 async function bundleOfBun(script: string, { minify, out }: Parameters<Make>[1]): Promise<SingleFile> {
   const file = `${out}.mjs`;
   const smaller = minify ? ["--minify"] : [];
-  await exec(binaryOf("bun"), ["build", "--target=node", ...smaller, script, "--outfile", file], {
-    cwd: ROOT,
-  });
+  await exec(
+    binaryOf("bun"),
+    ["build", "--target=node", ...EXTERNAL, ...smaller, script, "--outfile", file],
+    {
+      cwd: ROOT,
+    },
+  );
   return { file: binaryOf("node"), args: [file] };
 }
 
 async function bundleOfDeno(script: string, { minify, out }: Parameters<Make>[1]): Promise<SingleFile> {
   const file = `${out}.js`;
   const smaller = minify ? ["--minify"] : [];
-  await exec(binaryOf("deno"), ["bundle", "--quiet", ...smaller, "-o", file, script], { cwd: ROOT });
+  await exec(binaryOf("deno"), ["bundle", "--quiet", ...EXTERNAL, ...smaller, "-o", file, script], {
+    cwd: ROOT,
+  });
   return { file: binaryOf("deno"), args: ["run", "-A", "--quiet", file] };
 }
 
@@ -58,6 +70,7 @@ async function bundleForNode(script: string, { minify, out }: Parameters<Make>[1
     entryPoints: [script],
     outfile: file,
     bundle: true,
+    external: UNWANTED,
     minify,
     platform: "node",
     format: "esm",

@@ -96,7 +96,8 @@ async function bundle(
   },
 ): Promise<void> {
   // Elsewhere Hono serves by itself: its adapter for Node would only make the start slower.
-  const external = whole || runtime === "node" ? [] : ["@hono/node-server"];
+  // nsqjs has a native addon.
+  const external = whole || runtime === "node" ? ["nsqjs"] : ["nsqjs", "@hono/node-server"];
   if (runtime === "bun") {
     const outside = external.map((one) => `--external=${one}`);
     const compiled = form === "binary" ? ["--compile", "--bytecode", "--format=esm"] : [];

@@ -26,7 +26,7 @@ await build({
   platform: "node",
   format: "esm",
   target: "node22",
-  external: ["@deno/kv"],
+  external: ["@deno/kv", "nsqjs"],
   banner: {
     js: `import { createRequire } from "node:module"; const require = createRequire(import.meta.url);`,
   },

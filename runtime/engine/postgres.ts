@@ -195,7 +195,7 @@ export class PostgresLink<State> implements AsyncDisposable {
       fetch_types: false,
       onnotice: () => {},
       // The package keeps a query while it reconnects. That query must be the check, not a write that may time out.
-      onclose: () => pool.opened.has(sql) && (pool.state = undefined),
+      onclose: (): unknown => pool.opened.has(sql) && (pool.state = undefined),
     });
     pool.opened.add(sql);
     try {

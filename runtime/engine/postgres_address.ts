@@ -259,7 +259,12 @@ async function tlsOf(
   const versions = { minVersion: given.ssl_min_protocol_version, maxVersion: given.ssl_max_protocol_version };
   const checks = verifies || ca !== undefined
     // Anybody gets a certificate from a public authority, so with those, the name is always checked.
-    ? { ca, ...(mode === "verify-full" || ca === undefined ? {} : { checkServerIdentity: () => undefined }) }
+    ? {
+      ca,
+      ...(mode === "verify-full" || ca === undefined
+        ? {}
+        : { checkServerIdentity: (): undefined => undefined }),
+    }
     : { rejectUnauthorized: false };
   return (host) => {
     const name = /^[\d.]+$|:/.test(host) ? { host } : { host, servername: host };

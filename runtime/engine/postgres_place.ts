@@ -79,7 +79,11 @@ export async function findPlace(session: PostgresSession, options: PlaceOptions)
     volatile && `fsync or synchronous_commit is off: a crash can lose confirmed ${holds}`,
     servers > 1 && alone && `no standby is synchronous: a failover can lose confirmed ${holds}`,
   ];
-  return { schema, exists: schema === found, warnings: warnings.filter((warning) => warning !== false) };
+  return {
+    schema,
+    exists: schema === found,
+    warnings: warnings.filter((warning) => typeof warning === "string"),
+  };
 }
 
 /** Returns the error for a server whose set-up does not do. */

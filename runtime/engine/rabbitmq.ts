@@ -158,7 +158,9 @@ export class RabbitMq implements AsyncDisposable {
 
   /** Returns what a passive declaration says, or `undefined` if there is no such queue or exchange. */
   find<T>(check: (channel: Channel) => Promise<T>): Promise<T | undefined> {
-    return this.use(check).catch((error) => codeOf(error) === CODES.missing ? undefined : rethrow(error));
+    return this.use(check).catch((error): undefined =>
+      codeOf(error) === CODES.missing ? undefined : rethrow(error)
+    );
   }
 
   /** Rejects if a request takes longer than 15 seconds. */

@@ -20,7 +20,7 @@ import { checkCommonFlags, COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
 import { bugOf, failureOf, writeFailure, writeNote } from "./errors.ts";
 import { type CommandFlags, globalTakesValue, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
-import { projectNamespace } from "./project.ts";
+import { namespaceHere } from "./project.ts";
 
 /** How {@link main} runs. */
 export interface MainOptions {
@@ -129,7 +129,7 @@ async function withLine<F extends OwnFlags>(
   const line = await readCommandLine(args, {
     ...options,
     ownVariables: VARIABLES,
-    code: { logLevel: "error", namespace: await projectNamespace(process.cwd()), ...code },
+    code: { logLevel: "error", namespace: await namespaceHere(), ...code },
   }).catch((error) => {
     // Nothing has started yet: a flag names a file or a plugin that cannot be read.
     throw error instanceof StartError ? new UsageError(error.message) : error;

@@ -6,10 +6,22 @@
 
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import process from "node:process";
 import { parseValue, UsageError } from "../command_line.ts";
 
 /** Name of the file. */
 export const PROJECT_FILE = "muon.json";
+
+/** Returns the namespace of the working directory's project. A directory that was deleted has none. */
+export async function namespaceHere(): Promise<string | undefined> {
+  let folder: string;
+  try {
+    folder = process.cwd();
+  } catch {
+    return undefined;
+  }
+  return await projectNamespace(folder);
+}
 
 /**
  * Returns the namespace in the nearest `muon.json`, in a folder or above it. Its other entries count only if

@@ -212,7 +212,7 @@ export class Cluster {
       name,
       numPartitions: partitions,
       replicationFactor: this.address.replicas ?? -1,
-      assignments: [],
+      assignments: [] as never[],
       configs: Object.entries(configs).map(([name, value]) => ({ name, value })),
     };
     const { topics } = await this.any((to) =>

@@ -34,7 +34,7 @@ export class SoleOwner implements Owner {
   partitions: readonly Partition[];
   readonly paused = false;
   readonly certain = true;
-  readonly problem = undefined;
+  readonly problem: undefined = undefined;
 
   /** @param start The first offset of each partition. */
   constructor(topic: Topic, start: readonly number[]) {

@@ -91,7 +91,15 @@ export class Partition implements Cursor {
       const known = this.#inherited.length > 0 ? this.#inherited[0]!.open : UNTOUCHED;
       if (known === undefined || this.#settled.delete(offset)) continue;
       const { attempts, interrupted, due } = known;
-      const entry = { record, attempts, interrupted, due, taken: false, settled: false, behind: undefined };
+      const entry = {
+        record,
+        attempts,
+        interrupted,
+        due,
+        taken: false,
+        settled: false,
+        behind: undefined as undefined,
+      };
       const before = key === undefined ? undefined : this.#last.get(key);
       this.#open.set(offset, entry);
       this.#bytes += sizeOf(record);

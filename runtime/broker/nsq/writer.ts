@@ -72,7 +72,8 @@ export class Writer implements AsyncDisposable {
         if (failureIn(cause) !== "unreachable") {
           throw nsqError(`publish to "${topic}"`, cause, servers[this.#at]!);
         }
-        const next = clock.now() < deadline && await this.connection(deadline).catch(() => undefined);
+        const next = clock.now() < deadline &&
+          await this.connection(deadline).catch((): undefined => undefined);
         if (next) connection = next;
         else {
           const reason = `cannot publish to "${topic}": ${messageOf(used.ended ?? cause)}`;

@@ -125,7 +125,9 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
   }
 
   async function report(at: Pick<Place, "id" | "queue">, results: readonly Result[]): Promise<() => void> {
-    const done = results.flatMap(({ position, attempt }) => attempt === undefined ? position : []);
+    const done = results.flatMap(({ position, attempt }): string | [] =>
+      attempt === undefined ? position : []
+    );
     const others = results.filter(({ attempt }) => attempt !== undefined);
     const [row] = await call<{ buried: number }>(
       "SELECT muon_broker_report($1, $2, $3::text::bigint[], $4::text::json) AS buried",
@@ -151,7 +153,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       place: at,
       number: position,
       position: `${at.queue}:${position}`,
-      begin: interrupted ? () => tell({ attempt }).then(() => void (counted = true)) : undefined,
+      begin: interrupted ? () => tell({ attempt }).then((): void => void (counted = true)) : undefined,
       done: () => (message.key === undefined ? tell : settle)({}),
       retry: (delay) => settle({ attempt, delay }),
       giveUp: (reason) => settle({ attempt, reason: reason.replaceAll("\0", "\ufffd") }),
@@ -162,7 +164,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
 
   /** Adds the messages that were too large to be sent along. */
   async function completed(rows: readonly Taken[]): Promise<(Taken & MessageRow)[]> {
-    const missing = rows.flatMap(({ position, header }) => header === null ? position! : []);
+    const missing = rows.flatMap(({ position, header }): string | [] => header === null ? position! : []);
     if (missing.length === 0) return rows as (Taken & MessageRow)[];
     const found = await server.members.run((session) =>
       session.query<MessageRow & { position: string }>(
@@ -210,7 +212,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
     async renew(held) {
       const [at, now] = [place, clock.now()];
       if (held.length === 0 && now - renewed < MEMBER_TTL / 3) return;
-      const positions = held.flatMap((one) => one.place === at ? one.number : []);
+      const positions = held.flatMap((one): string | [] => one.place === at ? one.number : []);
       const [row] = await call<{ found: boolean }>(
         "SELECT muon_broker_renew($1, $2, $3, $4::text::bigint[], $5) AS found",
         [at.queue, at.id, lease, `{${positions}}`, last === undefined],

@@ -96,7 +96,7 @@ export class RabbitMember implements Member {
       await this.#changes.after(this.#changes.count, { signal });
     }
     if (signal.aborted) return [];
-    if (feed.ended !== undefined) return await this.#recover(feed).then(() => []);
+    if (feed.ended !== undefined) return await this.#recover(feed).then((): never[] => []);
     const messages = feed.arrived.splice(0, count);
     const last = this.#retired && messages.length === 0 ? await feed.fetch() : undefined;
     if (last !== undefined) messages.push(last);
@@ -168,7 +168,9 @@ export class RabbitMember implements Member {
   async #delete({ feed, retries }: Origin): Promise<number> {
     let count = 0;
     for (const name of [...retries, feed.queue]) {
-      const deleted = await this.#site.rabbit.use((channel) => channel.deleteQueue(name)).catch(() => {});
+      const deleted = await this.#site.rabbit.use((channel) => channel.deleteQueue(name)).catch(
+        (): undefined => undefined,
+      );
       count += deleted?.messageCount ?? 0;
     }
     return count;

@@ -134,7 +134,7 @@ export class Agents implements RecordWriter {
     const results = await Promise.allSettled(this.#agents.map((agent) => this.#removeAt(agent, record)));
     if (results.some((result) => result.status === "fulfilled" && result.value)) return;
     for (const entry of await entries(record.name)) {
-      if (!isNode(await format.decode(entry).catch(() => undefined), record)) continue;
+      if (!isNode(await format.decode(entry).catch((): undefined => undefined), record)) continue;
       throw results.find((result) => result.status === "rejected")?.reason ?? client.error(
         "refused",
         `the node is registered at the agent "${entry.Node.Node}". ` +
@@ -158,8 +158,8 @@ export class Agents implements RecordWriter {
   async #recordAt(agent: ConsulClient, id: string): Promise<ServiceRecord | undefined> {
     const { body: Service } = await agent.get<ConsulService>(`agent/service/${id}`);
     if (Service === undefined) return undefined;
-    const entry = { Node: { Node: "", Address: "" }, Service, Checks: [] };
-    return await this.#options.format.decode(entry).catch(() => undefined);
+    const entry: ConsulEntry = { Node: { Node: "", Address: "" }, Service, Checks: [] };
+    return await this.#options.format.decode(entry).catch((): undefined => undefined);
   }
 
   /** Returns whether another agent may do better. */

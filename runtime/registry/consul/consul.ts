@@ -145,7 +145,7 @@ class ConsulBackend implements FollowedBackend {
     if (catalog === undefined) throw this.#client.error("refused", "it has no catalog. Is it Consul?");
     const indexes = JSON.stringify(responses);
     if (this.#all?.indexes === indexes) return this.#all.records;
-    const services = Object.keys(catalog).flatMap((name) => this.#format.nameInMuon(name) ?? []);
+    const services = Object.keys(catalog).flatMap((name): string | [] => this.#format.nameInMuon(name) ?? []);
     const entries = await Promise.all(services.map((service) => this.#entries(service, signal)));
     const records = await this.#recordsOf(entries.flat());
     this.#all = { indexes, records };

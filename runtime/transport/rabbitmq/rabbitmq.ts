@@ -72,7 +72,7 @@ async function listen(
   // The server keeps the old queue until it notices that its connection is gone.
   const reopen = async (): Promise<(() => Promise<void>) | undefined> => {
     for (; !closed; await sleep(clock, RECONNECT)) {
-      const stop = await open().catch(() => undefined);
+      const stop = await open().catch((): undefined => undefined);
       if (stop !== undefined) return stop;
     }
   };
