@@ -11,7 +11,7 @@
  * @module
  */
 
-import { build as bundle, type BuildOptions, type Metafile, stop } from "esbuild";
+import { build as bundle, type BuildOptions, type Metafile, stop, transform } from "esbuild";
 import { copyFile, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import process from "node:process";
@@ -135,14 +135,29 @@ async function putTogether(): Promise<void> {
         absWorkingDir: folder,
         outdir,
         // The programs repeat most of the library, whose readable copy is the one in users' stacks.
-        ...(at === 0 ? { portable: true } : { minifyWhitespace: true, lineLimit: 200 }),
+        ...(at === 0 ? { portable: true } : { minify: true, keepNames: true, lineLimit: 200 }),
       });
+    }
+    for (const file of await readdir(out, { recursive: true })) {
+      if (file.endsWith(".js") && !file.startsWith(PROGRAMS)) await removeDocComments(join(out, file));
     }
     await writeUnbuiltFiles(bundles[0]!.metafile);
   } finally {
     await stop();
     await rm(join(out, ".chunks"), { recursive: true, force: true });
   }
+}
+
+/** Removes the doc comments of members, which the declarations have, too, and the names of merged chunks. */
+async function removeDocComments(path: string): Promise<void> {
+  const code = await readFile(path, "utf8");
+  const shorter = code.replaceAll(/^ *\/\*\*(?:[^*]|\*(?!\/))*\*\/\n|^\/\/ (?:renamed:)?chunks\/.*\n/gm, "");
+  if (shorter === code) return;
+  // What looks like a comment may be a part of a template.
+  const [before, after] = await Promise.all(
+    [code, shorter].map((one) => transform(one, { minifyWhitespace: true })),
+  );
+  if (before!.code === after!.code) await writeFile(path, shorter);
 }
 
 /** Bundles the entries. Code that several entries or an `import()` load goes into separate files. */

@@ -1,4 +1,5 @@
 /** Tests can start real servers, kill them and start them again, and nothing is left of them afterwards. */
+// test: once
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { createConnection } from "node:net";
@@ -60,7 +61,10 @@ describe("startServer", () => {
 test("deno task servers names the servers that it knows", async () => {
   await using program = spawnOn(currentRuntime(), "tools/servers/main.ts", { args: ["mongodb"] });
   assert.equal(await program.exited, 2);
-  assert.match(program.stderr, /There is no server "mongodb"[^]*nats, redis, etcd, consul, postgres/);
+  assert.match(
+    program.stderr,
+    /There is no server "mongodb"[^]*nats, nats-websocket, redis, etcd, consul, postgres/,
+  );
 });
 
 function listens(port: number): Promise<boolean> {
