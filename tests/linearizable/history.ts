@@ -30,7 +30,7 @@ export interface Operation {
   readonly expects: Readonly<Record<number, number>>;
   /** The values that it writes; 0 deletes. */
   readonly writes: Readonly<Record<number, number>>;
-  /** What its client was told. */
+  /** What its client has received. */
   readonly outcome: "ok" | "conflict" | "unknown";
 }
 

@@ -124,7 +124,7 @@ describe("the store postgres", { skip }, () => {
     assert.deepEqual(seen, [undefined, 1, undefined, 3]);
   });
 
-  test("a role that may not create an index can search, and is told the SQL for the owner", async () => {
+  test("a role that may not create an index can search, and logs the SQL for the owner", async () => {
     const database = newDatabase();
     await using owner = await openStore(database.url);
     await owner.kv.get("a");

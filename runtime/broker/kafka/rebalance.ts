@@ -66,7 +66,7 @@ export async function rebalance(
   seat.member ||= joined.memberId;
   connections.check(joined.errorCode, doing);
 
-  // Only the leader is told the members.
+  // Only the leader receives the members.
   const candidates = joined.members.map(({ memberId, metadata }) => ({
     ...JSON.parse(text(kafka.decodeConsumerProtocolSubscription(metadata).userData)) as Application,
     id: memberId,

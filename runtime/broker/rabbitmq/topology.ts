@@ -32,7 +32,7 @@ export interface Site {
   readonly log: Logger;
 }
 
-/** Go Micro's exchange. Its services cannot use it if it is durable, unless they are told so. */
+/** Go Micro's exchange. Its services cannot use it if it is durable, unless an option says so. */
 const GO_MICRO = "micro";
 
 /** The longest waits in the retry queues, in ms. A message expires only at the head, so delays must be alike. */
