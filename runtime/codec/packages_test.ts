@@ -57,7 +57,7 @@ for (const [name, codec] of Object.entries({ msgpack, bson })) {
       );
     });
 
-    test("a service and its caller use it by its name", async () => {
+    test("a service and its caller use it by its name, over each transport", async () => {
       @Service("notes")
       class Notes {
         @Method({ output: z.object({ at: z.date(), id: z.bigint() }) })
@@ -67,7 +67,6 @@ for (const [name, codec] of Object.entries({ msgpack, bson })) {
       }
       const memory = {
         registry: "memory",
-        transport: "memory",
         broker: "memory",
         log: SILENT,
         codecs: [name as "msgpack" | "bson"],
@@ -75,7 +74,10 @@ for (const [name, codec] of Object.entries({ msgpack, bson })) {
       await using service = createService(memory).handle(Notes);
       await service.start();
       await using mesh = await connect({ ...memory, contentType: codec.contentType });
-      assert.deepEqual(await mesh.client<Notes>("notes").read(), { at: new Date(0), id: 2n ** 60n });
+      for (const transport of ["ws", "http", "mucp"]) {
+        const note = await mesh.client<Notes>("notes").read(undefined, { transport });
+        assert.deepEqual(note, { at: new Date(0), id: 2n ** 60n }, transport);
+      }
     });
   });
 }

@@ -44,7 +44,7 @@ export async function assemble(
     const codecs: Codec[] = [];
     for (const codec of options.codecs ?? []) {
       codecs.push(
-        typeof codec === "string" ? await loadCodec(codec, limits) : await parts.create("codec", codec),
+        await parts.create("codec", typeof codec === "string" ? await loadCodec(codec, limits) : codec),
       );
     }
     const selector = parts.own(createSelector({
