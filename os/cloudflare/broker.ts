@@ -184,7 +184,8 @@ export class QueuesDriver implements QueueDriver {
       done,
       retry: (delay) => again(attempt + 1, delay),
       release: ({ begun }) => begun && queue === undefined ? done() : again(attempt + Number(begun), 0),
-      giveUp: (reason) => this.letters.add({ parcel, queue, attempts: attempt, reason }).then(done),
+      giveUp: (reason, attempts = attempt) =>
+        this.letters.add({ parcel, queue, attempts, reason }).then(done),
     };
   }
 

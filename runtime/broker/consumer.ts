@@ -336,7 +336,7 @@ export class Consumer implements Subscription {
     const about = { ...this.#about, id: message.id, attempts, reason, trace: traceOfEvent(message) };
     return this.#end(held, "returning", async () => {
       try {
-        await reserved.giveUp(reason);
+        await reserved.giveUp(reason, attempts);
       } catch (error) {
         if (!(error instanceof RefusedMessage)) throw error;
         log.error("event does not fit as a dead letter, and stays in its queue", { ...about, error });

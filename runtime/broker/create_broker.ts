@@ -36,6 +36,8 @@ import { StoredLetters } from "./stored_letters.ts";
 
 /** The latest time that a `Date` can have, in ms since the epoch. */
 const LATEST = 8.64e15;
+/** How long closing waits for messages that are being published, in ms. */
+const FLUSH = 2_000;
 
 /** What {@link createBroker} needs besides the driver. A plugin's context fits. */
 export interface BrokerContext {
@@ -101,6 +103,9 @@ class DriverBroker implements Broker {
   readonly #subscriptions = new Set<Subscription>();
   readonly #closed = new AbortController();
   #listeners = 0;
+  #publishing = 0;
+  #published: (() => void) | undefined;
+  #flushed: Promise<void> | undefined;
 
   constructor(driver: BrokerDriver, context: BrokerContext) {
     const { system: { clock }, log = SILENT } = context;
@@ -146,7 +151,12 @@ class DriverBroker implements Broker {
     const accepted = at === undefined
       ? this.#driver.publish(topic, message, options)
       : this.#publishAt(topic, message, { at, signal });
-    return { id: message.id, accepted: await accepted };
+    this.#publishing++;
+    try {
+      return { id: message.id, accepted: await accepted };
+    } finally {
+      if (--this.#publishing === 0) this.#published?.();
+    }
   }
 
   async #publishAt(
@@ -290,8 +300,19 @@ class DriverBroker implements Broker {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed.abort();
+    this.#flushed ??= this.#flush();
     await Promise.all([...this.#subscriptions].map((subscription) => subscription[Symbol.asyncDispose]()));
+    await this.#flushed;
     await this.#driver[Symbol.asyncDispose]();
+  }
+
+  /** Waits for the messages that are being published: closing the driver would fail them. */
+  async #flush(): Promise<void> {
+    if (this.#publishing === 0) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = this.#context.system.clock.after(FLUSH, this.#published = resolve);
+    await promise;
+    timer.cancel();
   }
 
   async #use<T>(doing: string, work: () => Promise<T>): Promise<T> {

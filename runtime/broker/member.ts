@@ -60,9 +60,10 @@ export interface Reserved {
   /**
    * Stores the message as a dead letter. No member receives it again.
    *
+   * @param attempts The letter's number of deliveries. It is below `attempt` if the last attempt was interrupted. @default {attempt}
    * @throws {RefusedMessage} If the letter can never be stored. The message then stays in its queue.
    */
-  giveUp(reason: string): Promise<void> | void;
+  giveUp(reason: string, attempts?: number): Promise<void> | void;
   /**
    * Delivers the message to another member at once. `begun`: the handler was interrupted, so the delivery counts as an
    * attempt.

@@ -173,6 +173,8 @@ export interface MemoryBrokerOptions {
   readonly log?: Logger;
   /** Queueing and retries. @default {DELIVERY_POLICY} */
   readonly policy?: Partial<DeliveryPolicy>;
+  /** Size in bytes above which other brokers refuse a body. This one logs a warning, once. @default {no limit} */
+  readonly maxMessage?: number;
 }
 
 /** A broker in this process. */
@@ -208,6 +210,7 @@ class Memory implements MemoryBroker {
   readonly #subscriptions = new Set<Subscription>();
   readonly #loop: FairLoop;
   #open = true;
+  #warned = false;
 
   constructor(options: MemoryBrokerOptions) {
     this.#loop = new FairLoop(options.system.platform);
@@ -225,6 +228,12 @@ class Memory implements MemoryBroker {
     checkTopicName(topic);
     options.signal?.throwIfAborted();
     this.#mustBeOpen("publish");
+    if (message.body.length > (this.#options.maxMessage ?? Infinity) && !this.#warned) {
+      this.#warned = true;
+      this.#options.log?.warn("an event is over limits.maxMessage: only the memory broker takes it", {
+        topic,
+      });
+    }
     await this.#loop.next();
     const { at } = options;
     const { clock } = this.#options.system;
@@ -323,10 +332,11 @@ export default definePlugin({
   name: "memory",
   namespaces: true,
   takesAddress: false,
-  create: ({ system, log, namespace }) =>
+  create: ({ system, log, namespace, limits }) =>
     createMemoryBroker({
       system,
       log,
+      maxMessage: limits.maxMessage,
       bus: sharedBy(system.clock, nameIn(namespace, "bus"), () => new MemoryBus()),
     }),
 });

@@ -387,3 +387,17 @@ test("handlers that fill their own inbox lose no event, even if their retries ar
   while ((await broker.queues!())[0]!.waiting > 0) await new Promise<void>(platform.endOfTurn);
   assert.deepEqual([seen.size, broker.deadLetters.total], [8_421, 0]);
 });
+
+test("an event that other brokers would refuse for its size is delivered, with one warning", async () => {
+  const lines = [];
+  const log = lineLogger((line) => lines.push(line), { time: false });
+  const system = { clock: new VirtualClock(), random: seeded(1) };
+  await using broker = createMemoryBroker({ system, log, maxMessage: 100 });
+  await broker.subscribe("t", () => {});
+  await broker.publish("t", messageOf("small"));
+  assert.deepEqual(lines, []);
+  for (const id of ["1", "2"]) {
+    assert.equal((await broker.publish("t", messageOf(id, "x".repeat(200)))).accepted, 1);
+  }
+  assert.match(lines.join(""), /^warn {2}an event is over limits.maxMessage[^\n]* topic=t\b[^\n]*\n?$/);
+});

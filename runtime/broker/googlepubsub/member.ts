@@ -183,7 +183,7 @@ export class PubSubMember implements Member {
       message: messageOf(topic, pulled),
       attempt,
       done: () => this.#acknowledge(item),
-      giveUp: (reason) => this.#bury(item, reason, attempt),
+      giveUp: (reason, attempts = attempt) => this.#bury(item, reason, attempts),
       retry: (delay) => {
         item.attempt = attempt + 1;
         const here = queue === undefined || pulled.message.orderingKey !== "" || delay > LONGEST * 1_000;

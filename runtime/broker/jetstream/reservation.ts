@@ -140,9 +140,9 @@ export class Reservation implements Reserved {
     this.#finish(ACK);
   }
 
-  async giveUp(reason: string): Promise<void> {
+  async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
     const { topic, queue, stream, name, letters } = this.#source;
-    const letter = { topic, queue, message: this.message, attempts: this.attempt, reason };
+    const letter = { topic, queue, message: this.message, attempts, reason };
     await letters.add(letter, { stream, consumer: name, id: this.#raw.reply! });
     this.#finish(TERMINATE);
   }

@@ -202,9 +202,8 @@ export class KafkaMember implements Member {
         entry.interrupted = false;
         postpone(clock.wall() + delay);
       },
-      giveUp: async (reason) => {
+      giveUp: async (reason, attempts = Math.max(1, entry.attempts)) => {
         if (partition.lost) return;
-        const attempts = Math.max(1, entry.attempts);
         if (!entry.settled) {
           await bury(position, { topic, queue, message, attempts, reason, time: clock.wall() });
         }

@@ -146,7 +146,7 @@ export class NsqMember implements Member<Held> {
       touch: () => void (from.ended ?? raw.touch()),
       done,
       retry,
-      giveUp: (reason) => bury({ ...about, message, attempts, reason }).then(done),
+      giveUp: (reason, made = attempts) => bury({ ...about, message, attempts: made, reason }).then(done),
       release: async ({ begun }) => {
         if (about.queue !== undefined || !this.#signal?.aborted) return retry(0);
         const letter = { ...about, message, attempts: attempts - 1, reason: "its subscription was closed" };

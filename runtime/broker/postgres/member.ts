@@ -9,7 +9,7 @@ import type { Logger } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import type { JoinOptions } from "../driver.ts";
 import type { Member, Reserved } from "../member.ts";
-import { Batches } from "./batches.ts";
+import { OrderedBatches } from "../ordered_batches.ts";
 import { deletedFrom, startOf } from "./history.ts";
 import { headOf, MEMBER_TTL } from "./queue_sql.ts";
 import { messageOf, type MessageRow, type Server } from "./server.ts";
@@ -71,7 +71,7 @@ interface Place {
   readonly id: number;
   readonly queue: string;
   readonly origin: string;
-  readonly results: Batches<Result, void>;
+  readonly results: OrderedBatches<Result, void>;
   /** The last event that the queue is known to have started on. */
   next: number;
 }
@@ -109,7 +109,10 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       return row && { id, queue: row.id, origin, next: Number(row.next) };
     });
     if (joined === undefined) throw await deletedFrom(server, topic, options.from);
-    return { ...joined, results: new Batches({ platform, send: (results) => report(joined, results) }) };
+    return {
+      ...joined,
+      results: new OrderedBatches({ platform, most: STEP, send: (results) => report(joined, results) }),
+    };
   }
 
   function rejoin(lost: Place): Promise<void> | undefined {
@@ -156,7 +159,8 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       begin: interrupted ? () => tell({ attempt }).then((): void => void (counted = true)) : undefined,
       done: () => (message.key === undefined ? tell : settle)({}),
       retry: (delay) => settle({ attempt, delay }),
-      giveUp: (reason) => settle({ attempt, reason: reason.replaceAll("\0", "\ufffd") }),
+      giveUp: (reason, attempts = attempt) =>
+        settle({ attempt: attempts, reason: reason.replaceAll("\0", "\ufffd") }),
       release: ({ begun }) =>
         settle({ attempt: counted && begun ? attempt : attempt - 1, delay: 0, interrupted: !counted }),
     };

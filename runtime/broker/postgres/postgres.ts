@@ -16,7 +16,7 @@ import type { Broker, DeadLetters, QueueState, RetryPolicy } from "../broker.ts"
 import { createBroker } from "../create_broker.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { checkRetention, RETENTION_FLAG } from "../retention.ts";
-import { Batches } from "./batches.ts";
+import { OrderedBatches } from "../ordered_batches.ts";
 import { readTopic } from "./history.ts";
 import { laterSql, postgresSchedule } from "./later.ts";
 import { PostgresLetters } from "./letters.ts";
@@ -24,7 +24,7 @@ import { joinQueue } from "./member.ts";
 import { queueSql } from "./queue_sql.ts";
 import { columnsOf, Server } from "./server.ts";
 import { Sweeper, sweeperSql } from "./sweeper.ts";
-import { msOf, tablesSql } from "./tables.ts";
+import { msOf, STEP, tablesSql } from "./tables.ts";
 
 /** Largest body, in bytes. */
 const MAX_MESSAGE = 64 * 2 ** 20;
@@ -110,8 +110,9 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     throw error;
   });
 
-  const outgoing = new Batches<Outgoing, number>({
+  const outgoing = new OrderedBatches<Outgoing, number>({
     platform,
+    most: STEP,
     sizeOf: ({ key, header, body }) => (key?.length ?? 0) + header.length + body.length,
     async send(events) {
       const topics = [...new Set(events.map(({ topic }) => topic))];

@@ -94,8 +94,8 @@ export class Delivered implements Reserved {
     });
   }
 
-  giveUp(reason: string): Promise<void> {
-    return this.#replace(() => this.#bury(reason, this.attempt));
+  giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
+    return this.#replace(() => this.#bury(reason, attempts));
   }
 
   async release({ begun }: { readonly begun: boolean }): Promise<void> {

@@ -17,7 +17,7 @@ export interface BatchesOptions<T, R> {
 }
 
 /** Maximum number of items that are sent together, so that they do not block the server. */
-const COUNT = 1_024;
+export const COUNT = 1_024;
 /** Maximum total size of items that are sent together, in bytes. A larger one is sent alone. */
 const SIZE = 1_048_576;
 

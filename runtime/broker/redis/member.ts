@@ -109,7 +109,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
         return settle(store.retry(place, claim, { delay, uncounted: false }));
       },
       release: ({ begun }) => settle(store.retry(place, claim, { delay: 0, uncounted: counted && !begun })),
-      giveUp: (reason) => settle(store.bury(place, claim, reason)),
+      giveUp: (reason, attempt = claim.attempt) => settle(store.bury(place, { ...claim, attempt }, reason)),
     };
   }
 

@@ -14,17 +14,17 @@ import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
 import { untilAborted } from "../../util/async.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
-import type { Broker, DeadLetters, Message, ReadFrom, RetryPolicy } from "../broker.ts";
+import type { Broker, DeadLetters, ReadFrom, RetryPolicy } from "../broker.ts";
 import { Changes } from "../changes.ts";
 import { createBroker } from "../create_broker.ts";
 import type { QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { checkRetention, deletedError, RETENTION_FLAG } from "../retention.ts";
 import { queuesOf } from "./backlog.ts";
-import { Batches } from "./batches.ts";
 import { Keyspace } from "./keys.ts";
 import { redisSchedule } from "./later.ts";
 import { joinRedis, LOOK } from "./member.ts";
+import { outgoing } from "./outgoing.ts";
 import { SCRIPTS } from "./scripts.ts";
 import { checkServer } from "./server.ts";
 import { RedisStore } from "./store.ts";
@@ -123,8 +123,7 @@ function redisDriver(space: Keyspace, options: RedisBrokerOptions): QueueDriver 
   const store = new RedisStore(space, checkLease(options.lease));
   const sweeper = new Sweeper(space, { retention, system, log });
   const schedule = redisSchedule(space);
-  /** The events of a topic that are published in the same turn are sent together. */
-  const topics = new Map<string, Batches<Message, number>>();
+  const topics = new Map<string, ReturnType<typeof outgoing>>();
 
   /** Waits for a write. The first one to a topic also stores its retention. */
   async function written<T>(topic: string, write: Promise<T>): Promise<T> {
@@ -182,16 +181,12 @@ function redisDriver(space: Keyspace, options: RedisBrokerOptions): QueueDriver 
     },
 
     publish(topic, message, { signal }) {
-      let batches = topics.get(topic);
-      if (batches === undefined) {
-        batches = new Batches({
-          platform: system.platform,
-          sizeOf: ({ body }) => body.length,
-          send: (messages) => written(topic, store.publish(topic, messages)),
-        });
-        topics.set(topic, batches);
+      let send = topics.get(topic);
+      if (send === undefined) {
+        send = outgoing((messages) => written(topic, store.publish(topic, messages)), system.platform);
+        topics.set(topic, send);
       }
-      return untilAborted(batches.add(message), signal);
+      return untilAborted(send(message, signal), signal);
     },
 
     async join(topic, { queue, from }) {

@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
+import { breakableLink } from "../../../tests/support/breakable_link.ts";
 import { flush, open, redisHarness } from "../../../tests/support/redis_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -202,6 +204,51 @@ describe("redis broker", { skip }, () => {
       lines.join("\n"),
       /^warn {2}the connection to Redis is lost, .*\n(.*\n)*info {2}connected to Redis again/m,
     );
+  });
+
+  test("events of a key that are sent again are not overtaken by later ones", async () => {
+    await flush(url);
+    const link = await breakableLink(Number(new URL(url).port));
+    try {
+      await using broker = await open(link.address);
+      const publish = (id) => broker.publish("t", { ...messageOf(id), key: "k" });
+      await publish("1");
+      link.freeze();
+      const lost = publish("2");
+      await sleep(20);
+      link.cut();
+      link.thaw();
+      await sleep(20);
+      await Promise.all([lost, publish("3")]);
+      const stored = await Array.fromAsync(broker.read("t", {}));
+      assert.deepEqual(stored.map(({ message }) => message.id), ["1", "2", "3"]);
+    } finally {
+      link.kill();
+    }
+  });
+
+  test("a restricted user has the rights that the manual names, also in a namespace", async () => {
+    await using own = await startServer("redis");
+    const admin = new Redis(own.url);
+    for (const [namespace, prefix] of [[undefined, "muon"], ["staging", "{muon@staging}"]]) {
+      await admin.acl(
+        "SETUSER",
+        "app",
+        "reset",
+        "on",
+        ">pw",
+        `~${prefix}:*`,
+        `&${prefix}:*`,
+        "+@all",
+        "-@admin",
+      );
+      await using broker = await open(`redis://app:pw@${own.address}`, { namespace });
+      const got = [];
+      await broker.subscribe("t", ({ message }) => void got.push(message.id), { queue: "q" });
+      await broker.publish("t", messageOf("1"));
+      await until(() => got.length === 1);
+    }
+    admin.disconnect();
   });
 
   test("publish fails after 5 s without a server, and the error says where it should be", async () => {

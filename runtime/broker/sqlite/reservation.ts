@@ -93,8 +93,10 @@ export class Reservation implements Reserved {
     );
   }
 
-  giveUp(reason: string): Promise<void> {
-    return this.of.settle((store, place, now) => store.bury(place, this.claim, { reason, now }));
+  giveUp(reason: string, attempt: number = this.claim.attempt): Promise<void> {
+    return this.of.settle((store, place, now) =>
+      store.bury(place, { ...this.claim, attempt }, { reason, now })
+    );
   }
 
   release({ begun }: { readonly begun: boolean }): Promise<void> {

@@ -136,6 +136,15 @@ export function testClosing(run: Run): void {
     assert.match(harness.deadLetters()[0]!.reason, /closed/);
   });
 
+  run("a broker that is disposed first stores what is being published", async (harness) => {
+    const { here, there } = harness;
+    if (!there.can.durable) return;
+    const got = await collect(here, TOPIC, "mail");
+    await there.publish(TOPIC, messageOf("1"));
+    await Promise.all([there.publish(TOPIC, messageOf("2")), there[Symbol.asyncDispose]()]);
+    await until(harness, () => got.length === 2);
+  });
+
   run("a broker that is disposed ends its subscriptions, and says that it is closed", async (harness) => {
     const subscription = await harness.there.subscribe(TOPIC, () => {});
     await harness.there[Symbol.asyncDispose]();

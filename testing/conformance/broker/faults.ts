@@ -82,7 +82,7 @@ export function testFaults(run: Run): void {
       ]);
     }
     assert.deepEqual(buried, [poison]);
-    assert.deepEqual([new Set(handled).size, crashes], [11, 3]);
+    assert.deepEqual([new Set(handled).size, crashes, harness.deadLetters()[0]!.attempts], [11, 3, 3]);
   });
 
   run("thousands of events that wait for their key delay no other key", async (harness) => {

@@ -1,19 +1,20 @@
 /**
- * Sends one batch at a time. What arrives meanwhile shares the next transaction.
+ * Sends one batch at a time. What arrives meanwhile shares the next one.
  *
  * @module
  */
 
-import type { Platform } from "../../system/platform.ts";
-import { STEP } from "./tables.ts";
+import type { Platform } from "../system/platform.ts";
 
 /** Size from which a batch takes no further item, in bytes. */
 const FULL = 2 ** 20;
 
-/** Options of {@link Batches}. */
-export interface BatchesOptions<T, R> {
+/** Options of {@link OrderedBatches}. */
+export interface OrderedBatchesOptions<T, R> {
   /** Sends items, and returns a function that gives the result of each. */
   readonly send: (items: readonly T[]) => Promise<(item: T) => R>;
+  /** Maximum number of items in a batch. */
+  readonly most: number;
   /** Size of an item in bytes. @default {0} */
   readonly sizeOf?: (item: T) => number;
   /** Runs a function at the end of the turn. */
@@ -26,13 +27,13 @@ interface Waiting<T, R> extends PromiseWithResolvers<R> {
 }
 
 /** Collects items, and sends them in order. */
-export class Batches<T, R> {
-  readonly #options: BatchesOptions<T, R>;
+export class OrderedBatches<T, R> {
+  readonly #options: OrderedBatchesOptions<T, R>;
   readonly #waiting = new Set<Waiting<T, R>>();
   #sending = false;
   #last: Promise<R> | undefined;
 
-  constructor(options: BatchesOptions<T, R>) {
+  constructor(options: OrderedBatchesOptions<T, R>) {
     this.#options = options;
   }
 
@@ -69,11 +70,12 @@ export class Batches<T, R> {
 
   #next(): Waiting<T, R>[] {
     const batch: Waiting<T, R>[] = [];
+    const { most } = this.#options;
     let size = 0;
     for (const waiting of this.#waiting) {
       this.#waiting.delete(waiting);
       if (waiting.signal?.aborted) waiting.reject(waiting.signal.reason);
-      else if (batch.push(waiting) === STEP || (size += this.#options.sizeOf?.(waiting.item) ?? 0) >= FULL) {
+      else if (batch.push(waiting) === most || (size += this.#options.sizeOf?.(waiting.item) ?? 0) >= FULL) {
         break;
       }
     }
