@@ -54,6 +54,35 @@ test("a program without top-level await runs as Bun's bytecode, which is CommonJ
   assert.match(await project.sh("bun build --compile --bytecode main.ts && ./main"), /^function$/m);
 });
 
+test("a binary loads a plugin from disk that imports muon", async () => {
+  await using project = await projectWith([]);
+  await project.write("nth.ts", await blockWith("docs/guides/plugins.md", "// nth.ts"));
+  await project.write(
+    "main.ts",
+    `import { connect } from "@muon/muon";
+    await using mesh = await connect({ registry: "memory", selector: "./nth.ts" });
+    console.log("loaded");`,
+  );
+  const build = await blockWith("docs/guides/single_file.md", "--compile-autoload-package-json");
+  assert.match(await project.sh(`${build.trim()} && ./greeter`), /^loaded$/m);
+});
+
+test("a mistyped registry gets the closest name, not the runtime's error for a missing package", async () => {
+  await using project = await projectWith([]);
+  await project.write(
+    "main.js",
+    `import { connect } from "@muon/muon";
+    await connect({ registry: "memry" }).catch((error) => console.log(error.message));`,
+  );
+  for (const runtime of ["deno run -A", "bun", "node"]) {
+    assert.match(
+      await project.sh(`${runtime} main.js`),
+      /^Unknown registry .*did you mean "memory"/m,
+      runtime,
+    );
+  }
+});
+
 test("muon os starts without jose, for callers with the key file", async () => {
   await using project = await projectWith([]);
   await using os = project.start("node node_modules/@muon/muon/dist/bin/muon.mjs os");

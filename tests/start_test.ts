@@ -58,6 +58,15 @@ test("an address in use or a missing file ends the process with 1 and one line",
   assert.match(gone.message, /^Cannot read the file \/gone\.pem \(--tls_cert_file\): there is none$/);
 });
 
+test("a subscription that the broker cannot serve ends the process with 1 and one line", async () => {
+  const { code, message } = await ended(
+    "--registry=dns:{service}:8080?server=127.0.0.1:1",
+    "--log_level=error",
+  );
+  assert.equal(code, 1);
+  assert.match(message, /read-only registry dns: set --broker/);
+});
+
 test("a forbidden port ends the process with 1 and one line", { skip: without("namespaces") }, async () => {
   // A network of its own, as a container's may give everybody such ports; and the right to them taken away.
   await using machine = await Namespace.open();

@@ -93,8 +93,14 @@ const PERMISSIONS = ["read", "write", "run", "net", "env", "sys", "ffi"] as cons
 function importMapped(name: string): Promise<Readonly<Record<string, unknown>> | undefined> {
   // Not `import.meta.resolve`: in a bundle that is CommonJS, it would be a syntax error.
   return import(name).catch((error): undefined => {
-    if (!messageOf(error).startsWith(`Import "${name}" not a dependency`)) throw error;
+    // The second is Deno's message for an import from a file in `node_modules`.
+    const missing = [`Import "${name}" not a dependency`, `Could not find package '${packageOf(name)}' from`];
+    if (!missing.some((start) => messageOf(error).startsWith(start))) throw error;
   });
+}
+
+function packageOf(specifier: string): string {
+  return specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/");
 }
 
 /**

@@ -111,7 +111,9 @@ export function dueTime(
   throw new RangeError(
     `Option ${
       at == null ? '"delay" must be ms from 0' : '"at" must be a Date'
-    }, at most 100 years ahead: current value is ${valueText(at ?? delay)}`,
+    }, at most 100 years ahead: current value is ${
+      at instanceof Date ? at.toJSON() ?? at : valueText(at ?? delay)
+    }`,
   );
 }
 

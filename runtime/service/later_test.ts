@@ -58,6 +58,7 @@ test("wrong times are refused", async () => {
   for (const at of [Date.now(), "2030-01-01", new Date(NaN), new Date(8e15)]) {
     await assert.rejects(mesh.publish("t", 1, { at }), /"at" must be a Date/);
   }
+  await assert.rejects(mesh.publish("t", 1, { at: new Date("9999-01-01") }), /current value is 9999-01-01T/);
   await assert.rejects(mesh.publish("t", 1, { at: new Date(), delay: 1 }), /not both/);
   await assert.rejects(mesh.publish("t", 1, { delay: 1, required: true }), /cannot be required/);
   await assert.rejects(mesh.cancelEvent("t", undefined), /id of an event must be/);

@@ -27,7 +27,10 @@ const BUGS = new Set(["internal", "unknown", "unimplemented"]);
 function exitCodeOf(error: unknown): 1 | 2 | undefined {
   if (error instanceof UsageError) return 2;
   if (error instanceof StartError) return 1;
-  return error instanceof MuonError && !BUGS.has(error.status) ? 1 : undefined;
+  if (!(error instanceof MuonError)) return undefined;
+  // What the broker cannot do is mended by choosing another, and the message says so.
+  const isRefused = error.status === "unimplemented" && error.id === "muon.broker";
+  return isRefused || !BUGS.has(error.status) ? 1 : undefined;
 }
 
 /**
