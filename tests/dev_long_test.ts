@@ -88,8 +88,9 @@ test(`no call is lost in ${RELOADS} reloads, with 1,000 calls a second from each
   const source = (await readFile(file, "utf8")).replace("readOnly: true, ", "");
   assert.doesNotMatch(source, /readOnly|idempotent/);
   await using stack = new AsyncDisposableStack();
+  // The callers are outside the project, whose muon.json names its namespace.
   const callers = RUNTIMES.map((each) =>
-    stack.use(spawnOn(each, "tests/fixtures/steady_caller.ts", { env }))
+    stack.use(spawnOn(each, "tests/fixtures/steady_caller.ts", { env: { ...env, MUON_NAMESPACE: "hello" } }))
   );
   await Promise.all(callers.map((caller) => caller.ready(/Hello John/)));
   const times: number[] = [];
