@@ -59,8 +59,8 @@ const PLAIN = {
 } as const;
 /** Ends a transaction, whatever the session's `completion_type`. */
 const ONLY = "AND NO CHAIN NO RELEASE";
-/** Bits of `serverStatus`. */
-const STATUS = { inTransaction: 1, autocommit: 2 } as const;
+/** A bit of `serverStatus`. */
+const IN_TRANSACTION = 1;
 /** How long a transaction waits for tables that another connection must create, in ms. */
 const PATIENCE = 5_000;
 /** MySQL announces no commit. These are the pauses between the looks for an event that was just added, in ms. */
@@ -269,10 +269,9 @@ export class MysqlOutbox extends SqlOutbox {
   async #borrow<T>(work: (on: Queries) => Promise<T>): Promise<T> {
     const connection = await this.#pool.getConnection();
     try {
-      const { serverStatus } = await run<Done>(connection, ["DO 0"]);
-      const isManual = !(serverStatus & STATUS.autocommit);
-      // Its last user has left a transaction, with an old snapshot. The outbox must not commit that.
-      if (serverStatus & STATUS.inTransaction) await run(connection, [`ROLLBACK ${ONLY}`]);
+      // Its last user may have left a transaction, with an old snapshot. The outbox must not commit that.
+      await run(connection, [`ROLLBACK ${ONLY}`]);
+      const isManual = !await commitsItself(connection);
       if (isManual) await run(connection, ["SET autocommit = 1"]);
       const result = await work(connection);
       if (isManual) await run(connection, ["SET autocommit = 0"]);
@@ -287,7 +286,7 @@ export class MysqlOutbox extends SqlOutbox {
   /** Creating a table would commit the transaction, so another connection must do it. The pool may have none left. */
   async #prepareIn(transaction: MysqlTransaction): Promise<void> {
     const { serverStatus } = await run<Done>(transaction, ["DO 0"]);
-    if (!(serverStatus & STATUS.inTransaction) && serverStatus & STATUS.autocommit) {
+    if (!(serverStatus & IN_TRANSACTION) && await commitsItself(transaction)) {
       throw new TypeError(
         "The connection has no open transaction: write await connection.beginTransaction() before",
       );
@@ -316,6 +315,11 @@ async function lock(transaction: Queries, name: readonly string[], until = 0): P
       ON DUPLICATE KEY UPDATE time = GREATEST(time + 1, ${time})`,
     JSON.stringify(name),
   ]) > 1;
+}
+
+/** MySQL sets the bit for autocommit in `serverStatus` of a new connection even if the server has turned it off. */
+async function commitsItself(on: Queries): Promise<boolean> {
+  return (await rowsOf(on, ["SELECT 1 FROM DUAL WHERE @@autocommit"])).length > 0;
 }
 
 async function hasTables(on: Queries): Promise<boolean> {

@@ -98,6 +98,12 @@ test(
         await transaction(pool, work);
       };
       await relays(poolOf(database.url, { connectionLimit: 1 }), { transact, rows: database.rows });
+      // There, a new connection needs no BEGIN.
+      const withoutBegin = async (_, work) => {
+        const connection = await createConnection(database.url);
+        await work(connection).then(() => connection.commit()).finally(() => connection.end());
+      };
+      await relays(poolOf(database.url), { transact: withoutBegin, rows: database.rows });
       await using mesh = await connect({ ...options(), settings: { kv: database.url } });
       const rows = mesh.use(table("rows", z.object({ n: z.number() })));
       for (const n of [1, 2]) {
