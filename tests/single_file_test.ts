@@ -78,7 +78,7 @@ async function bundleForNode(script: string, { minify, out }: Parameters<Make>[1
     target: "node22",
     // `ws` is CommonJS and asks for Node's modules by `require`, which an ES module has not.
     banner: {
-      js: `import { createRequire } from "node:module"; const require = createRequire(import.meta.url);`,
+      js: `const require = globalThis.process.getBuiltinModule("module").createRequire(import.meta.url);`,
     },
     logLevel: "silent",
   });

@@ -104,7 +104,7 @@ async function bundle(
     return;
   }
   const require =
-    `import { createRequire } from "node:module"; const require = createRequire(import.meta.url);`;
+    `const require = globalThis.process.getBuiltinModule("module").createRequire(import.meta.url);`;
   await build({
     entryPoints: [entry],
     outfile: file,

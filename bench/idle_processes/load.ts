@@ -4,6 +4,7 @@
 import { build, stop } from "esbuild";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { PACKAGE_NAMES } from "../../runtime/system/packages.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { Child } from "../child.ts";
 import { measure, settings, type Usage } from "../load.ts";
@@ -26,9 +27,9 @@ await build({
   platform: "node",
   format: "esm",
   target: "node22",
-  external: ["@deno/kv", "nsqjs"],
+  external: [...PACKAGE_NAMES],
   banner: {
-    js: `import { createRequire } from "node:module"; const require = createRequire(import.meta.url);`,
+    js: `const require = globalThis.process.getBuiltinModule("module").createRequire(import.meta.url);`,
   },
   logLevel: "silent",
 });
