@@ -242,11 +242,9 @@ export function checkOptions(options: CallOptions): CallOptions {
     }
   }
   const { compression, httpGet, retries, strategy, ejection, filters, weights, signal } = options;
-  for (const name of ["address", "contentType", "transport"] as const) {
-    const value: unknown = options[name];
-    if (value === undefined || typeof value === "string") continue;
-    throw new TypeError(`Call option "${name}" must be a string: current value is ${valueText(value)}`);
-  }
+  checkText("address", options.address);
+  checkText("contentType", options.contentType);
+  checkText("transport", options.transport);
   if (options.idempotencyKey !== undefined && !isIdempotencyKey(options.idempotencyKey)) {
     throw new TypeError(
       `Call option "idempotencyKey" must be ${IDEMPOTENCY_KEY_RULE}: current value is ${
@@ -292,6 +290,11 @@ export function checkOptions(options: CallOptions): CallOptions {
     );
   }
   return options;
+}
+
+function checkText(name: string, value: unknown): void {
+  if (value === undefined || typeof value === "string") return;
+  throw new TypeError(`Call option "${name}" must be a string: current value is ${valueText(value)}`);
 }
 
 /** All options of a call. The type makes the compiler report a missing one. */

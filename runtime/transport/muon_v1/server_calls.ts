@@ -10,6 +10,7 @@ import { unrun } from "./errors.ts";
 import type { InboundCall } from "./server_stream.ts";
 import type { Holdings } from "./receive_stream.ts";
 import type { Sender } from "./sender.ts";
+import { StreamTable } from "./stream_table.ts";
 
 /** What {@link Serving} needs of its connection. */
 export interface ServingContext {
@@ -26,7 +27,7 @@ export interface ServingContext {
  * server. A new call also waits while the caller has not read enough of earlier responses.
  */
 export class Serving {
-  readonly #calls = new Map<number, InboundCall>();
+  readonly #calls = new StreamTable<InboundCall>();
   /** Number of handlers that still run although their call has ended early. */
   abandoned = 0;
   readonly #accept: CallHandler;
@@ -74,7 +75,7 @@ export class Serving {
 
   /** Adds a call. */
   add(call: InboundCall): void {
-    this.#calls.set(call.id, call);
+    this.#calls.add(call);
   }
 
   /** Removes a call that is over. A waiting call may then run. */
@@ -98,14 +99,14 @@ export class Serving {
    */
   stop(error: MuonError): void {
     for (const call of this.#takeAll()) call.refuse(unrun(error));
-    for (const call of [...this.#calls.values()]) if (call.streaming) call.refuse(error);
+    for (const call of this.#calls.values()) if (call.streaming) call.refuse(error);
   }
 
   /** Ends all calls, because the connection is over. */
   end(error: MuonError): void {
     this.#takeAll();
     // The callers are gone, so the calls are reported as `canceled`.
-    for (const call of [...this.#calls.values()]) call.abort(error, "canceled");
+    for (const call of this.#calls.values()) call.abort(error, "canceled");
   }
 
   /** Runs waiting calls, up to the limit. */
