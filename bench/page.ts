@@ -116,10 +116,10 @@ function cell(row: Row, { question, result: all }: Answer, runtime: Runtime): st
 
 function conditions(answers: readonly Answer[]): string[] {
   const results = answers.flatMap(({ result }) => Object.values(result));
-  const list = (values: readonly string[]) => [...new Set(values)].sort().join(", ");
+  const list = (values: readonly string[], between = ", ") => [...new Set(values)].sort().join(between);
   const versions = results.flatMap(({ versions }) => Object.entries(versions).map((pair) => pair.join(" ")));
   return [
-    `Machine: ${list(results.map(({ machine }) => machine))}. Servers run on the same machine.`,
+    `Machine: ${list(results.map(({ machine }) => machine), "; ")}. Servers run on the same machine.`,
     `Measured on ${list(results.map(({ date }) => date.slice(0, 10)))}, ` +
     `at commit ${list(results.map(({ commit }) => commit || "unknown"))}.`,
     `Versions: ${list(versions)}.`,

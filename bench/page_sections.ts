@@ -167,7 +167,7 @@ const stores: Section = {
 validates each value, and keeps revisions for watches and conditional writes.`,
     head: "CPU for an operation, µs",
     rows: [
-      ...rows("buckets", "cpu", {
+      ...rows("buckets_sqlite", "cpu", {
         "sqlite: get": ["muon: bucket, get", "limit: node:sqlite, get"],
         "sqlite: set, one by one": ["muon: bucket, set, one by one", "limit: node:sqlite, set, one by one"],
         "sqlite: set, 64 at a time": ["muon: bucket, set, 64 at once", "limit: node:sqlite, set, one by one"],

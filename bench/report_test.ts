@@ -185,6 +185,16 @@ describe("what figures come to", () => {
     assert.ok(written.split("\n").length < 300);
   });
 
+  test("a section's command measures all that the section shows", async () => {
+    const answers = (await questions()).map((one) => ({ question: one, result: {} }));
+    for (const section of SECTIONS) {
+      const [, names] = page([section], answers).match(/^deno task bench (.+)$/m);
+      const measured = (await questions(names.split(" "))).map(({ name }) => name);
+      const shown = section.tables.flatMap(({ rows }) => rows.map((row) => row.question));
+      assert.deepEqual(shown.filter((name) => !measured.includes(name)), [], section.title);
+    }
+  });
+
   test("figures a call, of what was measured", () => {
     const load = { calls: 1000, cpu: 2000, elapsed: 500, p50: 0.1, p99: 0.9 };
     const figures = perCall({ load, serverCpu: 1000, serverMemory: { begin: 0, end: 0 } });

@@ -38,7 +38,7 @@ const goal = (work: keyof typeof WORK, atMost: number) => ({
 });
 
 const sqlite: Question = {
-  name: "buckets",
+  name: "buckets_sqlite",
   asks:
     "What does a read or a write of `{ id, cents }` in a bucket cost, compared with `node:sqlite` and JSON?",
   calls: 300_000,
