@@ -30,6 +30,7 @@ export const CODES = {
   noMessage: 10_037,
   nameInUse: 10_058,
   noStream: 10_059,
+  subjectsOverlap: 10_065,
   wrongSequence: 10_071,
   notClustered: 10_074,
   sizeRequired: 10_113,
@@ -112,11 +113,18 @@ export class JetStreamApi {
       const mayShrink = wanted.num_replicas === undefined && body.num_replicas > 1;
       const expected = [
         CODES.nameInUse,
+        CODES.subjectsOverlap,
         ...body.max_bytes === undefined ? [CODES.sizeRequired] : [],
         ...mayShrink ? [CODES.noPeers, CODES.noResources, CODES.notClustered] : [],
       ];
       const { error } = await this.call(`STREAM.CREATE.${body.name}`, { body, expected });
       if (error === undefined || error.err_code === CODES.nameInUse) break;
+      if (error.err_code === CODES.subjectsOverlap) {
+        // The loser of a race for one name can be told that it overlaps with the winner.
+        const found = await this.call(`STREAM.INFO.${body.name}`, { expected: [CODES.noStream] });
+        if (found.error === undefined) break;
+        throw this.#refusal(error, false);
+      }
       if (error.err_code === CODES.sizeRequired) body.max_bytes = await this.#sizeFor(body.num_replicas);
       else body.num_replicas = 1;
     }
