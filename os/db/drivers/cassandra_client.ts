@@ -48,12 +48,19 @@ interface Host {
   shutdown(waitForPending: boolean): Promise<void>;
 }
 
+/** A connection to a node. */
+interface Connection {
+  close(): void;
+  once(event: "socketClose", listener: () => void): void;
+}
+
 /** What is used of the package's client. */
 interface Driver {
   readonly metadata: { newToken(key: Uint8Array): Token; clearPrepared(): void };
   readonly controlConnection?: {
-    readonly connection?: { close(): void } | null;
+    readonly connection?: Connection | null;
     readonly hosts?: { on(event: "add", listener: (host: Host) => void): void };
+    _createConnection?(contactPoint: string): Promise<Connection>;
     shutdown(): void;
   };
   execute(cql: string, values: readonly unknown[] | undefined, options: object): Promise<Page<unknown>>;
@@ -104,6 +111,8 @@ export class CassandraClient implements AsyncDisposable {
   readonly #servers: string;
   /** All that the driver has had. When it reconnects, it replaces them, and leaves the old ones connecting for ever. */
   readonly #hosts = new Set<Host>();
+  /** Its control connections. If two reconnections race, it forgets the loser's, which stays open. */
+  readonly #connections = new Set<Connection>();
   #closed = false;
   readonly #options: Readonly<Record<"read" | "serial" | "write" | "schema", object>>;
 
@@ -131,11 +140,7 @@ export class CassandraClient implements AsyncDisposable {
       socketOptions: { connectTimeout: 4_000, readTimeout: TIMEOUT.request },
       monitorReporting: { enabled: false },
     });
-    this.#driver.controlConnection?.hosts?.on("add", (host) => {
-      this.#hosts.add(host);
-      // A reconnection was under way at the close.
-      if (this.#closed) void this.#endLeftovers();
-    });
+    this.#trackLeftovers();
     const { quorum, serial, localQuorum, localSerial } = types.consistencies;
     const [consistency, serialConsistency] = options.get("consistency") === "local_quorum"
       ? [localQuorum, localSerial]
@@ -253,11 +258,32 @@ export class CassandraClient implements AsyncDisposable {
     await this.#endLeftovers();
   }
 
+  /** Collects what the driver opens. It may still do so after the close, if a reconnection was under way. */
+  #trackLeftovers(): void {
+    const control = this.#driver.controlConnection;
+    control?.hosts?.on("add", (host) => {
+      this.#hosts.add(host);
+      if (this.#closed) void this.#endLeftovers();
+    });
+    if (control?._createConnection === undefined) return;
+    const create = control._createConnection.bind(control);
+    control._createConnection = async (contactPoint) => {
+      const connection = await create(contactPoint);
+      if (this.#closed) {
+        connection.close();
+        throw new Error("the client is closed");
+      }
+      this.#connections.add(connection);
+      connection.once("socketClose", () => this.#connections.delete(connection));
+      return connection;
+    };
+  }
+
   /** Ends what would keep the process alive after the driver's own shutdown. After a failed connect, that does nothing. */
   async #endLeftovers(): Promise<void> {
     const control = this.#driver.controlConnection;
     control?.shutdown();
-    control?.connection?.close();
+    for (const connection of [control?.connection, ...this.#connections]) connection?.close();
     await Promise.allSettled([...this.#hosts].map((host) => host.shutdown(false)));
   }
 

@@ -7,6 +7,7 @@ import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { after, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import driver from "cassandra-driver";
 import { createService } from "../../../mod.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
@@ -154,11 +155,13 @@ describe("the store cassandra", { skip }, () => {
     await once(link.listen(0, "127.0.0.1"), "listening");
     const cut = () => open.forEach((socket) => socket.destroy());
     using _ = { [Symbol.dispose]: () => void (link.close(), cut()) };
-    {
+    for (let client = 0; client < 3; client++) {
       await using mesh = await meshOn(url.replace(address, `127.0.0.1:${link.address().port}`));
       for (let round = 0; round < 3; round++) {
         if (round > 0) cut();
         await recovered(() => mesh.use(sales).set("1", { cents: round }));
+        // Once a reconnection is complete, the driver answers the next cut with two, which race.
+        await sleep(1_000);
       }
     }
     await until(() => open.size === 0);
