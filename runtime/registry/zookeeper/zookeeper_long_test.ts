@@ -31,7 +31,11 @@ describe("zookeeper registry under faults", { skip: without("zookeeper") }, () =
       await assert.rejects(writer.renew(greeter("1", "a"), LONG), { status: "unavailable" });
       await watch.sees("a");
       await first.restart();
-      await writer.register(greeter("1", "b"), LONG);
+      // While it starts, ZooKeeper accepts some connections that it never serves. The writer may have one of them.
+      await writer.register(greeter("1", "b"), LONG).catch((error) => {
+        assert.match(error.message, /no response within/);
+        return writer.register(greeter("1", "b"), LONG);
+      });
       await watch.sees("a", "b");
     } finally {
       await first[Symbol.asyncDispose]();
