@@ -118,10 +118,14 @@ function conditions(answers: readonly Answer[]): string[] {
   const results = answers.flatMap(({ result }) => Object.values(result));
   const list = (values: readonly string[], between = ", ") => [...new Set(values)].sort().join(between);
   const versions = results.flatMap(({ versions }) => Object.entries(versions).map((pair) => pair.join(" ")));
+  const once = answers
+    .filter(({ result }) => Object.values(result).some(({ rounds }) => rounds === 1))
+    .map(({ question }) => `\`${question.name}\``);
   return [
     `Machine: ${list(results.map(({ machine }) => machine), "; ")}. Servers run on the same machine.`,
     `Measured on ${list(results.map(({ date }) => date.slice(0, 10)))}, ` +
     `at commit ${list(results.map(({ commit }) => commit || "unknown"))}.`,
+    ...once.length === 0 ? [] : [`These have only one round: ${list(once)}.`],
     `Versions: ${list(versions)}.`,
   ];
 }

@@ -170,6 +170,12 @@ describe("what figures come to", () => {
     assert.throws(() => pageOf({ ...row, measure: "p50" }), /none of its measures/);
   });
 
+  test("the page names the questions whose figures are from one round", () => {
+    const pageOf = (rounds) => page([], [{ question, result: { bun: result, node: { ...result, rounds } } }]);
+    assert.match(pageOf(1), /one round: `toy`\./);
+    assert.doesNotMatch(pageOf(3), /one round/);
+  });
+
   test("performance.md shows each question, with the stored results", async () => {
     const all = await questions();
     const shown = SECTIONS.flatMap(({ tables }) =>
