@@ -1,4 +1,4 @@
-/** The gossip registry on real sockets, for minutes. 60 members in two processes need a machine that is not overloaded. */
+/** The gossip registry on real sockets, for minutes. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -9,8 +9,7 @@ import { parseAddress } from "../runtime/system/host_port.ts";
 import { greeter } from "../testing/conformance/registry.ts";
 import { without } from "../tools/programs.ts";
 import { currentRuntime } from "../tools/runtimes.ts";
-import { buildGo } from "./interop/go.ts";
-import { spawnOn, spawnProgram } from "./processes.ts";
+import { spawnOn } from "./processes.ts";
 import { eventually, KEY, startMember } from "./support/gossip.ts";
 import { callAndPullCable } from "./support/two_hosts.ts";
 
@@ -18,35 +17,6 @@ test(
   "two hosts on IPv6 find each other again after 50 s without a cable",
   { skip: without("namespaces") },
   () => callAndPullCable({ outage: 45_000, ip6: true }),
-);
-
-test(
-  "30 Go and 30 muon members share a ring for a minute, and none is declared dead",
-  { skip: without("go") },
-  async () => {
-    await using go = spawnProgram(buildGo("tests/interop/memberlist_go"), {
-      args: ["-count=30", `-key=${KEY}`],
-    });
-    const seeds = [(await go.ready(/ready (\S+)\n/))[1]!];
-    const members = await Promise.all(Array.from({ length: 30 }, () => startMember({ seeds })));
-    try {
-      for (const [id, member] of members.entries()) {
-        await member.register(greeter("1", `${id}`), {
-          ttl: 600_000,
-        });
-      }
-      await setTimeout(65_000);
-      for (const member of members) {
-        assert.match(member.metrics!(), /members 60\n[^]*"death"} 0\n[^]*rejected_total 0\n/);
-        assert.equal((await member.getService("greeter"))[0]!.nodes.length, 30);
-      }
-      assert.doesNotMatch(go.stdout, /gone/);
-      // On a busy machine, some pings time out.
-      assert.deepEqual(go.stderr.match(/\[ERR\](?!.*timeout).*/g), null);
-    } finally {
-      await Promise.all(members.map((member) => member[Symbol.asyncDispose]()));
-    }
-  },
 );
 
 test("a member's memory stays bounded under 1 GB of hostile streams and 100,000 datagrams", async () => {

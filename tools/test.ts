@@ -12,7 +12,8 @@
  * and `test:long` on the others. If a part of its path is given, `test` runs it on all.
  *
  * What does not run counts as failed: a file without tests, and a file that fails outside of its tests or does not end in
- * time. A file with the line `// test: once` runs on one runtime only.
+ * time. A file with the line `// test: once` runs on one runtime only, and one with `// test: alone` after the others,
+ * with none beside it.
  *
  * `--bare` hides all programs that a fresh machine lacks. With `--ci`, or `CI` in the environment, every file has to pass
  * that way, too: a file sees those programs only once it asks for one (`without` of programs.ts), and then runs a second
@@ -39,6 +40,8 @@ import { Output } from "./test_output.ts";
 
 /** The line of a file that runs on one runtime only. */
 const ONCE = /^\/\/ test: once\b/m;
+/** The line of a file that needs the machine for itself. */
+const ALONE = /^\/\/ test: alone\b/m;
 /** The line of a file that runs on its other runtimes in `test:long`. */
 const SHARED = /^\/\/ test: slow, on (\w+)$/m;
 /** Imports of the files that take longest: they start processes or servers, or run a conformance suite. */
@@ -91,11 +94,14 @@ const usual = {
 };
 
 const output = new Output(files.length);
+const alone = files.filter((file) => ALONE.test(textOf(file)));
+const together = files.filter((file) => !alone.includes(file));
 // The slow files first, so that the quick ones keep all cores busy until the end.
-const queue = [...new Set([...files.filter((file) => SLOW.test(textOf(file))), ...files])];
+const queue = [...new Set([...together.filter((file) => SLOW.test(textOf(file))), ...together])];
 await Promise.all(Array.from({ length: jobs }, async () => {
   for (let file = queue.shift(); file !== undefined; file = queue.shift()) await runEverywhere(file);
 }));
+for (const file of alone) await runEverywhere(file);
 process.exitCode = output.finish() ? 0 : 1;
 
 /** Runs a file on one runtime after the other, so that it never competes with itself for a port or a folder. */

@@ -1,7 +1,7 @@
 /** The runner of tests, run over tests that go wrong in every way it has to notice. */
 // test: once
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
@@ -19,6 +19,15 @@ describe("group", () => { test("one", () => {}); test("two", () => {}); });
 const PROGRAMS = `import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { without } from "${new URL("programs.ts", import.meta.url)}";
+`;
+
+/** A test that notes its start and its end in the file `order` of its folder. */
+const noting = (name: string) =>
+  `import { appendFileSync } from "node:fs";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+const note = (text) => appendFileSync(new URL("order", import.meta.url), text);
+test("takes a while", async () => { note("(${name}"); await setTimeout(300); note(")"); });
 `;
 
 const FILES: Record<string, string> = {
@@ -58,6 +67,9 @@ test("sees what is said to tests, and no service's settings", () => {
 test("passes", () => {});
 `,
   "once/one_test.ts": `// test: once\n${GOOD}`,
+  "alone/a_test.ts": `// test: alone\n${noting("a")}`,
+  "alone/b_test.ts": noting("b"),
+  "alone/c_test.ts": `// test: alone\n${noting("c")}`,
   "shared/one_test.ts": `// test: slow, on node\n${GOOD}`,
   "bin/git": "#!/bin/sh\n",
   "programs/declared_test.ts": `${PROGRAMS}
@@ -134,6 +146,11 @@ describe("the test runner", () => {
   test("runs a file once if it says so", async () => {
     assert.equal((await run("once/")).last, "3 passed, 0 failed");
     assert.match((await run("--runtime=deno", "once/")).stdout, /^deno +3 passed/m);
+  });
+
+  test("runs a file after the others, with none beside it, if it says so", async () => {
+    assert.equal((await run("--runtime=bun", "--jobs=4", "alone/")).last, "3 passed, 0 failed");
+    assert.equal(await readFile(join(root, "alone/order"), "utf8"), "(b)(a)(c)");
   });
 
   test("a file passes if it skips all for want of a program, and the end says how to install that", async () => {
