@@ -27,6 +27,8 @@ const LANES = 50;
 const LEASE = 1_000;
 /** How long nothing may happen, in ms. */
 const PATIENCE = 90_000;
+/** The error of a program that has started while its server was down. */
+const NO_SERVER = /failed to start: (Cannot connect|\[unavailable\])/;
 
 /** A broker under test. */
 export interface Setup {
@@ -114,9 +116,7 @@ async function run(kind: Setup, { events, rounds, pause, old }: Chaos, seed: num
     stack.defer(async () => void await program.stop("SIGKILL"));
     // As a supervisor would: a server that is killed may take longer to start than a new process waits for it.
     void program.exited.then(() => {
-      if (
-        programs[i] === program && !stack.disposed && /failed to start: Cannot connect/.test(program.stderr)
-      ) start(i);
+      if (programs[i] === program && !stack.disposed && NO_SERVER.test(program.stderr)) start(i);
     });
     return programs[i] = program;
   };
