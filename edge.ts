@@ -36,7 +36,7 @@ import {
   withProtobuf,
   withRoutes,
 } from "./runtime/edge/parts.ts";
-import { withShortcuts } from "./runtime/service/shortcuts.ts";
+import { withShortcuts } from "./runtime/server/shortcuts.ts";
 import type { System } from "./runtime/system/platform.ts";
 
 export type { EdgeOptions } from "./runtime/edge/options.ts";

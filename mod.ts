@@ -27,7 +27,7 @@ import type { Runnable } from "./decorators/types.ts";
 import { assembler } from "./assembler.ts";
 import type { System } from "./runtime/system/platform.ts";
 import { connectMesh } from "./runtime/service/connect.ts";
-import type { Mesh } from "./runtime/service/service.ts";
+import type { Mesh } from "./runtime/mesh/mesh.ts";
 import type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
 import type { OwnFlags } from "./runtime/model/custom_flags.ts";
 import type { Service as ServiceInterface } from "./runtime/service/service.ts";
@@ -152,7 +152,7 @@ export { Metadata } from "./runtime/model/metadata.ts";
 export { httpStatusOf as httpStatus } from "./runtime/transport/http/errors.ts";
 
 export type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
-export type { Mesh } from "./runtime/service/service.ts";
+export type { Mesh } from "./runtime/mesh/mesh.ts";
 export type { Peer } from "./runtime/system/host.ts";
 export { jsonLogger, type LogFields, type Logger, SILENT } from "./runtime/system/log.ts";
 export type { Registry } from "./runtime/registry/registry.ts";

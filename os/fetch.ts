@@ -6,7 +6,7 @@
 
 import { isLoopback } from "../runtime/system/host_port.ts";
 import { messageOf, MuonError } from "../runtime/model/errors.ts";
-import { deadlineIn } from "../runtime/service/phases.ts";
+import { deadlineIn } from "../runtime/mesh/phases.ts";
 import { fetchOf } from "../runtime/system/fetch.ts";
 import type { System } from "../runtime/system/platform.ts";
 import { untilAborted } from "../runtime/util/async.ts";

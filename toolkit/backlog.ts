@@ -16,8 +16,8 @@ import {
   type OutboxState,
   sumOfQueues,
 } from "../runtime/model/event.ts";
-import { type Outboxes, outboxes } from "../runtime/service/outboxes.ts";
-import { deadlineIn, until } from "../runtime/service/phases.ts";
+import { type Outboxes, outboxes } from "../runtime/events/outboxes.ts";
+import { deadlineIn, until } from "../runtime/mesh/phases.ts";
 import { fileIn } from "../runtime/system/namespace.ts";
 import { type CommandLine, MuonError } from "./command_line.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";

@@ -15,8 +15,8 @@ import type { Broker } from "../runtime/broker/broker.ts";
 import type { Registry } from "../runtime/registry/registry.ts";
 import type { Decision } from "../runtime/model/selection.ts";
 import type { ExplainRequest } from "../runtime/model/span.ts";
-import type { Mesh } from "../runtime/service/mesh.ts";
-import { openRegistry } from "../runtime/service/part_factory.ts";
+import type { Mesh } from "../runtime/mesh/mesh.ts";
+import { openRegistry } from "../runtime/mesh/part_factory.ts";
 import { PluginCatalog } from "../runtime/config/plugin_catalog.ts";
 import type { Service } from "../runtime/service/service.ts";
 import type { ServiceRecord } from "../runtime/model/record.ts";
@@ -247,7 +247,7 @@ export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "
 export type { Description, Health, Stats } from "../runtime/server/debug.ts";
 export { formatDecision } from "../runtime/selector/decision.ts";
 export type { LetterList, Redriven } from "../runtime/model/event.ts";
-export { listLetters, redriveLetters, removeLetters } from "../runtime/service/dead_letters.ts";
+export { listLetters, redriveLetters, removeLetters } from "../runtime/events/dead_letters.ts";
 export {
   ACCOUNT_HEADER,
   CARRIED,
@@ -256,7 +256,7 @@ export {
   hasCredentials,
   isCredential,
   VOUCHED,
-} from "../runtime/service/event_credentials.ts";
+} from "../runtime/events/event_credentials.ts";
 export { listenTls } from "../runtime/service/tls.ts";
 export { type Clock, sleep } from "../runtime/system/clock.ts";
 export { isNamespace } from "../runtime/system/namespace.ts";

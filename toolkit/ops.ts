@@ -5,7 +5,7 @@
  */
 
 import type { Mesh } from "../mod.ts";
-import { registeredTelemetry } from "../runtime/service/recorder.ts";
+import { registeredTelemetry } from "../runtime/tracing/recorder.ts";
 import type { Host, Peer, Protocol, RequestHead } from "../runtime/system/host.ts";
 import { METRICS_CONTENT_TYPE } from "../runtime/util/metrics_text.ts";
 import { checked } from "./cli/command.ts";

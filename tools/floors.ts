@@ -25,7 +25,18 @@ export interface Place {
 }
 
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
-const COMPOSITION = new Set(["service", "server", "client", "config", "rest", "protobuf", "edge"]);
+const COMPOSITION = new Set([
+  "service",
+  "mesh",
+  "events",
+  "tracing",
+  "server",
+  "client",
+  "config",
+  "rest",
+  "protobuf",
+  "edge",
+]);
 const SHARED = new Set(["model", "system", "util", "http2", "engine"]);
 const ENTRIES = new Set([
   "mod.ts",

@@ -7,7 +7,7 @@
 import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
-import { ACCOUNT, CARRIED } from "../../runtime/service/event_credentials.ts";
+import { ACCOUNT, CARRIED } from "../../runtime/events/event_credentials.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";

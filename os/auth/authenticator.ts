@@ -7,9 +7,9 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { ServiceRecord } from "../../runtime/model/record.ts";
-import { deadlineIn } from "../../runtime/service/phases.ts";
+import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { decodeAccount, eventCredentials } from "../../runtime/service/event_credentials.ts";
+import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { recordsOf } from "../nodes/places.ts";
 import { deepFreeze } from "../freeze.ts";

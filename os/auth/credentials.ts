@@ -8,7 +8,7 @@ import type { Credentials } from "../../runtime/model/call.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { partsOf } from "../../runtime/service/own_parts.ts";
+import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { OWNER_PROOF, ownerProofs } from "../../runtime/system/owner_proof.ts";
 import { TokenSource } from "../../runtime/system/token_source.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { type Context, type Interceptor, Method, Service, SILENT, Subscribe } from "../../mod.ts";
 import { Metadata } from "../../plugin.ts";
-import { isCredential } from "../../runtime/service/event_credentials.ts";
+import { isCredential } from "../../runtime/events/event_credentials.ts";
 import { AuthWorld, bearer, eventually } from "../../tests/support/auth_world.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { authorizeBy } from "../../toolkit/gateway/authorize.ts";

@@ -14,7 +14,7 @@
  */
 
 import { definitionOf } from "../../decorators/scan.ts";
-import { withShortcuts } from "../../runtime/service/shortcuts.ts";
+import { withShortcuts } from "../../runtime/server/shortcuts.ts";
 import type { Runnable } from "../../decorators/types.ts";
 import { type Edge, edge, type EdgeSettings, system } from "../../edge.ts";
 import { CORE, type EdgeCore, type HasCore } from "../../runtime/edge/core.ts";

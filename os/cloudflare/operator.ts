@@ -6,7 +6,7 @@
 
 import type { DeadLetters } from "../../runtime/broker/broker.ts";
 import type { EdgeCore } from "../../runtime/edge/core.ts";
-import { listLetters, redriveLetters, removeLetters } from "../../runtime/service/dead_letters.ts";
+import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
 import { EdgeKey } from "../../runtime/system/edge_key.ts";
 
 /** What the paths begin with. */

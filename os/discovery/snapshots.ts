@@ -7,7 +7,7 @@
 import type { ServiceRecord } from "../../runtime/model/record.ts";
 import type { Snapshot, SnapshotRequest } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
-import { deadlineIn, until } from "../../runtime/service/phases.ts";
+import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { MuonError } from "../../runtime/model/errors.ts";

@@ -11,7 +11,7 @@ import { isOfCall, MuonError } from "../../runtime/model/errors.ts";
 import type { ReadFrom } from "../../runtime/model/event.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import { traceIdOf, TRACEPARENT } from "../../runtime/model/trace.ts";
-import { withoutCredentials } from "../../runtime/service/event_credentials.ts";
+import { withoutCredentials } from "../../runtime/events/event_credentials.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import {
   checked,

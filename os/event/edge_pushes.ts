@@ -21,8 +21,8 @@ import {
 import { messageOf } from "../../runtime/model/errors.ts";
 import { RecordWatch } from "../../runtime/model/record_watch.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { partsOf } from "../../runtime/service/own_parts.ts";
-import { deadlineIn } from "../../runtime/service/phases.ts";
+import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { EDGE_SECRET, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";

@@ -10,7 +10,7 @@ import { z } from "zod";
 import { connect, jsonLogger, type Mesh, MuonError, topic } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
-import { outboxes } from "../../runtime/service/outboxes.ts";
+import { outboxes } from "../../runtime/events/outboxes.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { ENGINE, transaction } from "../../tests/fixtures/mysql_orders.ts";

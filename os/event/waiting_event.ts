@@ -11,13 +11,13 @@ import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { encodeEvent } from "../../runtime/service/event_codec.ts";
+import { encodeEvent } from "../../runtime/events/event_codec.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
   hasCredentials,
   inheritedAccount,
-} from "../../runtime/service/event_credentials.ts";
+} from "../../runtime/events/event_credentials.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes } from "../../runtime/util/bytes.ts";
 

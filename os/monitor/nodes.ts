@@ -9,7 +9,7 @@ import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record.t
 import { compare } from "../../runtime/model/record_set.ts";
 import { RecordWatch } from "../../runtime/model/record_watch.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { deadlineIn, until } from "../../runtime/service/phases.ts";
+import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { askEach, nameOf, type Place, placesOf } from "../nodes/places.ts";

@@ -11,8 +11,8 @@ import type { Handler, Interceptor, Invocation } from "../../runtime/model/inter
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
-import { ACCOUNT } from "../../runtime/service/event_credentials.ts";
-import type { Site } from "../../runtime/service/shortcuts.ts";
+import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
+import type { Site } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../kv/kv.ts";
 import { stores } from "../kv/stores.ts";
 import { digest } from "./digest.ts";

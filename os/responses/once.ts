@@ -12,7 +12,7 @@ import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../r
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { ACCOUNT } from "../../runtime/service/event_credentials.ts";
+import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { type Ending, ID, idempotencyKeys } from "./claims.ts";
 import { digest } from "./digest.ts";
 import { replay, watchMetadata } from "./response.ts";

@@ -8,8 +8,8 @@ import type { Context } from "../../runtime/model/context.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
-import { withMembers } from "../../runtime/service/served.ts";
-import type { Shortcut, Site } from "../../runtime/service/shortcuts.ts";
+import { withMembers } from "../../runtime/server/served.ts";
+import type { Shortcut, Site } from "../../runtime/server/shortcuts.ts";
 import { isStream } from "../../runtime/util/async.ts";
 
 /** Returns whose call it is; `undefined`: the default applies. */

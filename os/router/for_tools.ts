@@ -9,7 +9,7 @@ import { splitUrl } from "../../runtime/config/resource_settings.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Weight } from "../../runtime/model/selection.ts";
-import { deadlineIn, until } from "../../runtime/service/phases.ts";
+import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { fileIn } from "../../runtime/system/namespace.ts";
 import { Documents } from "../kv/documents.ts";

@@ -7,7 +7,7 @@
 import type { Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { Weight } from "../../runtime/model/selection.ts";
-import { deadlineIn, until } from "../../runtime/service/phases.ts";
+import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
 import { LOAD_TTL, LOADS, ROUTES, RouteTable, WEIGHT, weightsOf } from "./table.ts";

@@ -6,7 +6,7 @@ import { describeEndpoint } from "../model/description.ts";
 import type { Candidate, Filter } from "../model/selection.ts";
 import { SILENT } from "../system/log.ts";
 import type { ServiceRecord } from "../model/record.ts";
-import { recordOf } from "../service/records.ts";
+import { recordOf } from "../server/records.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { Compatibility } from "./compatibility.ts";
 

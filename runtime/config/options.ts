@@ -21,7 +21,8 @@ import type { Strategy } from "../selector/selector.ts";
 import type { Transport } from "../transport/transport.ts";
 import type { OwnFlags, OwnFlagValues } from "../model/custom_flags.ts";
 import type { ConfiguredPlugin, PluginDefinition } from "../plugin/plugin.ts";
-import type { Mesh, Service } from "../service/service.ts";
+import type { Mesh } from "../mesh/mesh.ts";
+import type { Service } from "../service/service.ts";
 
 /** Keys and certificates for outgoing calls, in PEM. */
 export interface MeshTls {

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { notFoundLogger } from "../service/not_found.ts";
+import { notFoundLogger } from "../server/not_found.ts";
 import { EDGE_PROOF, type EdgeKey } from "../system/edge_key.ts";
 import type { MessageSocket, Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";

@@ -6,9 +6,9 @@
 
 import type { Delivery, DeliveryResult, SubscribeOptions } from "../broker/broker.ts";
 import type { Codecs } from "../codec/codecs.ts";
-import { EVENT_TIMEOUT } from "../service/event_carrier.ts";
-import { eventHandler } from "../service/event_handler.ts";
-import { SubscriptionStats } from "../service/event_stats.ts";
+import { EVENT_TIMEOUT } from "../events/event_carrier.ts";
+import { eventHandler } from "../events/event_handler.ts";
+import { SubscriptionStats } from "../events/event_stats.ts";
 import {
   allOf,
   deliveryOptionsOf,
@@ -16,9 +16,9 @@ import {
   type HandleDelivery,
   membersOf,
   sharedOptions,
-} from "../service/queue_handlers.ts";
-import type { Recorder } from "../service/recorder.ts";
-import type { Handled } from "../service/served.ts";
+} from "../events/queue_handlers.ts";
+import type { Recorder } from "../tracing/recorder.ts";
+import type { Handled } from "../server/served.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { EdgeOptions } from "./options.ts";

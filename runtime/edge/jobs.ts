@@ -4,8 +4,8 @@
  * @module
  */
 
-import { runner } from "../service/jobs.ts";
-import type { Handled } from "../service/served.ts";
+import { runner } from "../mesh/jobs.ts";
+import type { Handled } from "../server/served.ts";
 import type { EventParts } from "./events.ts";
 import { outgoingOf, type Visit } from "./visit.ts";
 

@@ -15,7 +15,7 @@ import type {
   StoredMessage,
 } from "../broker/broker.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
-import type { Created } from "../service/create_plugin.ts";
+import type { Created } from "../mesh/create_plugin.ts";
 
 /** Before it connects, nobody knows what it can do. So it promises all, and each method checks. */
 const UNKNOWN: BrokerAbilities = {

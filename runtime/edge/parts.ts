@@ -19,7 +19,7 @@ export interface Loaders {
   /** The registry, calls, publishing, resources and plugins. */
   readonly link?: () => Promise<typeof import("./system_link.ts")>;
   /** Records spans. */
-  readonly recorder?: () => Promise<typeof import("../service/recorder.ts")>;
+  readonly recorder?: () => Promise<typeof import("../tracing/recorder.ts")>;
   /** muon's own registries and brokers. */
   readonly builtIn?: EdgeBuiltIn;
   /** The `http` routes of methods. */
@@ -35,7 +35,7 @@ export interface Loaders {
 /** The code of `withCalls`, to which the entry adds that of its platform. */
 export const calls: Loaders = {
   link: () => import("./system_link.ts"),
-  recorder: () => import("../service/recorder.ts"),
+  recorder: () => import("../tracing/recorder.ts"),
   builtIn: {
     registry: { muon: () => import("../registry/muon/muon.ts") },
     broker: { muon: () => import("./system_broker.ts") },

@@ -5,8 +5,8 @@
  */
 
 import type { Span } from "../model/span.ts";
-import type { MeshCore } from "../service/mesh.ts";
-import type { Recorder } from "../service/recorder.ts";
+import type { MeshCore } from "../mesh/mesh_core.ts";
+import type { Recorder } from "../tracing/recorder.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { OsLink } from "./os_link.ts";

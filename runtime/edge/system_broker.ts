@@ -20,7 +20,7 @@ import { BROKER_SERVICE } from "../model/record.ts";
 import type { Resource } from "../model/resource.ts";
 import { definePlugin, type PluginContext } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
-import { partsOf } from "../service/own_parts.ts";
+import { partsOf } from "../mesh/own_parts.ts";
 import { FRESH } from "./lookups.ts";
 import { EVENT_SERVICE, type OsBroker, type OsLink } from "./os_link.ts";
 

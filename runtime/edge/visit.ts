@@ -8,7 +8,7 @@
 import type { Context } from "../model/context.ts";
 import type { Handler, Interceptor } from "../model/interceptor.ts";
 import type { Outgoing } from "../server/server_call.ts";
-import type { MeshCore } from "../service/mesh.ts";
+import type { MeshCore } from "../mesh/mesh_core.ts";
 import { isPromise, isStream } from "../util/async.ts";
 import type { EdgeEnvironment } from "./options.ts";
 

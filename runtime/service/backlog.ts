@@ -8,9 +8,9 @@ import type { Broker, QueueState, ScheduledState } from "../broker/broker.ts";
 import type { NodeBacklog, OutboxState } from "../model/event.ts";
 import type { Clock } from "../system/clock.ts";
 import { gauge, type Labels } from "../util/metrics_text.ts";
-import type { MeshCore } from "./mesh.ts";
-import { outboxes } from "./outboxes.ts";
-import { deadlineIn, until } from "./phases.ts";
+import type { MeshCore } from "../mesh/mesh_core.ts";
+import { outboxes } from "../events/outboxes.ts";
+import { deadlineIn, until } from "../mesh/phases.ts";
 import type { Subscriptions } from "./subscriptions.ts";
 
 /** How long a scrape waits for a count, in ms. */

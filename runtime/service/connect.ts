@@ -1,5 +1,5 @@
 /**
- * Creates the mesh of a process that only makes calls. It is not in `mesh.ts`, because the edge does not read settings.
+ * Creates the mesh of a process that only makes calls. It is not in `runtime/mesh/`, because the edge does not read settings.
  *
  * @module
  */
@@ -8,9 +8,10 @@ import type { System } from "../system/platform.ts";
 import { providePackages } from "../system/packages.ts";
 import { withoutNull } from "../util/without_null.ts";
 import { checkMeshOptions, checkOptions } from "../config/check_options.ts";
-import { type Assembler, inSandbox } from "./components.ts";
+import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { readSettings, type Settings, withSettings } from "../config/flags.ts";
-import { type Mesh, MeshCore } from "./mesh.ts";
+import type { Mesh } from "../mesh/mesh.ts";
+import { MeshCore } from "../mesh/mesh_core.ts";
 import { MESH_OPTIONS, type MeshOptions } from "../config/options.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { checkTls } from "./tls.ts";

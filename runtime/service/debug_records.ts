@@ -15,10 +15,10 @@ import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { DebugRecords } from "../server/debug.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
-import { listLetters, redriveLetters, removeLetters } from "./dead_letters.ts";
-import type { MeshCore } from "./mesh.ts";
-import { outboxes } from "./outboxes.ts";
-import type { Recorder } from "./recorder.ts";
+import { listLetters, redriveLetters, removeLetters } from "../events/dead_letters.ts";
+import type { MeshCore } from "../mesh/mesh_core.ts";
+import { outboxes } from "../events/outboxes.ts";
+import type { Recorder } from "../tracing/recorder.ts";
 
 /** Options of {@link Records}. */
 export interface RecordsOptions {

@@ -16,7 +16,7 @@ import {
 import { interceptorsProblem } from "../model/interceptor.ts";
 import { checkNames } from "../model/policy.ts";
 import { schemaProblem } from "../model/schema.ts";
-import type { Handled, Subscribed } from "./served.ts";
+import type { Handled, Subscribed } from "../server/served.ts";
 import type { SubscribeToOptions } from "./service.ts";
 
 const SUBSCRIBE_OPTIONS: Readonly<Record<keyof SubscribeToOptions, true>> = {

@@ -6,7 +6,7 @@
 
 import type { Hook, ServiceOptions } from "../config/options.ts";
 import { MuonError } from "../model/errors.ts";
-import { type Deadline, until } from "./phases.ts";
+import { type Deadline, until } from "../mesh/phases.ts";
 import type { Service } from "./service.ts";
 
 /** Runs the hooks of a start in order, until the signal cancels the start. The first error ends it. */

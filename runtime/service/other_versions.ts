@@ -9,8 +9,8 @@ import { schemaHash } from "../model/description.ts";
 import { jsonSchema } from "../model/schema.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Clock } from "../system/clock.ts";
-import { deadlineIn, until } from "./phases.ts";
-import type { Handled } from "./served.ts";
+import { deadlineIn, until } from "../mesh/phases.ts";
+import type { Handled } from "../server/served.ts";
 
 /** How long an answer of the registry is used, and how long it may take, in ms. */
 const FRESH = 1_000;

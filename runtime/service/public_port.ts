@@ -12,7 +12,7 @@ import { StartError } from "../system/start_error.ts";
 import { type HostPort, parseAddress } from "../system/host_port.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
-import { notFoundLogger } from "./not_found.ts";
+import { notFoundLogger } from "../server/not_found.ts";
 import { checkExposure } from "./tls.ts";
 
 /** Where and how the public port listens. */

@@ -13,7 +13,7 @@ import type { ServiceRecord } from "../model/record.ts";
 import { type Registry, renewOrRegister } from "../registry/registry.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
-import { deadlineIn, until } from "./phases.ts";
+import { deadlineIn, until } from "../mesh/phases.ts";
 
 /** Options of {@link Registration}. */
 export interface RegistrationOptions {

@@ -8,9 +8,9 @@ import { textOf } from "../model/errors.ts";
 import type { AnyResource, ResourceFact, ResourceReport } from "../model/resource.ts";
 import type { Clock } from "../system/clock.ts";
 import { isSecret, redact, REDACTED } from "../system/redact.ts";
-import { CHECK_TIMEOUT } from "./ops.ts";
-import { deadlineIn, until } from "./phases.ts";
-import { reasonOf, type Resources } from "./resources.ts";
+import { CHECK_TIMEOUT } from "../server/ops.ts";
+import { deadlineIn, until } from "../mesh/phases.ts";
+import { reasonOf, type Resources } from "../mesh/resources.ts";
 
 /** Limits of a response: resources, facts of each, and characters of a text. */
 const MOST = { resources: 100, facts: 200, characters: 500 };

@@ -8,7 +8,7 @@ import type { ErrorHandler, Hono } from "hono";
 import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
-import { notFoundLogger } from "./not_found.ts";
+import { notFoundLogger } from "../server/not_found.ts";
 
 /** The type of `c.env` in a route. */
 export interface RouteEnv {

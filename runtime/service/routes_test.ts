@@ -4,7 +4,7 @@ import { Hono } from "hono";
 import { HTTPException } from "hono/http-exception";
 import { jsonLogger } from "../system/log.ts";
 import { type App, createRoutes, type RouteEnv, type Routes } from "./routes.ts";
-import { createOps } from "./ops.ts";
+import { createOps } from "../server/ops.ts";
 
 function logged() {
   const lines: { message: string; method: string; path: string; error: { message: string } }[] = [];

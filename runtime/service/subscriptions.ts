@@ -11,11 +11,17 @@ import { MuonError } from "../model/errors.ts";
 import { type ListedQueue, sumOfQueues } from "../model/event.ts";
 import type { Timer } from "../system/clock.ts";
 import { redact } from "../system/redact.ts";
-import { SubscriptionStats } from "./event_stats.ts";
-import { eventHandler } from "./event_handler.ts";
+import { SubscriptionStats } from "../events/event_stats.ts";
+import { eventHandler } from "../events/event_handler.ts";
 import { otherVersionsOf } from "./other_versions.ts";
-import { drainAll, until } from "./phases.ts";
-import { allOf, deliveryOptionsOf, FURTHER_METHODS, membersOf, sharedOptions } from "./queue_handlers.ts";
+import { drainAll, until } from "../mesh/phases.ts";
+import {
+  allOf,
+  deliveryOptionsOf,
+  FURTHER_METHODS,
+  membersOf,
+  sharedOptions,
+} from "../events/queue_handlers.ts";
 
 import type { Outgoing } from "../server/server_call.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";

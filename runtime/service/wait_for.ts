@@ -12,10 +12,10 @@ import { CALL_POLICY } from "../model/policy.ts";
 import { DECISION, expiredText } from "../selector/decision.ts";
 import type { Decision } from "../selector/selector.ts";
 import { MAX_DURATION } from "../config/flag_values.ts";
-import type { MeshCore } from "./mesh.ts";
+import type { MeshCore } from "../mesh/mesh_core.ts";
 import { type MeshOptions, WAIT_TIMEOUT } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
-import { Phases } from "./phases.ts";
+import { Phases } from "../mesh/phases.ts";
 
 /** Delay between attempts to reach a service, in ms: it doubles from `first` up to `longest`. */
 const PAUSE = { first: 100, longest: 1_000 };

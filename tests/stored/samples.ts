@@ -23,14 +23,14 @@ export type Release =
   & typeof import("../../os/auth/accounts.ts")
   & typeof import("../../os/kv/stores.ts")
   & typeof import("../../os/sync/lock_store.ts")
-  & Partial<typeof import("../../runtime/service/outboxes.ts")>;
+  & Partial<typeof import("../../runtime/events/outboxes.ts")>;
 
 /** Loads the release in a checkout. */
 export async function releaseIn(root: string): Promise<Release> {
   const paths = ["mod.ts", "os/mod.ts", "os/auth/accounts.ts", "os/kv/stores.ts", "os/sync/lock_store.ts"];
-  // d510b07 lacks it.
-  const outboxes = "runtime/service/outboxes.ts";
-  if (existsSync(resolve(root, outboxes))) paths.push(outboxes);
+  // d510b07 lacks this file, and 7c65f33 has it in the second place.
+  const outboxes = ["runtime/events/outboxes.ts", "runtime/service/outboxes.ts"];
+  paths.push(...outboxes.filter((path) => existsSync(resolve(root, path))));
   return Object.assign(
     {},
     ...await Array.fromAsync(paths, (path) => import(pathToFileURL(resolve(root, path)).href)),

@@ -10,7 +10,7 @@ import { type Context, definitionOf, type Input, Method, Service, type Throws } 
 import { describeEndpoint } from "../../runtime/model/description.ts";
 import { protoSources } from "../../runtime/protobuf/print.ts";
 import { describeService } from "../../runtime/server/debug.ts";
-import { recordOf } from "../../runtime/service/records.ts";
+import { recordOf } from "../../runtime/server/records.ts";
 import { SCHEMAS } from "../../tests/fixtures/schemas.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { typeText } from "../cli/view/type.ts";

@@ -9,7 +9,7 @@ import { LOCKS } from "../../os/kv/fence.ts";
 import type { Kv, KvDumped, KvStep } from "../../os/kv/kv.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { deadlineIn } from "../../runtime/service/phases.ts";
+import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";

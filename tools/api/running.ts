@@ -27,7 +27,7 @@ import { type ReadOptions, readSettings } from "../../runtime/config/flags.ts";
 import { PluginCatalog } from "../../runtime/config/plugin_catalog.ts";
 import { createGossipRegistry } from "../../runtime/registry/gossip/gossip.ts";
 import { debugEntries } from "../../runtime/server/debug.ts";
-import { OPS_PATHS } from "../../runtime/service/ops.ts";
+import { OPS_PATHS } from "../../runtime/server/ops.ts";
 import { createVirtualSystem, VirtualClock, VirtualNetwork } from "../../testing.ts";
 import { COMMON_FLAGS, PROXY_FLAGS } from "../../toolkit/cli/command.ts";
 import { COMMANDS } from "../../toolkit/cli/commands.ts";

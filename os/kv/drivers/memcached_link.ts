@@ -6,7 +6,7 @@
 
 import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import { deadlineIn } from "../../../runtime/service/phases.ts";
+import { deadlineIn } from "../../../runtime/mesh/phases.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { ByteSocket } from "../../../runtime/system/host.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";

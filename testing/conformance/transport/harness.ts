@@ -11,7 +11,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import { limitsOf } from "../../../runtime/model/policy.ts";
 import { type ConfiguredPlugin, isConfigured } from "../../../runtime/plugin/plugin.ts";
-import { createPart } from "../../../runtime/service/create_plugin.ts";
+import { createPart } from "../../../runtime/mesh/create_plugin.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import type {
   CallHandle,

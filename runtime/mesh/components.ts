@@ -20,7 +20,7 @@ import type { MeshOptions } from "../config/options.ts";
 import type { BuiltIn } from "../config/plugin_catalog.ts";
 import type { ResourceSettings } from "../config/resource_settings.ts";
 import type { PartOptions } from "./part_factory.ts";
-import type { Recorder } from "./recorder.ts";
+import type { Recorder } from "../tracing/recorder.ts";
 
 /** The parts of a mesh or a service. */
 export interface Components {

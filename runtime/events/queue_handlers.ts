@@ -7,7 +7,7 @@
 import type { Delivery, DeliveryResult, SubscribeOptions } from "../broker/broker.ts";
 import type { SubscriptionDefinition } from "../model/definition.ts";
 import type { RetryPolicy } from "../model/policy.ts";
-import type { Handled } from "./served.ts";
+import type { Handled } from "../server/served.ts";
 
 /** Handles a delivery. */
 export type HandleDelivery = (delivery: Delivery) => Promise<DeliveryResult>;

@@ -16,12 +16,12 @@ import { createStrategy } from "../selector/strategies.ts";
 import { nameIn } from "../system/namespace.ts";
 import type { Transport } from "../transport/transport.ts";
 import { sharedBy } from "../util/shared.ts";
-import { placeName } from "./broker_name.ts";
+import { placeName } from "../events/broker_name.ts";
 import type { Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
 import { PartFactory, type PartOptions } from "./part_factory.ts";
 import { closeAll } from "./phases.ts";
-import { Recorder } from "./recorder.ts";
+import { Recorder } from "../tracing/recorder.ts";
 
 /**
  * Creates all parts of a mesh or a service.

@@ -10,7 +10,7 @@ import type { Protocol, RequestHead } from "../system/host.ts";
 import { redact } from "../system/log.ts";
 import { METRICS_CONTENT_TYPE } from "../util/metrics_text.ts";
 import { pathOfUrl } from "../system/request_path.ts";
-import type { DebugInfo } from "../server/debug.ts";
+import type { DebugInfo } from "./debug.ts";
 
 /** Timeout of a readiness check, in ms. */
 export const CHECK_TIMEOUT = 1_000;

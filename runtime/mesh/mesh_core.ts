@@ -45,15 +45,13 @@ import type { Outgoing, Parent } from "../server/server_call.ts";
 import type { CallHandler } from "../transport/transport.ts";
 import { untilAborted } from "../util/async.ts";
 import type { Components } from "./components.ts";
-import { publicationMetrics } from "./event_stats.ts";
-import { Publisher } from "./publisher.ts";
+import { publicationMetrics } from "../events/event_stats.ts";
+import { Publisher } from "../events/publisher.ts";
 import { Resources } from "./resources.ts";
 import type { Neighbour } from "./neighbours.ts";
 import type { MeshOptions } from "../config/options.ts";
 import { settingsOfCode } from "../config/resource_settings.ts";
-import type { Mesh } from "./service.ts";
-
-export type { Mesh } from "./service.ts";
+import type { Mesh } from "./mesh.ts";
 
 /** Maximum number of cached endpoints. It limits the memory of a gateway whose clients may send any name. */
 const MAX_TARGETS = 10_000;

@@ -9,7 +9,7 @@ import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { checkDefaults } from "../../toolkit/cli/check_events.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
 import { createMemoryRegistry } from "../registry/memory.ts";
-import { localStore } from "./one_host.ts";
+import { localStore } from "../service/one_host.ts";
 import { sharedOptions } from "./queue_handlers.ts";
 
 function world() {

@@ -12,15 +12,22 @@ import type { SpanEnd } from "../model/span.ts";
 import { type Outgoing, ServerCall } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import type { Logger } from "../system/log.ts";
+import type { System } from "../system/platform.ts";
 import { untilAborted } from "../util/async.ts";
 import { byStatus, counter } from "../util/metrics_text.ts";
-import type { MeshCore } from "./mesh.ts";
-import type { Recorder } from "./recorder.ts";
-import type { Handled } from "./served.ts";
-import type { ServiceRuntimeOptions } from "./start_options.ts";
+import type { MeshCore } from "./mesh_core.ts";
+import type { Recorder } from "../tracing/recorder.ts";
+import type { Handled } from "../server/served.ts";
+import type { Components } from "./components.ts";
 
 /** Options of {@link runJobs}. */
-export interface JobsOptions extends Pick<ServiceRuntimeOptions, "system" | "components" | "handled"> {
+export interface JobsOptions {
+  /** Clock, random numbers and platform. */
+  readonly system: System;
+  /** The parts of the mesh. */
+  readonly components: Components;
+  /** Definitions and the objects that implement them. */
+  readonly handled: readonly Handled[];
   /** Makes the calls of the jobs, and opens their resources. */
   readonly mesh: MeshCore;
   /** Aborted when the service stops. */

@@ -1,0 +1,45 @@
+/**
+ * The interface `Mesh`, which calls services and publishes events.
+ *
+ * @module
+ */
+
+import type { DeadLetters, LegacyDeadLetters } from "../broker/broker.ts";
+import type { Caller } from "../model/context.ts";
+import type { Registry } from "../registry/registry.ts";
+
+/**
+ * Calls services and publishes events. Disposing it ends calls in progress and closes its connections.
+ *
+ * @example
+ * ```ts
+ * await using mesh = await connect();
+ * const greeter = mesh.client<Greeter>("greeter");
+ * ```
+ */
+export interface Mesh extends Caller, AsyncDisposable {
+  /** The registry in use. */
+  readonly registry: Registry;
+  /**
+   * Events that no handler could process. You can read them, delete them, and deliver them again. The broker `sqlite`
+   * keeps those of all processes, `http` and `memory` only those of this process.
+   *
+   * @throws {MuonError} `unimplemented`, if the broker does not keep them.
+   *
+   * @example
+   * ```ts
+   * for await (const letter of mesh.deadLetters) await mesh.deadLetters.redrive(letter);
+   * ```
+   */
+  readonly deadLetters: DeadLetters & LegacyDeadLetters;
+  /**
+   * Returns metrics of the calls and events that this process sends, in Prometheus' text format. Use it to serve
+   * `/metrics` in a program that is not a service.
+   *
+   * @example
+   * ```ts
+   * app.get("/metrics", async (c) => c.text(await mesh.metrics()));
+   * ```
+   */
+  metrics(): Promise<string>;
+}
