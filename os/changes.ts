@@ -9,8 +9,8 @@ import type { StandardSchemaV1 } from "../runtime/model/schema.ts";
 import type { Clock } from "../runtime/system/clock.ts";
 import type { Logger } from "../runtime/system/log.ts";
 import { redactFields } from "../runtime/system/redact.ts";
-import { event } from "./event/waiting_event.ts";
-import type { KvStep } from "./kv/kv.ts";
+import { event } from "./outbox/waiting_event.ts";
+import type { KvStep } from "./store/kv.ts";
 import type { Store } from "./kv/stores.ts";
 import { ANY_TEXT, fields, integer, OBJECT, optional, TEXT } from "./service/fields.ts";
 

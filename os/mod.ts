@@ -13,10 +13,10 @@ export {
   type ScanOptions,
   type WriteOptions,
 } from "./kv/bucket.ts";
-export type { Db, DbAbilities, DbCondition, DbFilter, DbQuery, DbValue } from "./db/db.ts";
-export type { Condition, Field, Query } from "./db/query.ts";
+export type { Db, DbAbilities, DbCondition, DbFilter, DbQuery, DbValue } from "./store/db.ts";
+export type { Condition, Field, Query } from "./store/query.ts";
 export { type Row, type Table, table, type TableOptions } from "./db/table.ts";
-export type { Fence } from "./kv/fence.ts";
+export type { Fence } from "./store/fence.ts";
 export { Every, type EveryDecorator } from "./sync/every.ts";
 export type { EveryOptions, Tick } from "./sync/schedule.ts";
 export { lock, type LockOptions } from "./sync/lock.ts";
@@ -33,9 +33,9 @@ export type {
   KvMigration,
   KvOptions,
   KvStep,
-} from "./kv/kv.ts";
-export { type Backend, type Swap, type Versioned, VersionedKv } from "./kv/versioned.ts";
-export { event, type EventToPublish } from "./event/waiting_event.ts";
+} from "./store/kv.ts";
+export { type Backend, type Swap, type Versioned, VersionedKv } from "./store/versioned.ts";
+export { event, type EventToPublish } from "./outbox/waiting_event.ts";
 export {
   type MysqlPool,
   type MysqlTransaction,
@@ -45,7 +45,7 @@ export {
   type PostgresPool,
   type PostgresTransaction,
   type SqliteDatabase,
-} from "./event/outbox.ts";
+} from "./outbox/outbox.ts";
 export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
 export type {
   Account,

@@ -7,7 +7,7 @@ import { z } from "zod";
 import { edge, Method, Service, system as edgeSystem } from "../edge.ts";
 import { connect, SILENT } from "../mod.ts";
 import { accountOf, allow, auth, config, configStore, kv, serviceToken } from "../os/mod.ts";
-import memory from "../os/kv/drivers/memory.ts";
+import memory from "../os/store/drivers/memory.ts";
 import { RECENT } from "../os/recent.ts";
 import { definePlugin } from "../plugin.ts";
 import { createVirtualSystem, VirtualClock } from "../testing.ts";
@@ -117,7 +117,7 @@ describe("the OS on the edge", () => {
       posts({ MICRO_KV: "moun" }).post("/like"),
       /to memory or etcd or consul or deno or muon, or add/,
     );
-    const { default: absent } = await import("../os/kv/drivers/not_on_edge.ts");
+    const { default: absent } = await import("../os/store/drivers/not_on_edge.ts");
     assert.throws(() => absent.create(), /Set MICRO_KV/);
   });
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { type Context, edge, Method, Service, system, topic } from "../edge.ts";
-import memory from "../os/kv/drivers/memory.ts";
+import memory from "../os/store/drivers/memory.ts";
 import { event, kv } from "../os/mod.ts";
 import { definePlugin } from "../plugin.ts";
 import { BROKER_ABILITIES } from "../runtime/broker/abilities.ts";

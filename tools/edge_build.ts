@@ -53,7 +53,7 @@ export function forEdge(root: string): Plugin {
         const instead = from === "mod" && PROCESS.test(to)
           ? "adapters/workers/no_process"
           : kind === "dynamic-import" && STORE_TABLES.test(from) && !EDGE_STORES.test(to)
-          ? "os/kv/drivers/not_on_edge"
+          ? "os/store/drivers/not_on_edge"
           : to;
         return { path: join(root, instead + extname(file)), sideEffects: false };
       });

@@ -11,7 +11,7 @@ import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
 import { createGateway, events } from "../../toolkit/gateway/mod.ts";
 import { BrokerHistory } from "../event/broker_history.ts";
-import { stepOf } from "../kv/outbox_entries.ts";
+import { stepOf } from "../outbox/outbox_entries.ts";
 import { stores } from "../kv/stores.ts";
 import { accountOf, allow, allowAnyone, auth, event, kv, kvDefinition, outbox } from "../mod.ts";
 import { serveOs } from "../services.ts";

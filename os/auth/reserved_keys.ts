@@ -9,8 +9,8 @@
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ACCOUNT_HEADER } from "../../runtime/events/event_credentials.ts";
-import type { KvChange, KvStep } from "../kv/kv.ts";
-import { eventIn, valueOf } from "../kv/outbox_entries.ts";
+import type { KvChange, KvStep } from "../store/kv.ts";
+import { eventIn, valueOf } from "../outbox/outbox_entries.ts";
 import { accountOf } from "./allow.ts";
 import { isOsService } from "./auth.ts";
 import { SECRETS } from "./layout.ts";

@@ -10,7 +10,7 @@ import { uuid } from "../../runtime/system/entropy.ts";
 import { type AuthorOptions, Changes } from "../changes.ts";
 import { secureUrl } from "../fetch.ts";
 import { Documents } from "../kv/documents.ts";
-import type { KvStep } from "../kv/kv.ts";
+import type { KvStep } from "../store/kv.ts";
 import { Mirror } from "../kv/mirror.ts";
 import { stores } from "../kv/stores.ts";
 import {

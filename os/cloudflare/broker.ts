@@ -18,7 +18,7 @@ import { nameIn } from "../../runtime/system/namespace.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
-import type { Kv } from "../kv/kv.ts";
+import type { Kv } from "../store/kv.ts";
 import { missingQueue, objectsOf, OWN_QUEUE, type QueueBinding, queuesOf } from "./bindings.ts";
 import { LaterEvents, Letters } from "./kept_events.ts";
 import { linkTo } from "./link.ts";

@@ -16,7 +16,7 @@ import type { LetterStore, StoredLetter } from "../../runtime/broker/stored_lett
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import type { Kv, KvStep } from "../kv/kv.ts";
+import type { Kv, KvStep } from "../store/kv.ts";
 import type { QueueBinding } from "./bindings.ts";
 import { decode, encode } from "./link.ts";
 import type { ObjectSql } from "./object_sql.ts";

@@ -23,7 +23,7 @@ import { placeOf } from "../../runtime/edge/place.ts";
 import { EdgeSettings as Settings } from "../../runtime/edge/settings.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
-import { isUnavailable } from "../kv/kv.ts";
+import { isUnavailable } from "../store/kv.ts";
 import { objectsOf } from "./bindings.ts";
 import { QueueConsumer } from "./consumer.ts";
 import { linkTo } from "./link.ts";

@@ -11,7 +11,7 @@ import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { loggerFor } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import type { KvStep } from "../kv/kv.ts";
+import type { KvStep } from "../store/kv.ts";
 import { OBJECTS, queuesOf } from "./bindings.ts";
 import { DUE, releaseDue } from "./kept_events.ts";
 import { type Link, type Operations, respond } from "./link.ts";

@@ -8,11 +8,11 @@
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { SqlRunner, SqlValue } from "../../runtime/system/database.ts";
-import type { DbFilter, DbQuery } from "../db/db.ts";
-import { buildIndex } from "../db/sqlite_index.ts";
-import { SqliteSearch } from "../db/sqlite_search.ts";
-import { ALIVE, KvTable, PAGE, TABLES } from "../kv/drivers/sqlite_table.ts";
-import { byUtf8, type KvChange, type KvEntry, type KvStep, LAST } from "../kv/kv.ts";
+import type { DbFilter, DbQuery } from "../store/db.ts";
+import { buildIndex } from "../store/sqlite_index.ts";
+import { SqliteSearch } from "../store/sqlite_search.ts";
+import { ALIVE, KvTable, PAGE, TABLES } from "../store/drivers/sqlite/table.ts";
+import { byUtf8, type KvChange, type KvEntry, type KvStep, LAST } from "../store/kv.ts";
 
 /** The size of values at which a page ends, in bytes. An object has 128 MB of memory. */
 const PAGE_BYTES = 4_000_000;

@@ -7,10 +7,10 @@
 import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { Relay } from "../event/relay.ts";
-import type { Kv, KvStep } from "../kv/kv.ts";
-import { KvOutbox } from "../kv/kv_outbox.ts";
-import { OUTBOX } from "../kv/outbox_entries.ts";
+import { Relay } from "../outbox/relay.ts";
+import type { Kv, KvStep } from "../store/kv.ts";
+import { KvOutbox } from "../outbox/kv_outbox.ts";
+import { OUTBOX } from "../outbox/outbox_entries.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
 /** How long the request that has written an event gets to publish it, and the pause after a failure, in ms. */

@@ -9,9 +9,9 @@ import { definePlugin, type PluginContext, type PluginDefinition } from "../../r
 import type { Clock } from "../../runtime/system/clock.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import type { Db, DbAbilities, DbFilter, DbQuery } from "../db/db.ts";
-import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../kv/kv.ts";
-import { Watches, type WatchSession } from "../kv/watches.ts";
+import type { Db, DbAbilities, DbFilter, DbQuery } from "../store/db.ts";
+import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
+import { Watches, type WatchSession } from "../store/watches.ts";
 import { OBJECTS, objectsOf } from "./bindings.ts";
 import { type Link, linkTo } from "./link.ts";
 

@@ -6,7 +6,7 @@
 
 import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema.ts";
-import { checkName } from "../kv/names.ts";
+import { checkName } from "../store/names.ts";
 import { LiveConfig } from "./live.ts";
 
 /** The settings of a name. */

@@ -11,7 +11,7 @@ import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { isSecret, redact, REDACTED } from "../../runtime/system/redact.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { isPlainObject } from "../freeze.ts";
-import { isUnavailable } from "../kv/kv.ts";
+import { isUnavailable } from "../store/kv.ts";
 import { resolve, type Resolved } from "./resolve.ts";
 import { salvage, withChange } from "./salvage.ts";
 import { type Layer, type Source, sourcesOf } from "./sources.ts";

@@ -7,11 +7,11 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
-import { type Kv, KV_METHODS } from "../kv/kv.ts";
+import { type Kv, KV_METHODS } from "../store/kv.ts";
 import type { StoreKind } from "../kv/kinds.ts";
 import { type Store, type Stores, stores } from "../kv/stores.ts";
 import { parseUrls } from "../kv/urls.ts";
-import { type Db, DB_METHODS } from "./db.ts";
+import { type Db, DB_METHODS } from "../store/db.ts";
 
 const asDb = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
   default: definePlugin({ ...plugin, name: plugin.name, kind: "db" }),
@@ -22,14 +22,14 @@ export const KIND: StoreKind = {
   kind: "db",
   methods: [...KV_METHODS, ...DB_METHODS],
   builtIn: {
-    memory: () => import("../kv/drivers/memory.ts").then(asDb),
-    sqlite: () => import("../kv/drivers/sqlite.ts").then(asDb),
-    postgres: () => import("../kv/drivers/postgres.ts").then(asDb),
-    mysql: () => import("../kv/drivers/mysql.ts").then(asDb),
-    mariadb: () => import("../kv/drivers/mysql.ts").then(asDb),
-    cassandra: () => import("./drivers/cassandra.ts"),
-    elasticsearch: () => import("./drivers/elasticsearch.ts"),
-    opensearch: () => import("./drivers/elasticsearch.ts"),
+    memory: () => import("../store/drivers/memory.ts").then(asDb),
+    sqlite: () => import("../store/drivers/sqlite/sqlite.ts").then(asDb),
+    postgres: () => import("../store/drivers/postgres/postgres.ts").then(asDb),
+    mysql: () => import("../store/drivers/mysql/mysql.ts").then(asDb),
+    mariadb: () => import("../store/drivers/mysql/mysql.ts").then(asDb),
+    cassandra: () => import("../store/drivers/cassandra/cassandra.ts"),
+    elasticsearch: () => import("../store/drivers/elasticsearch/elasticsearch.ts"),
+    opensearch: () => import("../store/drivers/elasticsearch/elasticsearch.ts"),
     registry: () => import("./registered.ts"),
     muon: () => import("./service.ts"),
   },

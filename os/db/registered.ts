@@ -20,10 +20,10 @@ import {
   type KvMigration,
   type KvOptions,
   type KvStep,
-} from "../kv/kv.ts";
-import { Watches } from "../kv/watches.ts";
+} from "../store/kv.ts";
+import { Watches } from "../store/watches.ts";
 import { KIND } from "./databases.ts";
-import type { Db, DbFilter, DbQuery } from "./db.ts";
+import type { Db, DbFilter, DbQuery } from "../store/db.ts";
 import { type DbNode, RegisteredAddress } from "./registered_address.ts";
 
 interface Options extends Pick<RecordWatchOptions, "registry" | "clock" | "random" | "log"> {

@@ -16,7 +16,7 @@ import { withStore } from "../../tests/support/stores.ts";
 import { without } from "../../tools/programs.ts";
 import { psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { MemoryKv } from "../kv/drivers/memory.ts";
+import { MemoryKv } from "../store/drivers/memory.ts";
 import { table } from "../mod.ts";
 import { RegisteredAddress } from "./registered_address.ts";
 

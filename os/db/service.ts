@@ -13,9 +13,9 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import type { Entry } from "../kv/bucket.ts";
-import { LOCKS } from "../kv/fence.ts";
-import type { KvEntry, KvOptions } from "../kv/kv.ts";
-import { isKey, isName } from "../kv/names.ts";
+import { LOCKS } from "../store/fence.ts";
+import type { KvEntry, KvOptions } from "../store/kv.ts";
+import { isKey, isName } from "../store/names.ts";
 import { recalled, recent } from "../recent.ts";
 import { ABILITIES, rethrow, ServiceKv, type ServiceKvOptions, withSignal } from "../kv/service_client.ts";
 import {
@@ -28,10 +28,10 @@ import {
 } from "../kv/service_methods.ts";
 import { stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
-import { checkQuery } from "./abilities.ts";
+import { checkQuery } from "../store/query_abilities.ts";
 import { databases, searchable } from "./databases.ts";
-import type { Db, DbFilter, DbQuery } from "./db.ts";
-import { type AnyQuery, checkedField, compile, decompile } from "./query.ts";
+import type { Db, DbFilter, DbQuery } from "../store/db.ts";
+import { type AnyQuery, checkedField, compile, decompile } from "../store/query.ts";
 import { PAGE, TableCore } from "./table.ts";
 
 /** Names a row. */

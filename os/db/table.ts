@@ -16,13 +16,13 @@ import {
   type Entry,
   type ScanOptions,
 } from "../kv/bucket.ts";
-import { LOCKS } from "../kv/fence.ts";
-import type { KvEntry, KvOptions } from "../kv/kv.ts";
-import { checkName, isField } from "../kv/names.ts";
+import { LOCKS } from "../store/fence.ts";
+import type { KvEntry, KvOptions } from "../store/kv.ts";
+import { checkName, isField } from "../store/names.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
-import { checkQuery } from "./abilities.ts";
+import { checkQuery } from "../store/query_abilities.ts";
 import { databases, searchable } from "./databases.ts";
-import type { Db, DbFilter } from "./db.ts";
+import type { Db, DbFilter } from "../store/db.ts";
 import {
   type AnyQuery,
   compile,
@@ -31,7 +31,7 @@ import {
   isSearchable,
   positionOf,
   type Query,
-} from "./query.ts";
+} from "../store/query.ts";
 
 /** Number of rows that are read at a time, at first. */
 export const PAGE = 256;

@@ -9,7 +9,7 @@ import { VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { withStore } from "../../tests/support/stores.ts";
 import { osCredentials } from "../auth/credentials.ts";
-import { KvMemory, MemoryKv } from "../kv/drivers/memory.ts";
+import { KvMemory, MemoryKv } from "../store/drivers/memory.ts";
 import { kvDefinition } from "../kv/service.ts";
 import { lock, type Query, table } from "../mod.ts";
 import { serveOs } from "../services.ts";

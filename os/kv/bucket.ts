@@ -13,12 +13,12 @@ import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/s
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { topicOf } from "../event/waiting_event.ts";
-import { checkKeeps } from "./abilities.ts";
+import { topicOf } from "../outbox/waiting_event.ts";
+import { checkKeeps } from "../store/abilities.ts";
 import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_types.ts";
-import { conditionOf, type Fence, fencesOf, LOCKS } from "./fence.ts";
-import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "./kv.ts";
-import { checkName, keyIn } from "./names.ts";
+import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
+import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
+import { checkName, keyIn } from "../store/names.ts";
 import { checkReadsBack, storedValue } from "./stored_value.ts";
 import { type Store, type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";

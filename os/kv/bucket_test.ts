@@ -20,7 +20,7 @@ import { spawnOn } from "../../tests/processes.ts";
 import { currentRuntime, RUNTIMES } from "../../tools/runtimes.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { orderPlaced } from "../../tests/fixtures/orders.ts";
-import { event } from "../event/waiting_event.ts";
+import { event } from "../outbox/waiting_event.ts";
 import { table } from "../db/table.ts";
 import { type InvalidEntry, kv } from "./bucket.ts";
 import { stores } from "./stores.ts";

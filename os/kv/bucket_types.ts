@@ -6,8 +6,8 @@
 
 import type { Topic } from "../../runtime/model/context.ts";
 import type { MuonError } from "../../runtime/model/errors.ts";
-import type { EventToPublish } from "../event/waiting_event.ts";
-import type { Fence } from "./fence.ts";
+import type { EventToPublish } from "../outbox/waiting_event.ts";
+import type { Fence } from "../store/fence.ts";
 
 /** An entry of a bucket. */
 export interface Entry<T> {

@@ -5,7 +5,7 @@
  */
 
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import type { KvStep } from "./kv.ts";
+import type { KvStep } from "../store/kv.ts";
 import type { Store } from "./stores.ts";
 
 type Conditions = Pick<KvStep, "revision" | "ttl">;

@@ -5,7 +5,7 @@
  */
 
 import type { PluginChoice } from "../../runtime/model/resource.ts";
-import { KV_METHODS } from "./kv.ts";
+import { KV_METHODS } from "../store/kv.ts";
 
 /** A kind of plugin that creates stores. */
 export type StoreKind = Omit<PluginChoice, "url"> & { readonly kind: "kv" | "db" };
@@ -15,18 +15,18 @@ export const KV: StoreKind = {
   kind: "kv",
   methods: KV_METHODS,
   builtIn: {
-    memory: () => import("./drivers/memory.ts"),
-    sqlite: () => import("./drivers/sqlite.ts"),
-    redis: () => import("./drivers/redis.ts"),
-    postgres: () => import("./drivers/postgres.ts"),
-    mysql: () => import("./drivers/mysql.ts"),
-    mariadb: () => import("./drivers/mysql.ts"),
-    etcd: () => import("./drivers/etcd.ts"),
-    consul: () => import("./drivers/consul.ts"),
-    nats: () => import("./drivers/nats.ts"),
-    deno: () => import("./drivers/deno.ts"),
-    memcached: () => import("./drivers/memcached.ts"),
-    ring: () => import("./drivers/ring.ts"),
+    memory: () => import("../store/drivers/memory.ts"),
+    sqlite: () => import("../store/drivers/sqlite/sqlite.ts"),
+    redis: () => import("../store/drivers/redis/redis.ts"),
+    postgres: () => import("../store/drivers/postgres/postgres.ts"),
+    mysql: () => import("../store/drivers/mysql/mysql.ts"),
+    mariadb: () => import("../store/drivers/mysql/mysql.ts"),
+    etcd: () => import("../store/drivers/etcd.ts"),
+    consul: () => import("../store/drivers/consul.ts"),
+    nats: () => import("../store/drivers/nats/nats.ts"),
+    deno: () => import("../store/drivers/deno.ts"),
+    memcached: () => import("../store/drivers/memcached/memcached.ts"),
+    ring: () => import("../ring/driver.ts"),
     muon: () => import("./service.ts"),
   },
 };

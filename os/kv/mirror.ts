@@ -7,7 +7,7 @@
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { text } from "../../runtime/util/bytes.ts";
-import type { KvChange, KvEntry } from "./kv.ts";
+import type { KvChange, KvEntry } from "../store/kv.ts";
 import type { Store } from "./stores.ts";
 import { isNewerFormat } from "../../runtime/model/stored_format.ts";
 

@@ -11,7 +11,7 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import { recalled, recent } from "../recent.ts";
-import type { KvAbilities, KvStep } from "./kv.ts";
+import type { KvAbilities, KvStep } from "../store/kv.ts";
 import { ABILITIES, rethrow, ServiceKv } from "./service_client.ts";
 import { endpointsOf, invalid, STORE_ENDPOINTS, type StoreMethods, storeMethods } from "./service_methods.ts";
 import { stores } from "./stores.ts";

@@ -8,9 +8,9 @@ import type { Client } from "../../runtime/model/call.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "./kv.ts";
+import type { Kv, KvAbilities, KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
 import type { StoreMethods } from "./service_methods.ts";
-import { Watches } from "./watches.ts";
+import { Watches } from "../store/watches.ts";
 
 /** Room for everything in a message but the value, in bytes. */
 const FRAME = 4_096;

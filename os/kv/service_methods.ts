@@ -9,9 +9,16 @@ import { type EndpointDefinition, pascalCase } from "../../runtime/model/definit
 import { MuonError } from "../../runtime/model/errors.ts";
 import { fromBase64, isBytes } from "../../runtime/util/bytes.ts";
 import { checkAccess, checkedEvent, mayRead, readableChange } from "../auth/reserved_keys.ts";
-import { cannot } from "./abilities.ts";
-import { conditionOf, fencesOf } from "./fence.ts";
-import { bucketOf, type KvAbilities, type KvChange, type KvEntry, type KvStep, MAX_TTL } from "./kv.ts";
+import { cannot } from "../store/abilities.ts";
+import { conditionOf, fencesOf } from "../store/fence.ts";
+import {
+  bucketOf,
+  type KvAbilities,
+  type KvChange,
+  type KvEntry,
+  type KvStep,
+  MAX_TTL,
+} from "../store/kv.ts";
 import type { Store } from "./stores.ts";
 
 /** The interface `Kv`, as methods of a service. */

@@ -8,7 +8,7 @@ import type { Isolate } from "../../runtime/model/resource.ts";
 import { sleep, type Timer } from "../../runtime/system/clock.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { isUnavailable } from "./kv.ts";
+import { isUnavailable } from "../store/kv.ts";
 
 /** What an attempt returns if somebody else has written first. */
 export const CONFLICT: unique symbol = Symbol("conflict");

@@ -13,7 +13,7 @@ import { checkNames } from "../../runtime/model/policy.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import type { Site } from "../../runtime/server/shortcuts.ts";
-import { isUnavailable } from "../kv/kv.ts";
+import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
 import { digest } from "./digest.ts";
 import { isOver, Loads, type Shared } from "./loads.ts";

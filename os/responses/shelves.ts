@@ -11,7 +11,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import type { Kv, KvOptions } from "../kv/kv.ts";
+import type { Kv, KvOptions } from "../store/kv.ts";
 import type { Store, StoreCall } from "../kv/stores.ts";
 import { decode, encode } from "./response.ts";
 

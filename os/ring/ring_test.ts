@@ -9,7 +9,7 @@ import { VirtualClock, VirtualFiles } from "../../testing.ts";
 import { testKv } from "../../testing/conformance/kv.ts";
 import { AuthWorld, eventually, statusOf } from "../../tests/support/auth_world.ts";
 import { harnessOf, withStore } from "../../tests/support/stores.ts";
-import { ringDefinition } from "../kv/drivers/ring.ts";
+import { ringDefinition } from "./driver.ts";
 import { auth, kv, lock, osCredentials } from "../mod.ts";
 import { callTo } from "../nodes/places.ts";
 import { serveOs, serveRing } from "../services.ts";

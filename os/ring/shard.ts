@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import { type KvEntry, type KvStep, nextRevision } from "../kv/kv.ts";
+import { type KvEntry, type KvStep, nextRevision } from "../store/kv.ts";
 
 /** What an entry takes besides its key and value, in bytes: its objects, and its place in the map. */
 const OVERHEAD = 320;

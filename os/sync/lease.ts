@@ -7,7 +7,7 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
-import { type Fence, fenceMetadata } from "../kv/fence.ts";
+import { type Fence, fenceMetadata } from "../store/fence.ts";
 import type { Grant, LockStore } from "./lock_store.ts";
 import type { Lease } from "./sync.ts";
 

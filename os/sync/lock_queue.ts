@@ -10,8 +10,8 @@ import type { System } from "../../runtime/system/platform.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { iterateUntil } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { LOCKS } from "../kv/fence.ts";
-import type { KvEntry, KvStep } from "../kv/kv.ts";
+import { LOCKS } from "../store/fence.ts";
+import type { KvEntry, KvStep } from "../store/kv.ts";
 import type { Store } from "../kv/stores.ts";
 
 /**

@@ -8,8 +8,8 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { conditionOf, type Fence, LOCKS } from "../kv/fence.ts";
-import { isUnavailable, type KvEntry, type KvStep } from "../kv/kv.ts";
+import { conditionOf, type Fence, LOCKS } from "../store/fence.ts";
+import { isUnavailable, type KvEntry, type KvStep } from "../store/kv.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
 import { QUEUE, Waiter } from "./lock_queue.ts";
 import type { LockHolder } from "./sync.ts";

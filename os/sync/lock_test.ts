@@ -16,7 +16,7 @@ import { definePlugin } from "../../plugin.ts";
 import { inMemory, VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { osCredentials } from "../auth/credentials.ts";
-import { MemoryKv } from "../kv/drivers/memory.ts";
+import { MemoryKv } from "../store/drivers/memory.ts";
 import { event, kv, type KvStep, type Lease, lock } from "../mod.ts";
 import { syncDefinition, syncService } from "./service.ts";
 

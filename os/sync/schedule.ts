@@ -12,7 +12,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
-import { LOCKS } from "../kv/fence.ts";
+import { LOCKS } from "../store/fence.ts";
 import { Documents } from "../kv/documents.ts";
 import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";

@@ -8,8 +8,8 @@ import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { allowInOs } from "../auth/allow.ts";
-import { type Fence, fenceMetadata } from "../kv/fence.ts";
-import { isKey, isName } from "../kv/names.ts";
+import { type Fence, fenceMetadata } from "../store/fence.ts";
+import { isKey, isName } from "../store/names.ts";
 import { lockStore, TTL } from "./lock_store.ts";
 
 /** Input of `Sync.Acquire`. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Fence } from "../kv/fence.ts";
+import type { Fence } from "../store/fence.ts";
 
 /** A lock that this process holds. It is renewed in the background. Dispose it to release the lock. */
 export interface Lease extends Fence, AsyncDisposable {

@@ -6,8 +6,8 @@
 
 import assert from "node:assert/strict";
 import { describe } from "node:test";
-import type { Db, DbAbilities } from "../../os/db/db.ts";
-import type { AnyQuery } from "../../os/db/query.ts";
+import type { Db, DbAbilities } from "../../os/store/db.ts";
+import type { AnyQuery } from "../../os/store/query.ts";
 import { type Table, table } from "../../os/db/table.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";

@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { topic } from "../../mod.ts";
-import { event } from "../../os/event/waiting_event.ts";
-import { weaknessOf } from "../../os/kv/abilities.ts";
+import { event } from "../../os/outbox/waiting_event.ts";
+import { weaknessOf } from "../../os/store/abilities.ts";
 import { kv } from "../../os/kv/bucket.ts";
-import { byUtf8, type Kv, type KvChange, type KvEntry } from "../../os/kv/kv.ts";
+import { byUtf8, type Kv, type KvChange, type KvEntry } from "../../os/store/kv.ts";
 import { lock } from "../../os/sync/lock.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { anything, REFUSED, runner, StoreUser } from "./store_user.ts";

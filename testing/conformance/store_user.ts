@@ -6,8 +6,8 @@
 
 import { test } from "node:test";
 import { connect, type Mesh, MuonError, SILENT } from "../../mod.ts";
-import { type Db, DB_METHODS } from "../../os/db/db.ts";
-import type { Kv } from "../../os/kv/kv.ts";
+import { type Db, DB_METHODS } from "../../os/store/db.ts";
+import type { Kv } from "../../os/store/kv.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { inMemory } from "../in_memory.ts";

@@ -7,7 +7,7 @@
 
 import { execFileSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { isUnavailable, type Kv, type KvStep } from "../../os/kv/kv.ts";
+import { isUnavailable, type Kv, type KvStep } from "../../os/store/kv.ts";
 import { below, type Random, seeded } from "../../runtime/system/random.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import type { Server } from "../../tools/servers/server.ts";

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, system } from "../../mod.ts";
-import type { Kv } from "../../os/kv/kv.ts";
+import type { Kv } from "../../os/store/kv.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { text } from "../../runtime/util/bytes.ts";

@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
 import { pathToFileURL } from "node:url";
-import type { Kv } from "../../os/kv/kv.ts";
+import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 

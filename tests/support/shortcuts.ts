@@ -1,7 +1,7 @@
 /** Nodes with one method, for tests of `once` and `cached`. */
 import type { Context, ServiceOptions } from "../../mod.ts";
-import memory from "../../os/kv/drivers/memory.ts";
-import type { Kv } from "../../os/kv/kv.ts";
+import memory from "../../os/store/drivers/memory.ts";
+import type { Kv } from "../../os/store/kv.ts";
 import { definePlugin } from "../../plugin.ts";
 import { AuthWorld } from "./auth_world.ts";
 

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { checkKeeps, weaknessOf } from "../../os/kv/abilities.ts";
-import { LOCKS } from "../../os/kv/fence.ts";
-import type { Kv, KvDumped, KvStep } from "../../os/kv/kv.ts";
+import { checkKeeps, weaknessOf } from "../../os/store/abilities.ts";
+import { LOCKS } from "../../os/store/fence.ts";
+import type { Kv, KvDumped, KvStep } from "../../os/store/kv.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";

@@ -12,8 +12,8 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { MemoryKv } from "../../os/kv/drivers/memory.ts";
-import { SqliteKv } from "../../os/kv/drivers/sqlite.ts";
+import { MemoryKv } from "../../os/store/drivers/memory.ts";
+import { SqliteKv } from "../../os/store/drivers/sqlite/sqlite.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { manualWall } from "../../tests/support/stores.ts";

@@ -1,0 +1,323 @@
+/**
+ * An outbox in a key-value store: an event is an entry that is written in the same commit as the value.
+ *
+ * @module
+ */
+
+import { ANY_BROKER } from "../../runtime/model/event.ts";
+import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { EMPTY, text, utf8 } from "../../runtime/util/bytes.ts";
+import {
+  type Backlog,
+  BATCH,
+  LEASE,
+  type OutboxEntry,
+  type OutboxStore,
+  type Relayed,
+  Tally,
+} from "./outbox_store.ts";
+import type { Kv, KvEntry, KvStep } from "../store/kv.ts";
+import {
+  brokerIn,
+  dueIn,
+  type EventName,
+  eventOf,
+  keysOf,
+  leaseKey,
+  OUTBOX,
+  prefixOf,
+  stepOf,
+  valueOf,
+} from "./outbox_entries.ts";
+
+/** Pause after a watch has failed, in ms. */
+const RETRY = 1_000;
+/** How often the index is read for events that another process has scheduled, in ms. */
+const SCHEDULED = 5_000;
+/** While a topic is skipped, its events are listed again and again. That takes at most this share of the time. */
+const LISTING = 0.1;
+
+/** An entry of a lane, without its value. Its topic is known once it was read. */
+interface Listed extends Pick<KvEntry, "key" | "revision"> {
+  topic?: string | undefined;
+}
+
+/** An entry as `oldest` returns it. */
+type Read = OutboxEntry & { readonly value: Uint8Array };
+
+/** The keys of a lane in the order of their commits. A store can only list by key, so they are sorted once, and kept. */
+interface Lane {
+  readonly entries: Map<string, Listed>;
+  /** When they may be listed again while some are skipped. */
+  readonly stale: number;
+}
+
+/** Keeps the events of an outbox in a store. */
+export class KvOutbox implements OutboxStore {
+  readonly #open: () => Promise<Kv>;
+  readonly #clock: Clock;
+  readonly #ending = new AbortController();
+  /** Revisions of the leases that this process holds. */
+  readonly #leases = new Map<string, number>();
+  readonly #lanes = new Map<string, Lane>();
+  /** When the next event is due, and when to read the index in any case. */
+  #due = { next: Infinity, stale: -Infinity };
+
+  constructor(open: () => Promise<Kv>, clock: Clock) {
+    this.#open = open;
+    this.#clock = clock;
+  }
+
+  /** Whether the store has events for a broker that no process is publishing, now or for later. */
+  async needsRelay(broker: string): Promise<boolean> {
+    const kv = await this.#open();
+    const { signal } = this.#ending;
+    for (const lane of [ANY_BROKER, broker]) {
+      if (!await hasEntries(kv, prefixOf("lanes", lane), signal)) continue;
+      if (await kv.get(leaseKey(lane), { signal }) === undefined) return true;
+    }
+    return await hasEntries(kv, prefixOf("due", broker), signal);
+  }
+
+  prepare(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  async look(broker: string): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
+    const kv = await this.#open();
+    if (this.#due.next <= this.#clock.wall() || this.#due.stale <= this.#clock.now()) {
+      this.#due = { next: await this.#admit(kv, broker), stale: this.#clock.now() + SCHEDULED };
+    }
+    const lanes = [ANY_BROKER, broker];
+    const has = await Promise.all(
+      lanes.map(async (lane) =>
+        this.#lanes.get(lane)?.entries.size || await hasEntries(kv, prefixOf("lanes", lane))
+      ),
+    );
+    return { lanes: lanes.filter((_, at) => has[at]), next: this.#due.next };
+  }
+
+  async lease(lane: string): Promise<boolean> {
+    const kv = await this.#open();
+    const step = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(LEASE, kv.can.minTtl) };
+    const held = this.#leases.get(lane);
+    const revision = (held && await kv.commit([{ ...step, revision: held }])) ??
+      await kv.commit([{ ...step, revision: 0 }]);
+    if (revision === undefined) this.#leases.delete(lane);
+    else this.#leases.set(lane, revision);
+    return revision !== undefined;
+  }
+
+  async release(lane: string): Promise<void> {
+    const revision = this.#leases.get(lane);
+    this.#leases.delete(lane);
+    if (revision !== undefined) {
+      await (await this.#open()).commit([{ key: leaseKey(lane), value: null, revision }]);
+    }
+  }
+
+  async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
+    const kv = await this.#open();
+    const known = this.#lanes.get(lane);
+    const left = known === undefined ? [] : await read(kv, known, skip);
+    if (left.length > 0 || (known?.entries.size && this.#clock.now() < known.stale)) return left;
+    return await read(kv, await this.#list(kv, lane, known), skip);
+  }
+
+  async settle({ published, refused, postponed }: Relayed): Promise<void> {
+    const kv = await this.#open();
+    await commit(kv, published.map(({ position: key }) => ({ key, value: null })));
+    for (const [entry, reason] of refused) await commit(kv, refusal(entry as Read, { reason, kv }));
+    for (const { position: key, order: revision, event } of postponed) {
+      const keys = keysOf(brokerIn(key), event!);
+      await commit(kv, [
+        { key, value: null, revision },
+        { key: keys.later, value: valueOf(event!) },
+        { key: keys.due(event!.at!), value: EMPTY },
+      ]);
+      this.#due.next = Math.min(this.#due.next, event!.at!);
+    }
+    for (const { position } of [...published, ...refused.keys(), ...postponed]) {
+      this.#lanes.get(brokerIn(position))?.entries.delete(position);
+    }
+  }
+
+  /** Tools leave their events to services. Every other process publishes its own. */
+  watch(changed: () => void): void {
+    const { signal } = this.#ending;
+    void (async () => {
+      while (!signal.aborted) {
+        try {
+          const kv = await this.#open();
+          for await (const { type } of kv.watch(OUTBOX.shared, { signal })) if (type !== "delete") changed();
+        } catch {
+          // The outbox is read each second, too.
+          await sleep(this.#clock, RETRY, { signal, background: true }).catch(() => {});
+        }
+      }
+    })();
+  }
+
+  /** Deletes an event for a broker that is not due yet. Returns whether there was one. */
+  async cancel(broker: string, name: EventName): Promise<boolean> {
+    const kv = await this.#open();
+    const { unseen, later, due } = keysOf(broker, name);
+    for (;;) {
+      // In this order, as the relay moves the event from the first key to the second.
+      const [first, second] = [await kv.get(unseen), await kv.get(later)];
+      if (first === undefined && second === undefined) return false;
+      const at = second && eventOf(second.value)?.at;
+      const steps = [
+        { key: unseen, value: null, revision: first?.revision ?? 0 },
+        { key: later, value: null, revision: second?.revision ?? 0 },
+        ...at === undefined ? [] : [{ key: due(at), value: null }],
+      ];
+      if (await commit(kv, steps)) return true;
+    }
+  }
+
+  async backlog(): Promise<Backlog> {
+    const kv = await this.#open();
+    const { signal } = this.#ending;
+    const tally = new Tally();
+    for (const prefix of [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later]) {
+      for await (const { key, value } of kv.list(prefix, { signal })) {
+        const { time, at } = eventOf(value) ?? {};
+        if (at === undefined) tally.waiting(brokerIn(key), time);
+        else tally.scheduled(brokerIn(key), at);
+      }
+    }
+    for await (const _ of kv.list(OUTBOX.refused, { signal })) tally.refused++;
+    return tally.backlog;
+  }
+
+  async reassign(from: string, to: string): Promise<number> {
+    const kv = await this.#open();
+    let moved = 0;
+    // Those in the lane are newer, and replace events for later with the same id.
+    for (const kind of ["later", "lanes"] as const) {
+      for (const { key } of await inOrder(kv, prefixOf(kind, from))) {
+        const entry = await kv.get(key);
+        const event = entry && eventOf(entry.value);
+        if (event === undefined || (event.at !== undefined && to === ANY_BROKER)) continue;
+        const index = kind === "later" ? [{ key: keysOf(from, event).due(event.at ?? 0), value: null }] : [];
+        const steps = [
+          { key, value: null, revision: entry!.revision },
+          ...index,
+          stepOf({ ...event, broker: to }),
+        ];
+        if (await commit(kv, steps)) moved++;
+      }
+    }
+    return moved;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#ending.abort();
+    return Promise.resolve();
+  }
+
+  async #list(kv: Kv, name: string, before: Lane | undefined): Promise<Lane> {
+    const began = this.#clock.now();
+    const entries = new Map<string, Listed>();
+    // A list is no snapshot: it may have an event and lack an earlier one. It has all up to a revision that was seen before.
+    for (let complete = this.#leases.get(name) ?? 0, tries = 0; tries < 2; tries++) {
+      const all = await inOrder(kv, prefixOf("lanes", name));
+      entries.clear();
+      for (const entry of all) {
+        const known = before?.entries.get(entry.key);
+        if (entry.revision <= complete) {
+          entries.set(entry.key, known?.revision === entry.revision ? known : entry);
+        }
+      }
+      if (entries.size === all.length) break;
+      complete = all.at(-1)!.revision;
+    }
+    const lane = { entries, stale: began + (this.#clock.now() - began) / LISTING };
+    this.#lanes.set(name, lane);
+    return lane;
+  }
+
+  /** Moves a batch of due events to the lane. Returns when the next is due. */
+  async #admit(kv: Kv, broker: string): Promise<number> {
+    let count = 0;
+    for await (const index of kv.list(prefixOf("due", broker))) {
+      const { at, later } = dueIn(broker, index.key);
+      if (at > this.#clock.wall() || count++ === BATCH) return at;
+      const entry = await kv.get(later);
+      const event = entry && eventOf(entry.value);
+      const steps: KvStep[] = [{ key: index.key, value: null, revision: index.revision }];
+      // Otherwise it has got another time.
+      if (event?.at !== undefined && Math.ceil(event.at) === at) {
+        steps.push(
+          { key: keysOf(broker, event).unseen, revision: 0 },
+          { key: later, value: null, revision: entry!.revision },
+          stepOf({ ...event, broker, at: undefined }),
+        );
+      }
+      await commit(kv, steps);
+    }
+    return Infinity;
+  }
+}
+
+/** Reads the oldest entries of a lane, without those of some topics. Forgets those that are gone. */
+async function read(kv: Kv, { entries }: Lane, skip: ReadonlySet<string>): Promise<readonly Read[]> {
+  const isWanted = (topic: string | undefined) => topic === undefined || !skip.has(topic);
+  const result: Read[] = [];
+  for (const rest = entries.values(); result.length === 0;) {
+    const batch: Listed[] = [];
+    for (let next; batch.length < BATCH && !(next = rest.next()).done;) {
+      if (isWanted(next.value.topic)) batch.push(next.value);
+    }
+    if (batch.length === 0) break;
+    const found = await Promise.all(batch.map(({ key }) => kv.get(key)));
+    for (const [at, listed] of batch.entries()) {
+      const entry = found[at];
+      if (entry?.revision !== listed.revision) {
+        entries.delete(listed.key);
+        continue;
+      }
+      const event = eventOf(entry.value);
+      listed.topic = event?.topic;
+      if (isWanted(listed.topic)) {
+        result.push({ position: entry.key, order: entry.revision, event, value: entry.value });
+      }
+    }
+  }
+  return result;
+}
+
+async function inOrder(kv: Kv, prefix: string): Promise<readonly Listed[]> {
+  const all: Listed[] = [];
+  for await (const { key, revision } of kv.list(prefix)) all.push({ key, revision });
+  return all.sort((a, b) => a.revision - b.revision);
+}
+
+/** Returns the steps that set an entry aside. It gets the reason if it is an event, and there is room. */
+function refusal(
+  { position, event, value }: Read,
+  { reason, kv }: { reason: string; kv: Kv },
+): readonly KvStep[] {
+  const marked = event && utf8(JSON.stringify({ ...JSON.parse(text(value)), refused: reason }));
+  return [
+    {
+      key: OUTBOX.refused + position.slice(position.indexOf("/") + 1),
+      value: marked !== undefined && marked.length <= kv.can.maxValue ? marked : value,
+    },
+    { key: position, value: null },
+  ];
+}
+
+/** Commits as many steps at a time as the store can. Returns `false` if a condition does not hold. */
+async function commit(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
+  for (let at = 0; at < steps.length; at += kv.can.steps) {
+    if (await kv.commit(steps.slice(at, at + kv.can.steps)) === undefined) return false;
+  }
+  return true;
+}
+
+async function hasEntries(kv: Kv, prefix: string, signal?: AbortSignal): Promise<boolean> {
+  for await (const _ of kv.list(prefix, { signal })) return true;
+  return false;
+}

@@ -1,0 +1,110 @@
+/**
+ * The entries of an outbox in a key-value store.
+ *
+ * | key                                       | holds                                                  |
+ * | ----------------------------------------- | ------------------------------------------------------ |
+ * | `muon.outbox/ID`                          | an event for any broker, as earlier releases write all |
+ * | `muon.outbox.for/BROKER/now/TOPIC/ID`     | an event that is due                                   |
+ * | `muon.outbox.for/BROKER/later/TOPIC/ID`   | an event for later, until the relay has seen it        |
+ * | `muon.outbox.later/BROKER/TOPIC/ID`       | that event from then on                                |
+ * | `muon.outbox.due/BROKER/TIME/TOPIC/ID`    | nothing: the index of those events by time             |
+ * | `muon.outbox.refused/…`                   | what cannot be published                               |
+ * | `muon.outbox.relay`, `….relays/BROKER`    | the leases                                             |
+ *
+ * Earlier releases publish only the first kind, so they send no event to the wrong broker, and none early.
+ *
+ * @module
+ */
+
+import { ANY_BROKER } from "../../runtime/model/event.ts";
+import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
+import { eventFrom, type WaitingEvent } from "./waiting_event.ts";
+import type { KvStep } from "../store/kv.ts";
+
+/** The prefixes of the keys. */
+export const OUTBOX = {
+  shared: "muon.outbox/",
+  lanes: "muon.outbox.for/",
+  later: "muon.outbox.later/",
+  due: "muon.outbox.due/",
+  refused: "muon.outbox.refused/",
+} as const;
+
+/** Digits of a time in the index. */
+const DIGITS = 15;
+
+/** What names an event. */
+export type EventName = Pick<WaitingEvent, "topic" | "id">;
+
+/** Returns the prefix of a broker's entries of one kind. */
+export function prefixOf(kind: "lanes" | "later" | "due", broker: string): string {
+  return kind === "lanes" && broker === ANY_BROKER
+    ? OUTBOX.shared
+    : `${OUTBOX[kind]}${encodeURIComponent(broker)}/`;
+}
+
+/** Returns the key of a lane's lease. */
+export function leaseKey(lane: string): string {
+  return lane === ANY_BROKER ? "muon.outbox.relay" : `muon.outbox.relays/${encodeURIComponent(lane)}`;
+}
+
+/** Returns the keys that an event has for a broker. */
+export function keysOf(
+  broker: string,
+  { topic, id }: EventName,
+): Readonly<Record<"now" | "unseen" | "later", string>> & { due(at: number): string } {
+  const [lane, name] = [prefixOf("lanes", broker), `${encodeURIComponent(topic)}/${id}`];
+  return {
+    now: `${lane}${broker === ANY_BROKER ? "" : "now/"}${name}`,
+    unseen: `${lane}later/${name}`,
+    later: prefixOf("later", broker) + name,
+    due: (at) => `${prefixOf("due", broker)}${String(Math.ceil(at)).padStart(DIGITS, "0")}/${name}`,
+  };
+}
+
+/** Reads a key of the index: the time, and the key of the event. */
+export function dueIn(broker: string, key: string): { readonly at: number; readonly later: string } {
+  const rest = key.slice(prefixOf("due", broker).length);
+  return {
+    at: Number(rest.slice(0, DIGITS)) || 0,
+    later: prefixOf("later", broker) + rest.slice(DIGITS + 1),
+  };
+}
+
+/** Returns the broker of an entry in a lane, or of one for later. */
+export function brokerIn(key: string): string {
+  if (key.startsWith(OUTBOX.shared)) return ANY_BROKER;
+  const name = key.split("/", 2)[1]!;
+  try {
+    return decodeURIComponent(name);
+  } catch {
+    return name;
+  }
+}
+
+/** Returns the step that adds an event to the lane of its broker. */
+export function stepOf(event: WaitingEvent): KvStep {
+  const { now, unseen } = keysOf(event.broker ?? ANY_BROKER, event);
+  return { key: event.at === undefined ? now : unseen, value: valueOf(event) };
+}
+
+/** Encodes an event. */
+export function valueOf({ id, topic, key, header, body, time, at }: WaitingEvent): Uint8Array {
+  return utf8(JSON.stringify({ id, topic, key, header, body: toBase64(body), time, at }));
+}
+
+/** Decodes an event. Returns `undefined` if the value is none. */
+export function eventOf(value: Uint8Array): WaitingEvent | undefined {
+  try {
+    const { body, ...fields } = JSON.parse(text(value));
+    return typeof body === "string" ? eventFrom({ ...fields, body: fromBase64(body) }) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the event that a step writes to an outbox, if it does. */
+export function eventIn({ key, value }: KvStep): WaitingEvent | undefined {
+  const mayBePublished = [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later].some((prefix) => key.startsWith(prefix));
+  return mayBePublished && value ? eventOf(value) : undefined;
+}

@@ -1,0 +1,125 @@
+/**
+ * The outbox of a store. Its relay starts when this process writes an event, or finds events that nobody publishes.
+ *
+ * @module
+ */
+
+import type { Codecs } from "../../runtime/codec/codecs.ts";
+import { createCodecs } from "../../runtime/codec/default_codecs.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import type { Parent } from "../../runtime/server/server_call.ts";
+import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
+import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { captureContext } from "../../runtime/system/async_context.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import type { RunInContext } from "../../runtime/system/platform.ts";
+import { Relay } from "./relay.ts";
+import { encodeWaiting, type EventToPublish } from "./waiting_event.ts";
+import { weaknessOf } from "../store/abilities.ts";
+import type { Kv, KvStep } from "../store/kv.ts";
+import { KvOutbox } from "./kv_outbox.ts";
+import { type EventName, stepOf } from "./outbox_entries.ts";
+
+/** How often a process that does not publish looks for the events of one that died, in ms. */
+const ORPHANS = 2_000;
+
+/** Writes and publishes the events of a store. */
+export class StoreOutbox implements AsyncDisposable {
+  /** Whether other processes publish the events, to whichever broker they have. */
+  leavesEvents = false;
+  readonly #context: ResourceContext;
+  readonly #url: string;
+  readonly #events: KvOutbox;
+  readonly #outboxes: Outboxes;
+  readonly #closing = new AbortController();
+  /** Starts what outlives the call that first needs it. */
+  readonly #run: RunInContext;
+  #codecs: Codecs | undefined;
+  #relay: Relay | undefined;
+  #listed: Disposable | undefined;
+  #hasTransactions = true;
+  /** Whether the process that serves the store publishes its events. */
+  #isServed = false;
+
+  /** @param store `url`: without its password. */
+  constructor(context: ResourceContext, store: { readonly url: string; open(): Promise<Kv> }) {
+    this.#context = context;
+    this.#url = store.url;
+    this.#events = new KvOutbox(() => store.open(), context.system.clock);
+    this.#outboxes = context.use(outboxes);
+    this.#run = captureContext(context.system.platform);
+  }
+
+  /** Call it when the store is open. */
+  opened(kv: Kv): void {
+    this.#hasTransactions = kv.can.steps > 1;
+    if (!kv.can.durable || !this.#hasTransactions || weaknessOf(kv.can) !== undefined) return;
+    this.#list();
+    // The edge would also take the events of others, for which its account may lack the rules.
+    this.#isServed = kv.name === "muon" && partsOf(this.#context).os?.sharesBroker === true;
+    if (!this.leavesEvents && !kv.can.relays && !this.#isServed) void this.#adopt(kv);
+  }
+
+  /** Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after it. */
+  step(event: EventToPublish, parent: Parent | undefined): KvStep {
+    const codecs = this.#codecs ??= createCodecs([], LIMITS);
+    const waiting = encodeWaiting(event, { context: this.#context, codecs, parent });
+    if (this.#isServed) return stepOf(waiting);
+    // In a store without transactions, services have no events, and do not look for any.
+    if (!this.leavesEvents || !this.#hasTransactions) this.#publish();
+    else if (waiting.at === undefined) return stepOf({ ...waiting, broker: undefined });
+    return stepOf(waiting);
+  }
+
+  /** Publishes committed events now. */
+  committed(): void {
+    this.#relay?.wake();
+  }
+
+  /** Deletes an event that is not due yet. Returns whether there was one. */
+  cancel(name: EventName): Promise<boolean> {
+    return this.#events.cancel(this.#context.brokerName(), name);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closing.abort();
+    this.#listed?.[Symbol.dispose]();
+    await this.#relay?.[Symbol.asyncDispose]();
+    await this.#events[Symbol.asyncDispose]();
+  }
+
+  /** A process may die before it has published its events. */
+  async #adopt(kv: Kv): Promise<void> {
+    const { log, brokerName, system: { clock } } = this.#context;
+    const { signal } = this.#closing;
+    while (!signal.aborted && this.#relay === undefined) {
+      try {
+        if (await this.#events.needsRelay(brokerName()) && !signal.aborted) this.#publish();
+      } catch (error) {
+        log.debug("the outbox cannot be read", { store: this.#url, error });
+      }
+      // The process that serves the store keeps looking.
+      if (kv.name === "muon") return;
+      await sleep(clock, ORPHANS, { signal, background: true }).catch(() => {});
+    }
+  }
+
+  #publish(): void {
+    const codecs = this.#codecs ??= createCodecs([], LIMITS);
+    this.#relay ??= this.#run(() => new Relay(this.#events, { codecs, context: this.#context }));
+    this.#list();
+  }
+
+  #list(): void {
+    if (this.#closing.signal.aborted) return;
+    this.#listed ??= this.#run(() =>
+      this.#outboxes.add({
+        name: "kv",
+        store: this.#url,
+        backlog: () => this.#events.backlog(),
+        reassign: (from, to) => this.#events.reassign(from, to).finally(() => this.committed()),
+      })
+    );
+  }
+}

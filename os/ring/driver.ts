@@ -1,0 +1,209 @@
+/**
+ * The store `ring`: a cache in the memory of the nodes that call `serveRing`. Each key has one owner among them.
+ *
+ * @module
+ */
+
+import type { Client, Credentials } from "../../runtime/model/call.ts";
+import type { Caller } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import type { Node } from "../../runtime/model/record.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
+import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+import { osCredentials } from "../auth/credentials.ts";
+import { callTo } from "../nodes/places.ts";
+import { Members } from "./members.ts";
+import { cannot, refused } from "../store/abilities.ts";
+import {
+  type Kv,
+  type KvAbilities,
+  type KvEntry,
+  type KvOptions,
+  type KvStep,
+  nextRevision,
+  throwIfAborted,
+} from "../store/kv.ts";
+import { endpointsOf, type StoreMethods } from "../kv/service_methods.ts";
+
+/** The methods of a member. */
+export type RingMethods = Pick<StoreMethods, "get" | "commit">;
+
+/** What a ring can do. While members change, two may own a key, so it cannot check a revision. */
+export const RING: Pick<Kv, "name" | "can"> = {
+  name: "ring",
+  can: {
+    steps: 1,
+    durable: false,
+    minTtl: 1,
+    maxValue: 2 ** 20,
+    keepTtl: true,
+    list: false,
+    watch: false,
+    conditional: false,
+    evicts: true,
+    revisions: "key",
+  },
+};
+
+/** Id of the error of a member that does not own a key. */
+export const MOVED = "muon.ring";
+
+/** The services of the rings of which this process is a member. */
+export const ownRings: Resource<Set<string>> = { name: "own rings", open: () => new Set() };
+
+/** Pauses while this process and a member disagree on who owns a key, in ms. */
+const PAUSES: readonly number[] = [20, 80, 200, 400, 800, 1_500];
+/** Room for everything in a message but the value, in bytes. */
+const FRAME = 4_096;
+
+/**
+ * Returns the definition of a ring's service, without what only its members need.
+ *
+ * @throws {TypeError} If the name of the ring is invalid.
+ */
+export function ringDefinition(name: string | undefined): ServiceDefinition<RingMethods> {
+  return {
+    name: serviceOf(name),
+    version: "1.0.0",
+    handler: "Ring",
+    metadata: {},
+    forward: [],
+    interceptors: [],
+    endpoints: endpointsOf("Ring", { get: "read", commit: "write" }),
+    subscriptions: [],
+  };
+}
+
+function serviceOf(name: string | undefined): string {
+  if (name === undefined) return "muon.ring";
+  if (typeof name === "string" && name.length <= 40 && /^[a-z\d]+([.-][a-z\d]+)*$/.test(name)) {
+    return `muon.ring.${name}`;
+  }
+  throw new TypeError(
+    `The name of a ring must be 1 to 40 lower-case letters and digits, with "." or "-" between them: current value is ${
+      valueText(name)
+    }`,
+  );
+}
+
+class RingKv implements Kv {
+  readonly name = RING.name;
+  readonly can: KvAbilities;
+  readonly #definition: ServiceDefinition<RingMethods>;
+  readonly #caller: Caller;
+  readonly #credentials: Credentials;
+  readonly #clock: Clock;
+  readonly #members: Members;
+  readonly #own: ReadonlySet<string>;
+  readonly #clients = new WeakMap<Node, Client<RingMethods>>();
+
+  constructor(context: PluginContext<Record<never, never>, "kv">) {
+    const { address, caller, limits, system } = context;
+    this.can = { ...RING.can, maxValue: Math.min(RING.can.maxValue, limits.maxMessage - FRAME) };
+    this.#definition = ringDefinition(address);
+    this.#caller = caller;
+    this.#credentials = caller.use(osCredentials);
+    this.#clock = system.clock;
+    this.#own = caller.use(ownRings);
+    this.#members = new Members(this.#definition.name, context);
+  }
+
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+    return await this.#ask(key, (owner) => owner.get({ key }), { isRead: true, options }) ?? undefined;
+  }
+
+  async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
+    if (steps.length > 1) throw cannot(this.name, "steps");
+    if (steps.length === 0) return 0;
+    if (steps[0]!.revision !== undefined) throw cannot(this.name, "conditional");
+    const done = await this.#ask(steps[0]!.key, (owner) => owner.commit({ steps }), {
+      isRead: false,
+      options,
+    });
+    return done === undefined ? nextRevision(0, this.#clock.wall()) : done.revision;
+  }
+
+  list(): AsyncIterable<never> {
+    return refused(this.name, "list");
+  }
+
+  watch(): AsyncIterable<never> {
+    return refused(this.name, "watch");
+  }
+
+  /** It needs no member: the first one must be ready before it is registered. */
+  ready(): Promise<void> {
+    return this.#members.load();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#members[Symbol.asyncDispose]();
+  }
+
+  /**
+   * Calls the owner of a key. No other member stands in for it: the owner would go on serving the old value.
+   *
+   * @returns `undefined` if this process is a member that is not registered, as while it stops, and there is no other. Then
+   * nobody has an old value, so a read misses, and a write counts as evicted at once.
+   */
+  async #ask<T>(
+    key: string,
+    call: (owner: Client<RingMethods>) => PromiseLike<T>,
+    { isRead, options }: { readonly isRead: boolean; readonly options: KvOptions | undefined },
+  ): Promise<T | undefined> {
+    if (!this.#members.known) await untilAborted(this.#members.load(), options?.signal);
+    for (let tries = 0;; tries++) {
+      throwIfAborted(options);
+      const owner = this.#members.ownerOf(key);
+      if (owner === undefined && this.#own.has(this.#definition.name)) return undefined;
+      let failure: MuonError | undefined;
+      try {
+        if (owner !== undefined) return await call(this.#clientOf(owner));
+      } catch (error) {
+        if (!(error instanceof MuonError)) throw error;
+        if (error.status === "deadline_exceeded") throw this.#unavailable(error, isRead);
+        if (error.status !== "unavailable" && error.status !== "not_found") throw error;
+        failure = error;
+      }
+      const hasMoved = failure?.id === MOVED;
+      // A member that stops leaves the registry first. One that has died stays in it for long, so waiting is useless.
+      const mayRepeat = hasMoved
+        ? tries < PAUSES.length
+        : tries < 2 && (isRead || failure === undefined || failure.notProcessed);
+      if (!mayRepeat) throw this.#unavailable(failure, isRead || hasMoved);
+      await sleep(this.#clock, PAUSES[tries]!, { signal: options?.signal });
+    }
+  }
+
+  #clientOf(node: Node): Client<RingMethods> {
+    let client = this.#clients.get(node);
+    if (client === undefined) {
+      client = this.#caller.client(this.#definition, {
+        ...callTo(node),
+        credentials: this.#credentials,
+      });
+      this.#clients.set(node, client);
+    }
+    return client;
+  }
+
+  #unavailable(cause: MuonError | undefined, isHarmless: boolean): MuonError {
+    const { name } = this.#definition;
+    const outcome = isHarmless || cause?.notProcessed ? "" : ". It is unknown whether the write has happened";
+    const message = cause === undefined
+      ? `${name} has no member: start a service with serveRing, or "muon os" for the ring without a name`
+      : `The member of ${name} that owns the key cannot be used: ${cause.detail}${outcome}`;
+    return new MuonError("unavailable", message, { id: "muon.kv", cause });
+  }
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "ring",
+  // It finds its members in the registry, so both have the same namespace.
+  namespaces: true,
+  create: (context): Kv => new RingKv(context),
+});

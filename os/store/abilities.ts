@@ -1,0 +1,117 @@
+/**
+ * Refuses what a store cannot do, with the stores that can.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import { DB_METHODS } from "./db.ts";
+import type { Kv, KvAbilities } from "./kv.ts";
+
+/** The built-in stores with servers or files that have all abilities. */
+const COMPLETE = "sqlite, postgres, mysql, redis, etcd, consul or nats";
+
+/** The methods that only some stores have. */
+const OPTIONAL = ["dump", "migrate", "ready", ...DB_METHODS];
+
+const LACKS = {
+  list: "cannot list its keys",
+  watch: "cannot watch",
+  conditional: "cannot write on the condition of a revision",
+} as const;
+
+/** muon's own buckets, by what people know them as. A lost or unnoticed entry breaks each of them. */
+const PARTS: Readonly<Record<string, string>> = {
+  "muon.locks": "locks and jobs",
+  "muon.jobs": "jobs",
+  "muon.auth": "accounts, keys and rules",
+  "muon.config": "settings",
+  "muon.router": "routes",
+  "muon.load": "the loads of routes",
+  "muon.once": "idempotency keys",
+  "muon.outbox": "an outbox",
+};
+
+/**
+ * Returns the error with which a store refuses what its abilities rule out.
+ *
+ * @param store Name of the store.
+ */
+export function cannot(store: string, ability: keyof typeof LACKS | "steps"): MuonError {
+  const lack = ability === "steps" ? "cannot change several keys at once" : LACKS[ability];
+  return unimplemented(`The store ${store} ${lack}. Choose ${COMPLETE}`);
+}
+
+/** Returns why a store cannot keep muon's own buckets, or `undefined` if it can. */
+export function weaknessOf(can: KvAbilities): string | undefined {
+  if (can.evicts) return "is a cache, which may drop entries";
+  for (const ability of ["watch", "list", "conditional"] as const) {
+    if (can[ability] === false) return LACKS[ability];
+  }
+  if (can.revisions === "key") return "has no revisions that grow over all keys";
+  return can.keyOrder === false ? "cannot list in the order of keys" : undefined;
+}
+
+/**
+ * Checks that a store can keep a key.
+ *
+ * @param key A key or a prefix.
+ * @throws {MuonError} `unimplemented`, if it is in one of muon's own buckets, and the store is not fit for those.
+ */
+export function checkKeeps({ name, can }: Pick<Kv, "name" | "can">, key: string): void {
+  // Settings and outboxes have further buckets, whose names begin alike.
+  const bucket = /^muon\.\w+(?=[./])/.exec(key)?.[0] ?? "";
+  const weakness = Object.hasOwn(PARTS, bucket) && weaknessOf(can);
+  if (!weakness) return;
+  const chosenBy = bucket === "muon.jobs" ? "muon.locks" : bucket;
+  const how = bucket === "muon.outbox" ? "the bucket that publishes" : `them: --kv ${chosenBy}=URL`;
+  throw unimplemented(
+    `The store ${name} ${weakness}, so it cannot keep ${PARTS[bucket]}. Choose ${COMPLETE} for ${how}`,
+  );
+}
+
+/** Returns the store, or if it is not fit for muon's own buckets, one that refuses their keys. */
+export function withAbilityChecks(kv: Kv): Kv {
+  if (weaknessOf(kv.can) === undefined) return kv;
+  const checkedGet: Kv["get"] = async (key, options) => {
+    checkKeeps(kv, key);
+    return await kv.get(key, options);
+  };
+  const checkedCommit: Kv["commit"] = async (steps, options) => {
+    for (const { key } of steps) checkKeeps(kv, key);
+    return await kv.commit(steps, options);
+  };
+  // Not a proxy, and no further promise for a program's keys: a cache is there to be fast.
+  return {
+    ...Object.fromEntries(
+      OPTIONAL.filter((name) => name in kv).map((name) => [name, Reflect.get(kv, name)?.bind(kv)]),
+    ),
+    name: kv.name,
+    can: kv.can,
+    format: kv.format,
+    get: (key, options) => isOwn({ key }) ? checkedGet(key, options) : kv.get(key, options),
+    commit: (steps, options) => steps.some(isOwn) ? checkedCommit(steps, options) : kv.commit(steps, options),
+    async *list(prefix, options) {
+      checkKeeps(kv, prefix);
+      yield* kv.list(prefix, options);
+    },
+    async *watch(prefix, options) {
+      checkKeeps(kv, prefix);
+      yield* kv.watch(prefix, options);
+    },
+    [Symbol.asyncDispose]: () => kv[Symbol.asyncDispose](),
+  };
+}
+
+function isOwn({ key }: { readonly key: string }): boolean {
+  return key.startsWith("muon.");
+}
+
+/** Returns what `list` or `watch` of a store without that ability returns: reading it rejects. */
+export function refused(store: string, ability: "list" | "watch"): AsyncIterable<never> {
+  return { [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(cannot(store, ability)) }) };
+}
+
+function unimplemented(message: string): MuonError {
+  return new MuonError("unimplemented", message, { id: "muon.kv", notProcessed: true });
+}

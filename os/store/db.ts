@@ -1,0 +1,61 @@
+/**
+ * The interface of stores that can search. A table is the entries `TABLE/KEY`, whose values are JSON objects.
+ *
+ * @module
+ */
+
+import type { Kv, KvAbilities, KvEntry, KvOptions } from "./kv.ts";
+
+/**
+ * The value of a field, as stores compare it: `null`, then numbers, then texts in the order of their UTF-8. `false` and
+ * `true` count as 0 and 1. A missing field, an object and an array count as `null`.
+ */
+export type DbValue = null | number | string;
+
+/** A field has one of some values, or is in a range. Both ends are included. */
+export type DbCondition =
+  | { readonly field: string; readonly in: readonly DbValue[] }
+  | { readonly field: string; readonly from: number | string; readonly to?: number | string | undefined };
+
+/** Some entries of a table. Names have only ASCII letters, digits and `_`; that of the table also `.` and `-`. */
+export interface DbFilter {
+  /** Name of the table. */
+  readonly table: string;
+  /** Conditions, which must all hold. */
+  readonly where: readonly DbCondition[];
+}
+
+/** A request for one page of entries. */
+export interface DbQuery extends DbFilter {
+  /** Sorts by this field and then by key, both in the same direction. @default {ascending by key} */
+  readonly order?: { readonly field: string; readonly descending: boolean } | undefined;
+  /** The last entry of the previous page: its whole key, and its value of the field in `order`. */
+  readonly after?: { readonly key: string; readonly value: DbValue } | undefined;
+  /** Maximum number of entries. */
+  readonly limit: number;
+}
+
+/** What a store that can search can do. It rejects other queries with `unimplemented`. */
+export interface DbAbilities extends KvAbilities {
+  /** Whether a query can have `order`. @default {true} */
+  readonly order?: boolean;
+  /** Whether the ends of a range can be texts. @default {true} */
+  readonly textRanges?: boolean;
+  /** Whether a query can name fields without an index. If not, queries wait for {@link Db.index}. @default {true} */
+  readonly unindexed?: boolean;
+}
+
+/** A key-value store that can search. */
+export interface Db extends Kv {
+  /** What it can do. */
+  readonly can: DbAbilities;
+  /** Returns the first `limit` entries that match. Fewer mean that there are no more. */
+  find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]>;
+  /** Returns the number of entries that match. */
+  count(filter: DbFilter, options?: KvOptions): Promise<number>;
+  /** Creates the index of a field, unless it exists. It covers the rows that exist. Each readiness check calls it. */
+  index(table: string, field: string): Promise<void>;
+}
+
+/** The methods that a `Db` has in addition to those of a `Kv`. */
+export const DB_METHODS = ["find", "count", "index"] as const;

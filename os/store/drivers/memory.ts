@@ -1,0 +1,223 @@
+/**
+ * The store `memory`: entries in this process. Services and meshes with the same clock share them.
+ *
+ * @module
+ */
+
+import { FairLoop } from "../../../runtime/broker/fair_loop.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Timer } from "../../../runtime/system/clock.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import { plainBytes } from "../../../runtime/util/bytes.ts";
+import { PushIterator } from "../../../runtime/util/push_iterator.ts";
+import { sharedBy } from "../../../runtime/util/shared.ts";
+import type { Db, DbFilter, DbQuery } from "../db.ts";
+import { search } from "../memory_search.ts";
+import {
+  byUtf8,
+  type KvChange,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+  nextRevision,
+} from "../kv.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
+
+interface Kept {
+  readonly entry: KvEntry;
+  /** When it expires, in ms on the steady clock. */
+  readonly until: number;
+  readonly timer: Timer | undefined;
+}
+
+/** The longest timer, in ms. */
+const LONGEST = 2 ** 31 - 1;
+
+/** The entries that several stores share. */
+export class KvMemory {
+  readonly #system: Pick<System, "clock">;
+  readonly #kept = new Map<string, Kept>();
+  readonly #watches = new Set<(changes: readonly KvChange[]) => void>();
+  #revision = 0;
+
+  constructor(system: Pick<System, "clock">) {
+    this.#system = system;
+  }
+
+  /** Returns an entry that has not expired. */
+  get(key: string): KvEntry | undefined {
+    const kept = this.#kept.get(key);
+    return kept === undefined || kept.until <= this.#system.clock.now() ? undefined : kept.entry;
+  }
+
+  /** Returns the time that an entry has left, in ms; `undefined`: it does not expire. */
+  ttlOf(key: string): number | undefined {
+    const until = this.#kept.get(key)?.until ?? Infinity;
+    return until === Infinity ? undefined : until - this.#system.clock.now();
+  }
+
+  /** Performs all steps or none. */
+  commit(steps: readonly KvStep[]): number | undefined {
+    for (const { key, revision } of steps) {
+      if (revision !== undefined && (this.get(key)?.revision ?? 0) !== revision) return undefined;
+    }
+    const revision = this.#next();
+    const changes: KvChange[] = [];
+    for (const { key, value, ttl, keepTtl } of steps) {
+      const old = this.get(key);
+      if (value === undefined) {
+        if (ttl !== undefined && old !== undefined) this.#keep(old, ttl);
+      } else if (value === null) {
+        if (this.#kept.has(key)) changes.push({ type: "delete", key });
+        this.#remove(key);
+      } else {
+        const entry = { key, value: plainBytes(value).slice(), revision };
+        this.#keep(entry, keepTtl && old !== undefined ? this.ttlOf(key) : ttl);
+        changes.push({ type: "set", entry });
+      }
+    }
+    this.#report(changes);
+    return revision;
+  }
+
+  /** Returns the entries with a prefix, in the order of their keys. */
+  list(prefix: string): KvEntry[] {
+    const keys = [...this.#kept.keys()].filter((key) => key.startsWith(prefix)).sort(byUtf8);
+    return keys.map((key) => this.get(key)).filter((entry) => entry !== undefined);
+  }
+
+  /** Reports changes until the result is disposed. */
+  watch(changed: (changes: readonly KvChange[]) => void): Disposable {
+    this.#watches.add(changed);
+    return { [Symbol.dispose]: () => void this.#watches.delete(changed) };
+  }
+
+  #keep(entry: KvEntry, ttl: number | undefined): void {
+    this.#remove(entry.key);
+    const until = ttl === undefined ? Infinity : this.#system.clock.now() + ttl;
+    this.#kept.set(entry.key, { entry, until, timer: this.#expireAt(entry.key, until) });
+  }
+
+  #expireAt(key: string, until: number): Timer | undefined {
+    if (until === Infinity) return undefined;
+    const { clock } = this.#system;
+    return clock.after(Math.min(LONGEST, Math.max(0, until - clock.now())), () => {
+      const kept = this.#kept.get(key);
+      if (kept === undefined || kept.until !== until) return;
+      if (until > clock.now()) {
+        this.#kept.set(key, { ...kept, timer: this.#expireAt(key, until) });
+        return;
+      }
+      this.#kept.delete(key);
+      this.#next();
+      this.#report([{ type: "delete", key }]);
+    });
+  }
+
+  #remove(key: string): void {
+    this.#kept.get(key)?.timer?.cancel();
+    this.#kept.delete(key);
+  }
+
+  #next(): number {
+    return this.#revision = nextRevision(this.#revision, this.#system.clock.wall());
+  }
+
+  #report(changes: readonly KvChange[]): void {
+    if (changes.length > 0) { for (const changed of [...this.#watches]) changed(changes); }
+  }
+}
+
+/** A store in memory. */
+export class MemoryKv implements Db {
+  readonly name = "memory";
+  readonly can = { steps: 10_000, durable: false, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly #memory: KvMemory;
+  readonly #loop: FairLoop;
+  readonly #ending = new AbortController();
+
+  constructor(system: Pick<System, "clock" | "platform">, memory: KvMemory = new KvMemory(system)) {
+    this.#memory = memory;
+    this.#loop = new FairLoop(system.platform);
+  }
+
+  async get(key: string): Promise<KvEntry | undefined> {
+    await this.#loop.next();
+    return this.#memory.get(key);
+  }
+
+  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+    await this.#loop.next();
+    signal?.throwIfAborted();
+    return this.#memory.commit(steps);
+  }
+
+  async *list(
+    prefix: string,
+    { after, signal }: KvListOptions = {},
+  ): AsyncGenerator<KvEntry, void> {
+    for (const entry of this.#memory.list(prefix)) {
+      if (after !== undefined && byUtf8(entry.key, after) <= 0) continue;
+      await this.#loop.next();
+      signal?.throwIfAborted();
+      yield entry;
+    }
+  }
+
+  async *dump(): AsyncGenerator<KvDumped, void> {
+    for (const entry of this.#memory.list("").map((one) => ({ ...one, ttl: this.#memory.ttlOf(one.key) }))) {
+      await this.#loop.next();
+      yield entry;
+    }
+  }
+
+  async *watch(prefix: string, { signal }: KvOptions = {}): AsyncGenerator<KvChange, void> {
+    const ended = this.#ending.signal;
+    const sync = (): KvChange => ({ type: "sync", entries: this.#memory.list(prefix) });
+    const changes = new PushIterator<KvChange>({
+      signal: signal === undefined ? ended : AbortSignal.any([signal, ended]),
+      // A reader that is too slow gets the present state instead.
+      overflow: () => [sync()],
+    });
+    using _watching = this.#memory.watch((all) => {
+      for (const change of all) if (keyOf(change).startsWith(prefix)) changes.push(change);
+    });
+    changes.push(sync());
+    yield* changes;
+  }
+
+  async find(query: DbQuery): Promise<KvEntry[]> {
+    await this.#loop.next();
+    return search(this.#memory.list(`${query.table}/`), query);
+  }
+
+  async count({ table, where }: DbFilter): Promise<number> {
+    return (await this.find({ table, where, limit: Infinity })).length;
+  }
+
+  /** A search in memory reads all entries. */
+  index(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#ending.abort();
+    return Promise.resolve();
+  }
+}
+
+/** Returns the key of a change of one entry. */
+function keyOf(change: KvChange): string {
+  return change.type === "set" ? change.entry.key : change.type === "delete" ? change.key : "";
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "memory",
+  namespaces: true,
+  takesAddress: false,
+  create: ({ system, namespace }) =>
+    new MemoryKv(system, sharedBy(system.clock, nameIn(namespace, "kv"), () => new KvMemory(system))),
+});

@@ -1,0 +1,198 @@
+/**
+ * The store `postgres`: the table `muon_kv` in PostgreSQL. It can search, too.
+ *
+ * @module
+ */
+
+import { loadPostgres, type Postgres, PostgresLink } from "../../../../runtime/engine/postgres.ts";
+import { type PostgresAddress, readPostgresAddress } from "../../../../runtime/engine/postgres_address.ts";
+import { schemaOf } from "../../../../runtime/engine/postgres_place.ts";
+import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
+import type { Logger } from "../../../../runtime/system/log.ts";
+import type { System } from "../../../../runtime/system/platform.ts";
+import type { Db, DbFilter, DbQuery } from "../../db.ts";
+import { searchSql } from "../../sql_search.ts";
+import {
+  type KvChange,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvMigrateOptions,
+  type KvMigration,
+  type KvOptions,
+  type KvStep,
+  LAST,
+} from "../../kv.ts";
+import { Watches } from "../../watches.ts";
+import { indexField, type Link, migrate, missingIndex, prepareTables } from "./schema.ts";
+import { findRows } from "./search.ts";
+import { ALIVE, DIALECT } from "./sql.ts";
+import { entryOf, PostgresWatches, type Row } from "./watch.ts";
+import { PostgresWriter } from "./writer.ts";
+
+const PAGE = 256;
+const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
+
+/** Options of {@link PostgresKv}. */
+export interface PostgresKvOptions {
+  /** The package. */
+  readonly postgres: Postgres;
+  /** The servers. */
+  readonly address: PostgresAddress;
+  /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
+  readonly schema?: string | undefined;
+  /** Clock and random numbers. */
+  readonly system: Pick<System, "clock" | "random">;
+  /** Told once of each weakness of the set-up. */
+  readonly log: Logger;
+}
+
+/** A store in PostgreSQL. */
+export class PostgresKv implements Db {
+  readonly name = "postgres";
+  readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly #options: PostgresKvOptions;
+  readonly #reader: Link;
+  /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
+  readonly #writer: PostgresWriter;
+  /** Builds indexes, which may take minutes. */
+  readonly #builder: Link;
+  readonly #watches: Watches;
+  readonly #changes: PostgresWatches;
+  readonly #indexing = new Map<string, Promise<void>>();
+  /** The fields that are known to have an index, as `table/field`. */
+  readonly #indexed = new Set<string>();
+  readonly #warned = new Set<string>();
+
+  constructor(options: PostgresKvOptions) {
+    const { clock } = options.system;
+    this.#options = options;
+    this.#reader = this.#link(options.address.max, () => this.#changes.wake());
+    this.#writer = new PostgresWriter(this.#link(1), clock);
+    this.#builder = this.#link(1);
+    this.#watches = new Watches(clock, { keepsAlive: true });
+    // Each commit deletes expired entries.
+    this.#changes = new PostgresWatches(this.#reader, clock, (watch) => this.commit([], watch));
+  }
+
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+    const [row] = await this.#reader.run(
+      (session) => session.prepared<Row>(`${SELECT} AND key = $1`, [key]),
+      options,
+    );
+    return row && entryOf(row);
+  }
+
+  commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
+    return this.#writer.commit(steps, options);
+  }
+
+  async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT ${PAGE}`;
+    for (let from = after;;) {
+      const rows = await this.#reader.run(
+        (session) => session.prepared<Row>(query, [from, prefix, prefix + LAST]),
+        { signal },
+      );
+      yield* rows.map(entryOf);
+      if (rows.length < PAGE) return;
+      from = rows.at(-1)!.key;
+    }
+  }
+
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#changes.follow(prefix, session), options);
+  }
+
+  async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
+    // If its connection is lost, the cursor is gone, so the dump fails instead of skipping rows.
+    await using link = this.#link(1);
+    const left = "extract(epoch FROM expires - clock_timestamp())::float8 * 1000";
+    const select = `SELECT key, value, revision, ${left} AS ttl FROM muon_kv WHERE ${ALIVE}`;
+    await link.run(
+      (session) => session.query(`BEGIN READ ONLY; DECLARE entries CURSOR FOR ${select}`),
+      options,
+    );
+    for (;;) {
+      const rows = await link.run(
+        (session) => session.query<Row & { ttl: number | null }>(`FETCH ${PAGE} entries`),
+        options,
+      );
+      for (const row of rows) {
+        if (row.ttl === null || row.ttl > 0) yield { ...entryOf(row), ttl: row.ttl ?? undefined };
+      }
+      if (rows.length < PAGE) return;
+    }
+  }
+
+  async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
+    await using link = this.#link(1);
+    return await migrate({ link, system: this.#options.system }, options);
+  }
+
+  async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+    const hasIndex = (field: string) => this.#indexed.has(`${query.table}/${field}`);
+    return (await this.#reader.run((session) => findRows(session, query, hasIndex), options)).map(entryOf);
+  }
+
+  async count({ table, where }: DbFilter, options?: KvOptions): Promise<number> {
+    const { sql, parameters } = searchSql(DIALECT, { table, where });
+    const query = `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${sql}`;
+    const [row] = await this.#reader.run(
+      (session) => session.query<{ count: string }>(query, parameters),
+      options,
+    );
+    return Number(row!.count);
+  }
+
+  index(table: string, field: string): Promise<void> {
+    const id = `${table}/${field}`;
+    const indexing = this.#indexing.get(id) ??
+      this.#index(table, field).finally(() => this.#indexing.delete(id));
+    this.#indexing.set(id, indexing);
+    return indexing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#watches.close();
+    await Promise.all([this.#reader, this.#writer, this.#builder].map((part) => part[Symbol.asyncDispose]()));
+  }
+
+  async #index(table: string, field: string): Promise<void> {
+    const name = await missingIndex(this.#reader, table, field);
+    if (name !== undefined) {
+      this.#indexed.delete(`${table}/${field}`);
+      await indexField({ link: this.#builder, system: this.#options.system }, { name, table, field });
+    }
+    this.#indexed.add(`${table}/${field}`);
+  }
+
+  #link(connections: number, dropped?: () => void): Link {
+    const { postgres, address, schema, system: { clock }, log } = this.#options;
+    return new PostgresLink({
+      ...{ postgres, address, connections, clock, dropped },
+      prepare: async (session) => {
+        const tables = await prepareTables(session, { schema, servers: address.servers.length });
+        for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {
+          this.#warned.add(warning);
+          log.warn(warning, { store: "postgres", server: session.server });
+        }
+        return tables;
+      },
+    });
+  }
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "postgres",
+  namespaces: true,
+  async create({ address = "", namespace, tls, system, log }) {
+    const schema = schemaOf(namespace);
+    const [postgres, read] = [
+      await loadPostgres(),
+      await readPostgresAddress(address, { platform: system.platform, tls, schema }),
+    ];
+    return new PostgresKv({ postgres, address: read, schema, system, log });
+  },
+});

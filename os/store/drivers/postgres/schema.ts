@@ -1,0 +1,159 @@
+/**
+ * Creates, checks and migrates the tables of the store `postgres`, and builds their indexes.
+ *
+ * @module
+ */
+
+import type { PostgresLink, PostgresSession } from "../../../../runtime/engine/postgres.ts";
+import { findPlace, type PlaceOptions, SCHEMA_LOCK } from "../../../../runtime/engine/postgres_place.ts";
+import { checkFormat } from "../../../../runtime/model/stored_format.ts";
+import { sleep } from "../../../../runtime/system/clock.ts";
+import type { System } from "../../../../runtime/system/platform.ts";
+import { columnsOf, inTable } from "../../sql_search.ts";
+import type { KvMigrateOptions, KvMigration } from "../../kv.ts";
+import { DIALECT, END_OF_FORMAT_1, TABLES, VERSION, writingSql, WRITTEN } from "./sql.ts";
+
+/** How long the creation of an index may take, in ms. */
+const INDEXING = 3_600_000;
+/** Size of `muon_kv` up to which an index is built at once, while writes wait, in bytes. */
+const SMALL = 2 ** 19;
+/** Longest pause between two looks at an index that another process builds, in ms. */
+const BUILDING = 500;
+/** A change of a table that waits for its lock makes all later statements wait, too. */
+const LOCK_TIMEOUT = "SET LOCAL lock_timeout = '1s'";
+
+/** What a process knows of the tables. */
+export interface Tables {
+  /** Their format. */
+  readonly version: number;
+  /** The quoted name of their schema. */
+  readonly schema: string;
+  /** What the operator should know of the set-up. */
+  readonly warnings: readonly string[];
+}
+
+/** Connections to the store. */
+export type Link = PostgresLink<Tables>;
+
+/**
+ * Checks the tables, and creates them in the first schema of the search path if it has none. It checks first, so that a
+ * user who may not create tables can use existing ones.
+ */
+export async function prepareTables(
+  session: PostgresSession,
+  options: Pick<PlaceOptions, "schema" | "servers">,
+): Promise<Tables> {
+  const { schema, exists, warnings } = await findPlace(session, {
+    ...options,
+    tables: ["muon_kv", "muon_kv_head"],
+    what: "store",
+    holds: "writes and locks",
+  });
+  if (!exists) await session.query(`${SCHEMA_LOCK}; ${TABLES} ${writingSql(schema)}`);
+  const [head] = await session.query<{ version: number }>("SELECT version FROM muon_kv_head");
+  checkFormat("the table muon_kv", String(head?.version), VERSION);
+  return { version: head!.version, schema, warnings };
+}
+
+/** What the functions below need. The link has one connection, which nothing else uses. */
+export interface Maintenance {
+  /** The connection. */
+  readonly link: Link;
+  /** Clock and random numbers. */
+  readonly system: Pick<System, "clock" | "random">;
+}
+
+/** Converts format 1 to 2. Writes wait only for two short transactions. */
+export async function migrate(
+  maintenance: Maintenance,
+  { signal, dryRun, progress }: KvMigrateOptions,
+): Promise<KvMigration> {
+  const { link } = maintenance;
+  const { version, schema } = await link.run((_, tables) => Promise.resolve(tables), { signal });
+  if (dryRun) return { from: version, to: VERSION };
+  const run = (sql: string) => link.run((session) => session.query(sql), { signal, timeout: INDEXING });
+  if (version < VERSION) {
+    progress?.("adding a column and its index");
+    await run(`${LOCK_TIMEOUT}; ALTER TABLE muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN.column}`);
+    await buildIndex(maintenance, { name: "muon_kv_written", definition: WRITTEN.index, signal });
+    progress?.("replacing the function that writes");
+    await run(
+      `${SCHEMA_LOCK}; ${LOCK_TIMEOUT}; SET LOCAL search_path = ${schema}; LOCK muon_kv_head;
+      ${writingSql(schema)} ${END_OF_FORMAT_1}`,
+    );
+  }
+  await run(`DROP INDEX CONCURRENTLY IF EXISTS ${schema}.muon_kv_revision`);
+  return { from: version, to: VERSION };
+}
+
+/** Returns the name of a field's index, or `undefined` if it is complete. */
+export async function missingIndex(link: Link, table: string, field: string): Promise<string | undefined> {
+  // A name may have only 63 bytes.
+  const [missing] = await link.run((session) =>
+    session.query<{ name: string }>(
+      `SELECT name FROM concat('muon_kv_', md5($1::text)) AS name WHERE (${validity("name")}) IS NOT TRUE`,
+      [`${table}/${field}`],
+    )
+  );
+  return missing?.name;
+}
+
+/**
+ * Creates the index of a field.
+ *
+ * @throws {MuonError} `failed_precondition`, with the SQL for the owner, if this role does not own the table.
+ */
+export async function indexField(
+  maintenance: Maintenance,
+  { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
+): Promise<void> {
+  const definition = `ON muon_kv(${columnsOf(DIALECT, field).join()}, key) WHERE ${inTable(table)}`;
+  await buildIndex(maintenance, { name, definition });
+}
+
+/** Returns a query: whether an index is complete; no row if it does not exist. */
+function validity(name: string): string {
+  return `SELECT indisvalid FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
+    WHERE indrelid = 'muon_kv'::regclass AND relname = ${name}`;
+}
+
+const INDEX_STATE = `
+SELECT (${
+  validity("$1")
+}) AS valid, pg_has_role(relowner, 'USAGE') AS owns, pg_relation_size(oid) < ${SMALL} AS small,
+  EXISTS (SELECT FROM pg_stat_progress_create_index
+    WHERE datname = current_database() AND coalesce(relid = pg_class.oid, true)) AS busy
+FROM pg_class WHERE oid = 'muon_kv'::regclass`;
+
+/** Builds an index while writes go on. Two such builds in one table would deadlock, so it waits for any other. */
+async function buildIndex(
+  { link, system: { clock, random } }: Maintenance,
+  { name, definition, signal }: {
+    readonly name: string;
+    readonly definition: string;
+    readonly signal?: AbortSignal | undefined;
+  },
+): Promise<void> {
+  const create = `CREATE INDEX CONCURRENTLY IF NOT EXISTS ${name} ${definition}`;
+  const step = async (session: PostgresSession, { schema }: Tables): Promise<boolean> => {
+    const [state] = await session.query<Record<"valid" | "owns" | "small" | "busy", boolean | null>>(
+      INDEX_STATE,
+      [name],
+    );
+    const { valid, owns, small, busy } = state!;
+    if (valid) return true;
+    if (!owns) {
+      throw link.error(
+        "denied",
+        `only the owner of muon_kv can create an index. Run as the owner: ${create}`,
+      );
+    }
+    if (small && valid === null) {
+      await session.query(`${SCHEMA_LOCK}; ${create.replace(" CONCURRENTLY", "")}`);
+    } else if (busy) await sleep(clock, BUILDING * random.next(), { signal });
+    // A build that was interrupted leaves an index that is not used.
+    else await session.query(valid === null ? create : `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`);
+    return false;
+  };
+  while (!await link.run(step, { signal, timeout: INDEXING }));
+}

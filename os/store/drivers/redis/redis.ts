@@ -1,0 +1,225 @@
+/**
+ * The store `redis`, with the package `ioredis`. Each commit is one Lua script.
+ *
+ * @module
+ */
+
+import type { Redis } from "ioredis";
+import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../../../runtime/system/clock.ts";
+import type { Logger } from "../../../../runtime/system/log.ts";
+import { plainBytes, utf8 } from "../../../../runtime/util/bytes.ts";
+import { bufferOf } from "../../../../runtime/engine/node_streams.ts";
+import { argumentOf, infoOf, RedisLink } from "../../../../runtime/engine/redis.ts";
+import {
+  bucketOf,
+  byUtf8,
+  type Kv,
+  type KvChange,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+} from "../../kv.ts";
+import { type Layout, layoutOf } from "./scripts.ts";
+import { Watches, type WatchSession } from "../../watches.ts";
+import { nameIn } from "../../../../runtime/system/namespace.ts";
+
+const PAGE = 256;
+/** How often a watch looks for changes if none is announced, in ms. */
+const LOOK = 5_000;
+
+type Client = Redis & {
+  muonKvCommit(...args: readonly (string | Uint8Array)[]): Promise<string>;
+  muonKvExpire(...keys: readonly string[]): Promise<number>;
+};
+
+/** How far a watch has read. A server that lost its data has another first revision. */
+interface Seen {
+  /** After a new connection, the server may be a former replica that lacks the last writes. */
+  readonly connection: number;
+  readonly first: number;
+  readonly revision: number;
+}
+
+/** Settings of the server that void the store's promises, as `INFO` shows them. */
+const WARNINGS: readonly (readonly [RegExp, string])[] = [
+  [
+    /^maxmemory:[1-9][^]*^maxmemory_policy:(?!noeviction)/m,
+    "Redis may delete entries when its memory is full, and grant a lock twice: set maxmemory-policy to noeviction",
+  ],
+  [
+    /^aof_enabled:0/m,
+    "Redis loses acknowledged writes and locks when it ends: start it with --appendonly yes",
+  ],
+];
+
+/** A store in Redis, or in a server that speaks its protocol, such as Valkey. */
+export class RedisKv implements Kv {
+  readonly name = "redis";
+  readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly #link: RedisLink;
+  readonly #layout: Layout;
+  readonly #watches: Watches;
+
+  constructor(link: RedisLink, { layout, clock }: { readonly layout: Layout; readonly clock: Clock }) {
+    this.#layout = layout;
+    this.#link = link;
+    this.#watches = new Watches(clock);
+  }
+
+  async get(key: string, { signal }: KvOptions = {}): Promise<KvEntry | undefined> {
+    return await this.#link.run((client) => this.#read(client, key), { signal });
+  }
+
+  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+    const args = steps.flatMap((
+      { key, value, revision, ttl, keepTtl },
+    ) => [
+      value === undefined ? "if" : value === null ? "del" : keepTtl ? "keep" : "set",
+      key,
+      revision === undefined ? "" : String(revision),
+      ttl === undefined ? "" : String(Math.ceil(ttl)),
+      value === undefined || value === null ? "" : argumentOf(value),
+    ]);
+    const revision = await this.#link.run(
+      (client) => (client as Client).muonKvCommit(...this.#layout.keys, ...args),
+      { signal, once: true },
+    );
+    return revision === "" ? undefined : Number(revision);
+  }
+
+  list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    return this.#each(prefix, { ...options, read: (client, key) => this.#read(client, key) });
+  }
+
+  dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+    const read = async (client: Redis, key: string): Promise<KvDumped | undefined> => {
+      const [before, ttl, after] = await Promise.all([
+        this.#read(client, key),
+        client.pttl(this.#layout.entry + key),
+        client.hget(this.#layout.entry + key, "r"),
+      ]);
+      if (Number(after) !== (before?.revision ?? 0)) return await read(client, key);
+      return before && { ...before, ttl: ttl < 0 ? undefined : Math.max(1, ttl) };
+    };
+    return this.#each("", { signal, read });
+  }
+
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  }
+
+  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
+    const { signal } = session;
+    using _listening = await this.#link.listen(this.#layout.channel + bucketOf(prefix), session.wake);
+    let seen: Seen | undefined;
+    for (;;) {
+      const next = await this.#link.run((client) => (client as Client).muonKvExpire(...this.#layout.keys), {
+        signal,
+      });
+      const { now, changes } = await this.#changes(prefix, { seen, signal });
+      seen = now;
+      yield* changes;
+      await session.wait(next < 0 ? LOOK : Math.min(LOOK, next + 1));
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#watches.close();
+    await this.#link[Symbol.asyncDispose]();
+  }
+
+  async #read(client: Redis, key: string): Promise<KvEntry | undefined> {
+    const [value, revision] = await client.hmgetBuffer(this.#layout.entry + key, "v", "r");
+    return value == null ? undefined : { key, value: plainBytes(value), revision: Number(revision) };
+  }
+
+  async *#each<T>(
+    prefix: string,
+    { after, signal, read }: KvListOptions & {
+      readonly read: (client: Redis, key: string) => Promise<T | undefined>;
+    },
+  ): AsyncGenerator<T, void> {
+    const [, index] = this.#layout.keys;
+    let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
+    for (;;) {
+      const { names, entries } = await this.#link.run(async (client) => {
+        // No UTF-8 contains the byte 255.
+        const to = bufferOf(Uint8Array.from([...utf8(`(${prefix}`), 255]));
+        const names = await client.zrangebylex(index, from, to as never, "LIMIT", 0, PAGE);
+        return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
+      }, { signal });
+      for (const entry of entries) if (entry !== undefined) yield entry;
+      if (names.length < PAGE) return;
+      from = `(${names.at(-1)!}`;
+    }
+  }
+
+  /** Returns the changes since a watch last looked, or all entries if some changes are forgotten. */
+  async #changes(
+    prefix: string,
+    { seen, signal }: { readonly seen: Seen | undefined; readonly signal: AbortSignal },
+  ): Promise<{ readonly now: Seen; readonly changes: readonly KvChange[] }> {
+    const [head, , changes] = this.#layout.keys;
+    const { now, forgotten, names } = await this.#link.run(async (client) => {
+      const [[first, revision, forgotten], names] = await Promise.all([
+        client.hmget(head, "first", "revision", "forgotten"),
+        seen === undefined ? [] : client.zrangebyscore(changes, `(${seen.revision}`, "+inf"),
+      ]);
+      return {
+        now: {
+          connection: this.#link.connections,
+          first: Number(first ?? 0),
+          revision: Number(revision ?? 0),
+        },
+        forgotten: Number(forgotten ?? 0),
+        names,
+      };
+    }, { signal });
+    const lost = seen !== undefined &&
+      (seen.connection !== now.connection || seen.first !== 0 && seen.first !== now.first);
+    if (seen === undefined || lost || seen.revision < forgotten) {
+      const entries: KvEntry[] = [];
+      for await (const entry of this.list(prefix, { signal })) entries.push(entry);
+      return { now, changes: [{ type: "sync", entries }] };
+    }
+    const found = names.filter((name) => name.startsWith(prefix)).map(async (key): Promise<KvChange> => {
+      const entry = await this.get(key, { signal });
+      return entry === undefined ? { type: "delete", key } : { type: "set", entry };
+    });
+    return { now, changes: await Promise.all(found) };
+  }
+}
+
+/** Returns a check that logs each setting once with which entries can be lost. */
+function warnOfSettings(log: Logger): (client: Redis) => Promise<void> {
+  const left = new Set(WARNINGS);
+  return async (client) => {
+    const info = (await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section))))
+      .join();
+    for (const warning of left) if (warning[0].test(info) && left.delete(warning)) log.warn(warning[1]);
+  };
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "redis",
+  namespaces: true,
+  async create({ address, namespace, system: { clock }, tls, log }) {
+    const layout = layoutOf(nameIn(namespace, "muon.kv"));
+    const { scripts, entry: slot } = layout;
+    const link = await RedisLink.load({
+      address,
+      tls,
+      scripts,
+      slot,
+      check: warnOfSettings(log),
+      batch: true,
+      clock,
+      log,
+    });
+    return new RedisKv(link, { layout, clock });
+  },
+});

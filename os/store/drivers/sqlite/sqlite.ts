@@ -1,0 +1,349 @@
+/**
+ * The store `sqlite`: a file that the processes of one user share.
+ *
+ * @module
+ */
+
+import { FairLoop } from "../../../../runtime/broker/fair_loop.ts";
+import { fileError, type FileKind, replacedError, Writer } from "../../../../runtime/broker/sqlite/writer.ts";
+import { MuonError } from "../../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
+import { sleep } from "../../../../runtime/system/clock.ts";
+import { type SqlDatabase, sqlFailure } from "../../../../runtime/system/database.ts";
+import type { System } from "../../../../runtime/system/platform.ts";
+import type { Db, DbFilter, DbQuery } from "../../db.ts";
+import { buildIndex, findIndex } from "../../sqlite_index.ts";
+import { SqliteSearch } from "../../sqlite_search.ts";
+import {
+  type KvChange,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+  NO_STORE_HERE,
+} from "../../kv.ts";
+import { ALIVE, KvTable, PAGE, prepareTables } from "./table.ts";
+import { Watches, type WatchSession } from "../../watches.ts";
+import { fileIn } from "../../../../runtime/system/namespace.ts";
+
+/** How long to wait for another process that creates the tables, in ms. */
+const OPENING = 5_000;
+/** How often a watch reads the file if no change is reported, in ms. */
+const LOOK = 1_000;
+/** Delay after which other processes are notified of changes, in ms. */
+const NOTIFY = 2;
+/** How often a process checks whether the file was replaced, in ms. */
+const CHECK = 100;
+/**
+ * Sizes of the write-ahead log, in pages of 4 KiB: at which a checkpoint begins in the background, at which SQLite runs
+ * one on this thread, what a transaction adds besides its values, and what one adds that builds an index.
+ */
+const LOG = { background: 2_000, blocking: 32_000, transaction: 3, indexing: 500 } as const;
+/** Shortest pause between two transactions that build an index, in ms. */
+const GAP = 5;
+const FILE: FileKind = { name: "store", flag: "--kv sqlite:PATH", id: "muon.kv" };
+
+interface OpenFile {
+  readonly database: SqlDatabase;
+  readonly table: KvTable;
+  readonly search: SqliteSearch;
+  readonly writer: Writer;
+}
+
+/** A store in an SQLite file. */
+export class SqliteKv implements Db {
+  readonly name = "sqlite";
+  readonly can = { steps: 10_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly #path: string;
+  readonly #system: Pick<System, "clock" | "random" | "platform">;
+  readonly #loop: FairLoop;
+  readonly #watches: Watches;
+  readonly #waiting = new Set<() => void>();
+  readonly #indexing = new Map<string, Promise<void>>();
+  #opening: Promise<OpenFile> | undefined;
+  #opened: OpenFile | undefined;
+  /** Listens for changes by other processes, once there is a watch. */
+  #listening: Disposable | undefined;
+  #notifying = false;
+  /** Estimated number of pages that were written since the last checkpoint. */
+  #logged = 0;
+  #checkpoint: Promise<void> | undefined;
+  /** When the file was last checked, in ms on the steady clock. */
+  #checked = -Infinity;
+
+  /** @param path Path of the file. It is opened when it is first needed. */
+  constructor(path: string, system: Pick<System, "clock" | "random" | "platform">) {
+    this.#path = path;
+    this.#system = system;
+    this.#watches = new Watches(system.clock);
+    this.#loop = new FairLoop(system.platform);
+  }
+
+  async get(key: string): Promise<KvEntry | undefined> {
+    await this.#loop.next();
+    const { table } = this.#current() ?? await this.#open();
+    return this.#read(() => table.get(key, this.#system.clock.wall()));
+  }
+
+  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+    const { writer, table } = this.#current() ?? await this.#open();
+    for (const { value } of steps) this.#logged += (value?.length ?? 0) / 4_096;
+    return await writer.write(() => table.commit(steps, this.#system.clock.wall()), { signal, notify: true });
+  }
+
+  async *list(
+    prefix: string,
+    { after, signal }: KvListOptions = {},
+  ): AsyncGenerator<KvEntry, void> {
+    for (let from = after;;) {
+      const { table } = this.#current() ?? await this.#open();
+      const page = this.#read(() => table.list(prefix, { after: from, now: this.#system.clock.wall() }));
+      yield* page;
+      signal?.throwIfAborted();
+      if (page.length === 0) return;
+      from = page.at(-1)!.key;
+      await (page.length < PAGE ? this.#loop.next() : this.#pause());
+    }
+  }
+
+  async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+    using snapshot = await this.#snapshot();
+    const now = this.#system.clock.wall();
+    const select = snapshot.database.prepare(
+      `SELECT key, value, revision, expires FROM kv WHERE key>? AND ${ALIVE} ORDER BY key LIMIT ${PAGE}`,
+    );
+    for (let after = "";; await this.#pause()) {
+      signal?.throwIfAborted();
+      const page = this.#read(() =>
+        select.all(after, now)
+      ) as unknown as (KvEntry & { expires: number | null })[];
+      for (const { expires, ...entry } of page) {
+        const ttl = expires === null ? undefined : expires - this.#system.clock.wall();
+        if (ttl === undefined || ttl > 0) yield { ...entry, ttl };
+      }
+      if (page.length < PAGE) return;
+      after = page.at(-1)!.key;
+    }
+  }
+
+  async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
+    await this.#loop.next();
+    const { search } = this.#current() ?? await this.#open();
+    return await this.#inSlices(search.find(query, this.#system.clock.wall()), options);
+  }
+
+  async count(filter: DbFilter, options?: KvOptions): Promise<number> {
+    await this.#loop.next();
+    const { search } = this.#current() ?? await this.#open();
+    const now = this.#system.clock.wall();
+    const first = this.#read(() => search.count(filter, now).next());
+    if (first.done) return first.value;
+    // Writes between two slices could move a row, so that it is counted twice or not at all.
+    using snapshot = await this.#snapshot();
+    return await this.#inSlices(new SqliteSearch(snapshot.database).count(filter, now), options);
+  }
+
+  index(table: string, field: string): Promise<void> {
+    const id = `${table}/${field}`;
+    const indexing = this.#indexing.get(id) ??
+      this.#index(table, field).finally(() => this.#indexing.delete(id));
+    this.#indexing.set(id, indexing);
+    return indexing;
+  }
+
+  async #index(table: string, field: string): Promise<void> {
+    for (;;) {
+      const { database, writer } = this.#current() ?? await this.#open();
+      if (this.#read(() => findIndex(database, table, field)) !== undefined) return;
+      const { clock } = this.#system;
+      const began = clock.now();
+      this.#logged += LOG.indexing;
+      if (await writer.write(() => buildIndex(database, table, field), { notify: true })) return;
+      // Other processes poll for the right to write, so they need a gap.
+      await sleep(clock, Math.max(GAP, (clock.now() - began) / 2), { background: false });
+    }
+  }
+
+  /** Runs a search, and lets timers and other calls run between its slices. */
+  async #inSlices<T>(search: Iterator<void, T>, options: KvOptions = {}): Promise<T> {
+    for (;;) {
+      const slice = this.#read(() => search.next());
+      if (slice.done) return slice.value;
+      await this.#pause();
+      options.signal?.throwIfAborted();
+    }
+  }
+
+  /** Opens a second connection, which sees the file as it is at its first read. */
+  async #snapshot(): Promise<Disposable & { readonly database: SqlDatabase }> {
+    if (this.#current() === undefined) await this.#open();
+    const database = await this.#system.platform.openDatabase!(this.#path);
+    database.exec("BEGIN");
+    return { database, [Symbol.dispose]: () => database.close() };
+  }
+
+  #pause(): Promise<void> {
+    return new Promise((resolve) => this.#system.platform.endOfTurn(resolve));
+  }
+
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  }
+
+  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
+    const { clock } = this.#system;
+    const file = this.#current() ?? await this.#open();
+    const { database, table, writer } = file;
+    session.signal.throwIfAborted();
+    this.#listening ??= database.watch(() => this.#wake());
+    this.#waiting.add(session.wake);
+    try {
+      // Another file has other revisions.
+      for (let since = -1; this.#current() === file;) {
+        const { changes, revision } = this.#read(() => table.changes(prefix, { since, now: clock.wall() }));
+        const expiry = this.#read(() => table.nextExpiry());
+        since = revision;
+        // What changes during the list is reported afterwards.
+        yield* changes ?? [{ type: "sync", entries: await Array.fromAsync(this.list(prefix, session)) }];
+        await session.wait(Math.min(LOOK, expiry - clock.wall()));
+        if (expiry <= clock.wall() && this.#opened === file) {
+          await writer.write(() => table.expire(clock.wall()), { notify: true });
+        }
+      }
+    } finally {
+      this.#waiting.delete(session.wake);
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#watches.close();
+    const opened = await this.#opening?.catch((): undefined => undefined);
+    if (opened === undefined) return;
+    this.#opened = this.#opening = undefined;
+    this.#listening?.[Symbol.dispose]();
+    await this.#checkpoint;
+    await close(opened);
+  }
+
+  #open(): Promise<OpenFile> {
+    if (this.#watches.closed) {
+      throw new MuonError("failed_precondition", `The store "${this.#path}" is closed`, { id: "muon.kv" });
+    }
+    return this.#opening ??= this.#openFile().catch((error) => {
+      this.#opening = undefined;
+      throw fileError(error, this.#path, { kind: FILE });
+    });
+  }
+
+  async #openFile(): Promise<OpenFile> {
+    const { clock, random, platform } = this.#system;
+    const path = this.#path;
+    const folder = path.slice(0, Math.max(0, path.lastIndexOf("/"))) || ".";
+    await platform.files!.makeDirectory(folder, { mode: 0o700 });
+    const database = await platform.openDatabase!(path);
+    try {
+      for (const until = clock.now() + OPENING;;) {
+        try {
+          prepareTables(database, path);
+          const table = new KvTable(database);
+          if (database.checkpoint !== undefined) database.exec(`PRAGMA wal_autocheckpoint=${LOG.blocking}`);
+          const writer = new Writer({
+            database,
+            path,
+            kind: FILE,
+            system: this.#system,
+            began: () => {
+              if (!this.#watches.closed && this.#current()?.database !== database) {
+                throw replacedError(path, FILE);
+              }
+            },
+            committed: () => {
+              this.#wake();
+              this.#notify(database);
+              if ((this.#logged += LOG.transaction) < LOG.background) return;
+              this.#logged = 0;
+              this.#checkpoint = database.checkpoint?.();
+            },
+          });
+          return this.#opened = { database, table, writer, search: new SqliteSearch(database) };
+        } catch (error) {
+          if (sqlFailure(error) !== "locked" || clock.now() >= until) throw error;
+          await sleep(clock, 1 + 10 * random.next());
+        }
+      }
+    } catch (error) {
+      database.close();
+      throw error;
+    }
+  }
+
+  /** Notifies other processes, soon and not for each of many writes. */
+  #notify(database: SqlDatabase): void {
+    if (this.#notifying) return;
+    this.#notifying = true;
+    this.#system.clock.after(NOTIFY, () => {
+      this.#notifying = false;
+      if (this.#opened?.database === database) notify(database);
+    }, { background: false });
+  }
+
+  /** Returns the open file, unless it was deleted or replaced: reads would be stale, and writes would be lost. */
+  #current(): OpenFile | undefined {
+    const now = this.#system.clock.now();
+    if (now - this.#checked >= CHECK) {
+      this.#checked = now;
+      if (this.#opened?.database.replaced()) this.#forget(this.#opened);
+    }
+    return this.#opened;
+  }
+
+  #forget(opened: OpenFile): void {
+    this.#listening?.[Symbol.dispose]();
+    this.#opened = this.#opening = this.#listening = undefined;
+    this.#wake();
+    // Its writer still reports the error.
+    this.#system.platform.endOfTurn(() => void close(opened));
+  }
+
+  #read<T>(read: () => T): T {
+    try {
+      return read();
+    } catch (error) {
+      throw fileError(error, this.#path, { kind: FILE });
+    }
+  }
+
+  #wake(): void {
+    for (const done of [...this.#waiting]) done();
+  }
+}
+
+function notify(database: SqlDatabase): void {
+  try {
+    database.notify();
+  } catch {
+    // The disk may be full. Watches also poll.
+  }
+}
+
+async function close({ writer, database }: OpenFile): Promise<void> {
+  await writer.idle();
+  // The notification of the last write may still be pending.
+  if (!database.replaced()) notify(database);
+  database.close();
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "sqlite",
+  namespaces: true,
+  create({ address, namespace, system }) {
+    const { platform } = system;
+    if (platform.runtime === "workers") throw new TypeError(NO_STORE_HERE);
+    if (platform.openDatabase === undefined || platform.files === undefined) {
+      throw new TypeError(`${platform.runtime} has no files and no SQLite: choose another store with --kv`);
+    }
+    return new SqliteKv(fileIn(namespace, address ?? `${platform.stateDirectory}/muon/kv.db`), system);
+  },
+});

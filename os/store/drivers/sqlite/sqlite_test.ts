@@ -1,0 +1,87 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { openSqlite } from "../../../../adapters/node/sqlite.ts";
+import { VirtualClock } from "../../../../testing.ts";
+import { manualWall } from "../../../../tests/support/stores.ts";
+import { SqliteKv } from "./sqlite.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "muon-kv-"));
+after(() => rmSync(folder, { recursive: true, force: true }));
+
+test("writes remove expired entries from the file, even if nobody watches them", async () => {
+  const { system, advance } = manualWall();
+  await using store = new SqliteKv(join(folder, "kv.db"), system);
+  const value = new Uint8Array(1);
+  await store.commit([{ key: "session", value, ttl: 5 }]);
+  await advance(10);
+  await Promise.all(Array.from({ length: 100 }, () => store.commit([{ key: "other", value }])));
+  const database = openSqlite(join(folder, "kv.db"));
+  assert.deepEqual(database.prepare("SELECT key FROM kv").all().map(({ key }) => key), ["other"]);
+  database.close();
+});
+
+test("a checkpoint in the worker thread copies the log into the file", async () => {
+  const path = join(folder, "log.db");
+  const database = openSqlite(path);
+  database.exec("PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT zeroblob(100000)");
+  assert.ok(statSync(path).size < 100_000);
+  await database.checkpoint!();
+  assert.ok(statSync(path).size > 100_000);
+  assert.ok(statSync(`${path}-wal`).isFile(), "the thread has left the log of this connection alone");
+  database.close();
+});
+
+const keysOf = (store: SqliteKv) => Array.fromAsync(store.list(""), ({ key }) => key);
+
+test("a backup that is copied over the file of running stores is used, and stays whole", async () => {
+  const path = join(folder, "restored.db");
+  const clock = new VirtualClock();
+  const system = { ...manualWall().system, clock };
+  const value = new Uint8Array(1);
+  {
+    await using one = new SqliteKv(path, system);
+    await using other = new SqliteKv(path, system);
+    await one.commit([{ key: "before", value }]);
+    const database = openSqlite(path);
+    database.exec(`VACUUM INTO '${path}.backup'`);
+    database.close();
+    await other.commit([{ key: "mistake", value }]);
+    writeFileSync(path, readFileSync(`${path}.backup`));
+    for (const file of ["-wal", "-shm"]) rmSync(path + file);
+    await clock.advance(100);
+    await one.commit([{ key: "after", value }]);
+    assert.deepEqual(await keysOf(other), ["after", "before"]);
+    assert.ok(statSync(`${path}-wal`).size > 0, "other processes see the write");
+  }
+  await using later = new SqliteKv(path, system);
+  assert.deepEqual(await keysOf(later), ["after", "before"]);
+});
+
+test("a store that closes after its file was restored leaves the backup as it is", async () => {
+  const path = join(folder, "closed.db");
+  const { system } = manualWall();
+  const value = new Uint8Array(1);
+  for (const key of ["before", "mistake"]) {
+    const backup = key === "mistake" && readFileSync(path);
+    await using store = new SqliteKv(path, system);
+    await store.commit([{ key, value }]);
+    if (backup === false) continue;
+    writeFileSync(path, backup);
+    for (const file of ["-wal", "-shm"]) rmSync(path + file);
+  }
+  await using later = new SqliteKv(path, system);
+  assert.deepEqual(await keysOf(later), ["before"]);
+});
+
+test("a dump has the entries of one moment", async () => {
+  await using store = new SqliteKv(join(folder, "dump.db"), manualWall().system);
+  const all = (byte: number) =>
+    Array.from({ length: 600 }, (_, n) => ({ key: `${n}`, value: Uint8Array.of(byte) }));
+  await store.commit(all(1));
+  const seen = [];
+  for await (const { value } of store.dump()) if (seen.push(value[0]) === 1) await store.commit(all(2));
+  assert.deepEqual(seen, Array(600).fill(1));
+});

@@ -1,0 +1,191 @@
+/**
+ * The entries in an SQLite file, and the statements that read and write them.
+ *
+ * @module
+ */
+
+import {
+  createTables,
+  type SqlDatabase,
+  type SqlRunner,
+  type SqlStatement,
+} from "../../../../runtime/system/database.ts";
+import { byUtf8, type KvChange, type KvEntry, type KvStep, LAST, nextRevision } from "../../kv.ts";
+
+/** Version of the tables, stored in the file's `user_version`. */
+const VERSION = 1;
+/** Number of entries that are read at a time. */
+export const PAGE = 256;
+/** Number of changes that are kept for watches that have not read them yet. */
+const REMEMBERED = 10_000;
+/** Number of commits between two removals of old changes. */
+const FORGET = 1_000;
+/** Number of commits between two removals of expired entries. */
+const SWEEP = 100;
+
+/**
+ * Creates the tables.
+ *
+ * kv: the entries.
+ * change: the latest changes, for watches. The last one has the last revision.
+ * forgotten: the last change that is no longer in `change`.
+ */
+export const TABLES = `
+CREATE TABLE kv(key TEXT NOT NULL UNIQUE, revision INTEGER NOT NULL, expires REAL, value BLOB NOT NULL);
+CREATE INDEX kv_expires ON kv(expires) WHERE expires IS NOT NULL;
+CREATE TABLE change(revision INTEGER NOT NULL, key TEXT NOT NULL, PRIMARY KEY(revision, key)) WITHOUT ROWID;
+CREATE TABLE forgotten(revision INTEGER NOT NULL);
+INSERT INTO forgotten VALUES(0);`;
+
+/** The condition for entries that have not expired at the time of its parameter. */
+export const ALIVE = "(expires IS NULL OR expires>?)";
+
+/** Reads and writes entries. Writes must run in a transaction. */
+export class KvTable {
+  readonly #get: SqlStatement;
+  readonly #revisionOf: SqlStatement;
+  readonly #list: SqlStatement;
+  readonly #put: SqlStatement;
+  readonly #delete: SqlStatement;
+  readonly #extend: SqlStatement;
+  readonly #note: SqlStatement;
+  readonly #last: SqlStatement;
+  readonly #since: SqlStatement;
+  readonly #expired: SqlStatement;
+  readonly #nextExpiry: SqlStatement;
+  readonly #forgotten: SqlStatement;
+  readonly #oldest: SqlStatement;
+  readonly #forget: readonly SqlStatement[];
+  #commits = 0;
+
+  /** @param database It has the tables. */
+  constructor(database: SqlRunner) {
+    this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${ALIVE}`);
+    this.#revisionOf = database.prepare(`SELECT revision, expires FROM kv WHERE key=? AND ${ALIVE}`);
+    this.#list = database.prepare(
+      `SELECT key, value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ${PAGE}`,
+    );
+    this.#put = database.prepare(
+      `INSERT INTO kv(key,revision,expires,value) VALUES(?,?,?,?)
+       ON CONFLICT(key) DO UPDATE SET revision=excluded.revision, expires=excluded.expires, value=excluded.value`,
+    );
+    this.#delete = database.prepare("DELETE FROM kv WHERE key=?");
+    this.#extend = database.prepare(`UPDATE kv SET expires=? WHERE key=? AND ${ALIVE}`);
+    this.#note = database.prepare("INSERT OR IGNORE INTO change VALUES(?,?)");
+    this.#last = database.prepare("SELECT revision FROM change ORDER BY revision DESC LIMIT 1");
+    this.#since = database.prepare("SELECT DISTINCT key FROM change WHERE revision>? ORDER BY revision");
+    this.#expired = database.prepare("SELECT key FROM kv WHERE expires<=? LIMIT 1000");
+    this.#nextExpiry = database.prepare("SELECT min(expires) AS expires FROM kv WHERE expires IS NOT NULL");
+    this.#forgotten = database.prepare("SELECT revision FROM forgotten");
+    this.#oldest = database.prepare(
+      `SELECT revision FROM change ORDER BY revision DESC LIMIT 1 OFFSET ${REMEMBERED}`,
+    );
+    this.#forget = [
+      database.prepare("DELETE FROM change WHERE revision<=?"),
+      database.prepare("UPDATE forgotten SET revision=?"),
+    ];
+  }
+
+  /** Returns an entry. `now`: ms since the epoch. */
+  get(key: string, now: number): KvEntry | undefined {
+    const row = this.#get.get(key, now) as Omit<KvEntry, "key"> | undefined;
+    return row === undefined ? undefined : { key, value: row.value, revision: row.revision };
+  }
+
+  /** Returns the first entries with a prefix, after a key. */
+  list(
+    prefix: string,
+    { after = "", now }: { readonly after?: string | undefined; readonly now: number },
+  ): KvEntry[] {
+    // SQLite seeks by only one of several lower bounds.
+    const from = byUtf8(after, prefix) > 0 ? after : prefix;
+    return this.#list.all(from, prefix + LAST, after, now) as unknown as KvEntry[];
+  }
+
+  /** Performs all steps or none. */
+  commit(steps: readonly KvStep[], now: number): number | undefined {
+    for (const { key, revision } of steps) {
+      if (revision !== undefined && (this.#revisionOf.get(key, now)?.revision ?? 0) !== revision) {
+        return undefined;
+      }
+    }
+    // Without a watch, nothing else removes expired entries.
+    if (this.#commits % SWEEP === 0) this.expire(now);
+    const revision = this.#next(now);
+    for (const { key, value, ttl, keepTtl } of steps) {
+      const old = keepTtl && value ? this.#revisionOf.get(key, now) : undefined;
+      const expires = old !== undefined ? old.expires as number | null : ttl === undefined ? null : now + ttl;
+      if (value === undefined) {
+        if (ttl !== undefined) this.#extend.run(expires, key, now);
+        continue;
+      }
+      if (value === null) this.#delete.run(key);
+      else this.#put.run(key, revision, expires, value);
+      this.#note.run(revision, key);
+    }
+    return revision;
+  }
+
+  /** Returns the last revision. */
+  revision(): number {
+    return Number(this.#last.get()?.revision ?? this.#forgotten.get()!.revision);
+  }
+
+  /** Returns the changes after a revision, or `undefined` in their place if some are forgotten. */
+  changes(
+    prefix: string,
+    { since, now }: { readonly since: number; readonly now: number },
+  ): { readonly changes: readonly KvChange[] | undefined; readonly revision: number } {
+    const revision = this.revision();
+    if (revision === since) return { changes: [], revision };
+    if (since < Number(this.#forgotten.get()!.revision) || since < 0 || revision < since) {
+      return { changes: undefined, revision };
+    }
+    const keys = this.#since.all(since).map(({ key }) => String(key)).filter((key) => key.startsWith(prefix));
+    return {
+      revision,
+      changes: keys.map((key) => {
+        const entry = this.get(key, now);
+        return entry === undefined ? { type: "delete", key } : { type: "set", entry };
+      }),
+    };
+  }
+
+  /** When the next entry expires, in ms since the epoch; `Infinity`: never. */
+  nextExpiry(): number {
+    return Number(this.#nextExpiry.get()!.expires ?? Infinity);
+  }
+
+  /** Deletes expired entries, so that watches report them. */
+  expire(now: number): void {
+    const keys = this.#expired.all(now);
+    if (keys.length === 0) return;
+    const revision = this.#next(now);
+    for (const { key } of keys) {
+      this.#delete.run(key!);
+      this.#note.run(revision, key!);
+    }
+  }
+
+  #next(now: number): number {
+    const last = this.revision();
+    if (this.#commits++ % FORGET === 0) {
+      const oldest = this.#oldest.get()?.revision;
+      if (oldest !== undefined) { for (const statement of this.#forget) statement.run(oldest); }
+    }
+    return nextRevision(last, now);
+  }
+}
+
+/**
+ * Creates the tables if the file is new.
+ *
+ * @throws {MuonError} `failed_precondition`, if a later version of muon has created them.
+ */
+export function prepareTables(database: SqlDatabase, path: string): void {
+  createTables(database, {
+    create: `${TABLES} PRAGMA user_version=${VERSION};`,
+    version: VERSION,
+    what: `the entries in "${path}"`,
+  });
+}

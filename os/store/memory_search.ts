@@ -1,0 +1,67 @@
+/**
+ * Searches entries in memory. The stores that use SQL must return the same results.
+ *
+ * @module
+ */
+
+import { looseText } from "../../runtime/util/bytes.ts";
+import { byUtf8, type KvEntry } from "./kv.ts";
+import type { DbCondition, DbQuery, DbValue } from "./db.ts";
+
+/** Returns a field of an entry, as stores compare it. */
+export function fieldOf({ value }: KvEntry, field: string): DbValue {
+  return comparable(rowOf(value)?.[field]);
+}
+
+/** Returns the object in a stored value, or `undefined` if it is no JSON object. */
+export function rowOf(value: Uint8Array): Readonly<Record<string, unknown>> | undefined {
+  try {
+    const row = JSON.parse(looseText(value));
+    return typeof row === "object" && !Array.isArray(row) ? row ?? undefined : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns a part of a row, as stores compare it. */
+export function comparable(part: unknown): DbValue {
+  if (typeof part === "boolean") return Number(part);
+  return typeof part === "number" || typeof part === "string" ? part : null;
+}
+
+/** Returns the entries that match, in order. */
+export function search(entries: readonly KvEntry[], { where, order, after, limit }: DbQuery): KvEntry[] {
+  type Position = NonNullable<DbQuery["after"]>;
+  const direction = order?.descending ? -1 : 1;
+  const byOrder = (a: Position, b: Position) =>
+    direction * (compare(a.value, b.value) || byUtf8(a.key, b.key));
+  return entries
+    .filter((entry) => where.every((condition) => matches(fieldOf(entry, condition.field), condition)))
+    .map((entry) => ({
+      entry,
+      key: entry.key,
+      value: order === undefined ? null : fieldOf(entry, order.field),
+    }))
+    .filter((position) => after === undefined || byOrder(position, after) > 0)
+    .sort(byOrder)
+    .slice(0, limit)
+    .map(({ entry }) => entry);
+}
+
+/** Whether a value fulfils a condition. */
+export function matches(value: DbValue, condition: DbCondition): boolean {
+  if ("in" in condition) return condition.in.includes(value);
+  const { from, to = value } = condition;
+  return compare(from, value) <= 0 && compare(value, to) <= 0;
+}
+
+/** Compares two values as stores do. */
+export function compare(a: DbValue, b: DbValue): number {
+  if (typeof a === "string" && typeof b === "string") return byUtf8(a, b);
+  return a === b ? 0 : rankOf(a) - rankOf(b);
+}
+
+/** Returns a number that sorts as the value does. All texts have the same one. */
+export function rankOf(value: DbValue): number {
+  return typeof value === "string" ? Infinity : value ?? -Infinity;
+}

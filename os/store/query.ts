@@ -1,0 +1,175 @@
+/**
+ * Queries of tables: their types, their checks, and their cursors.
+ *
+ * @module
+ */
+
+import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
+import type { KvEntry } from "./kv.ts";
+import { isField, isKey } from "./names.ts";
+import type { DbCondition, DbQuery, DbValue } from "./db.ts";
+import { fieldOf } from "./memory_search.ts";
+
+type Scalar = string | number | boolean | null | undefined;
+
+/** The fields of `T` that can be searched: texts, numbers and booleans. */
+export type Field<T> = keyof { [K in keyof T as T[K] extends Scalar ? K : never]: true } & keyof T & string;
+
+/** A value of a field. `null` also matches a missing field. */
+export type FieldValue<V> = V extends undefined ? null : V;
+
+/** A value, a range with both ends included, or a list of up to 1,000 values. */
+export type Condition<V> = FieldValue<V> | {
+  readonly from?: Extract<V, string | number>;
+  readonly to?: Extract<V, string | number>;
+  readonly in?: readonly FieldValue<V>[];
+};
+
+/** A search in a table. */
+export interface Query<T> {
+  /** Conditions, which must all hold. `undefined` is an error: ignoring it would return too many rows. @default {all rows} */
+  readonly where?: { readonly [K in Field<T>]?: Condition<T[K]> };
+  /** The field to sort by; with `-`, descending. @default {the key} */
+  readonly order?: Field<T> | `-${Field<T>}` | undefined;
+  /** Maximum number of rows. @default {all} */
+  readonly limit?: number | undefined;
+  /** The `cursor` of the last row of the previous page, which had the same `order`. @default {the first page} */
+  readonly after?: string | undefined;
+}
+
+/** A query of a table with any fields. */
+export type AnyQuery = Query<Record<string, Scalar>>;
+
+/** Maximum numbers of fields in `where`, and of values in `in`. */
+const MAX = { fields: 16, values: 1_000 } as const;
+
+/**
+ * Checks a query, which may come from another process, and translates it for a store.
+ *
+ * @throws {MuonError} `invalid_argument`.
+ */
+export function compile(table: string, query: AnyQuery): DbQuery {
+  checkOptions("A query", query, ["where", "order", "limit", "after"]);
+  const { where = {}, order, limit = Infinity, after } = query;
+  if (!isPlain(where) || Object.keys(where).length > MAX.fields) {
+    throw invalid(`where must be an object with up to ${MAX.fields} fields`, where);
+  }
+  if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= 0)) {
+    throw invalid("limit must be a whole number from 0", limit);
+  }
+  const descending = typeof order === "string" && order.startsWith("-");
+  const sorted = order === undefined
+    ? undefined
+    : { field: checkedField(descending ? order.slice(1) : order), descending };
+  return {
+    table,
+    where: Object.entries(where).flatMap(([field, condition]) =>
+      conditionsOf(checkedField(field), condition)
+    ),
+    order: sorted,
+    after: after === undefined ? undefined : parseCursor(after, { table, order: sorted }),
+    limit,
+  };
+}
+
+/** The reverse of {@link compile}. */
+export function decompile({ table, where, order, after, limit }: DbQuery): AnyQuery {
+  const fields = new Map<string, object>();
+  for (const { field, ...condition } of where) fields.set(field, { ...fields.get(field), ...condition });
+  return {
+    where: Object.fromEntries(fields),
+    limit,
+    ...(order === undefined ? {} : { order: orderText(order) }),
+    ...(after === undefined ? {} : { after: cursorOf(after, { table, order }) }),
+  };
+}
+
+type Position = NonNullable<DbQuery["after"]>;
+type Sorting = Pick<DbQuery, "table" | "order">;
+
+/** Returns the position of an entry in the results of a query. */
+export function positionOf(entry: KvEntry, { order }: Sorting): Position {
+  return { key: entry.key, value: order === undefined ? null : fieldOf(entry, order.field) };
+}
+
+/** Returns a position as a text that is safe in URLs. It stays valid if the entry is changed or deleted. */
+export function cursorOf({ key, value }: Position, { table, order }: Sorting): string {
+  const json = JSON.stringify([orderText(order), key.slice(table.length + 1), value]);
+  return toBase64Url(utf8(json));
+}
+
+function parseCursor(cursor: string, { table, order }: Sorting): Position {
+  try {
+    const [by, key, value] = JSON.parse(text(fromBase64Url(cursor)));
+    if (by === orderText(order) && isKey(key)) {
+      return { key: `${table}/${key}`, value: checkedValue("after", value) };
+    }
+  } catch {
+    // The error below says what is expected.
+  }
+  throw invalid("after must be the cursor of a row that was found with the same order", cursor);
+}
+
+function orderText(order: DbQuery["order"]): string {
+  return order === undefined ? "" : (order.descending ? "-" : "") + order.field;
+}
+
+function conditionsOf(field: string, condition: unknown): DbCondition[] {
+  const at = `where.${field}`;
+  if (!isPlain(condition)) return [{ field, in: [checkedValue(at, condition)] }];
+  checkOptions(at, condition, ["from", "to", "in"]);
+  const conditions: DbCondition[] = [];
+  if ("in" in condition) {
+    if (!Array.isArray(condition.in) || condition.in.length > MAX.values) {
+      throw invalid(`${at}.in must be an array of up to ${MAX.values} values`, condition.in);
+    }
+    conditions.push({ field, in: Array.from(condition.in, (value) => checkedValue(`${at}.in`, value)) });
+  }
+  const [from, to] = ["from", "to"].map((end) =>
+    end in condition ? checkedValue(`${at}.${end}`, condition[end]) : undefined
+  );
+  if (from === null || to === null || typeof (from ?? to) !== typeof (to ?? from)) {
+    throw invalid(`from and to of ${at} must be both numbers or both texts`, condition);
+  }
+  // An open end does not extend to values of another type.
+  const type = typeof (from ?? to);
+  if (type === "number") {
+    conditions.push({ field, from: from ?? -Number.MAX_VALUE, to: to ?? Number.MAX_VALUE });
+  }
+  if (type === "string") conditions.push({ field, from: from ?? "", ...(to === undefined ? {} : { to }) });
+  if (conditions.length === 0) throw invalid(`${at} needs from, to or in`, condition);
+  return conditions;
+}
+
+/** Whether all stores can search a text. PostgreSQL's JSON has no U+0000, and no half of a surrogate pair. */
+export function isSearchable(text: string): boolean {
+  return !/[\0\p{Cs}]/u.test(text);
+}
+
+function checkedValue(at: string, value: unknown): DbValue {
+  if (typeof value === "boolean" || Number.isFinite(value)) return Number(value);
+  if (value === null || typeof value === "string" && isSearchable(value)) return value;
+  throw invalid(`${at} must be a valid text, a finite number, a boolean or null`, value);
+}
+
+/** @throws {MuonError} `invalid_argument`, if the name of a field is invalid. */
+export function checkedField(field: unknown): string {
+  if (isField(field)) return field;
+  throw invalid('The name of a field must be 1 to 64 ASCII letters, digits or "_"', field);
+}
+
+function checkOptions(what: string, options: unknown, known: readonly string[]): void {
+  const unknown = isPlain(options) ? Object.keys(options).filter((name) => !known.includes(name)) : [options];
+  if (unknown.length > 0) throw invalid(`${what} takes only the options ${known.join(", ")}`, unknown[0]);
+}
+
+function isPlain(value: unknown): value is Readonly<Record<string, unknown>> {
+  return Object.prototype.toString.call(value) === "[object Object]";
+}
+
+function invalid(rule: string, value: unknown): MuonError {
+  return new MuonError("invalid_argument", `${rule}: current value is ${valueText(value).slice(0, 100)}`, {
+    id: "muon.db",
+  });
+}

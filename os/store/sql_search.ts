@@ -1,0 +1,73 @@
+/**
+ * Translates searches to SQL. Values become parameters. Names are literals, because an index on an expression is used
+ * only for the same expression.
+ *
+ * @module
+ */
+
+import { isField, isName } from "./names.ts";
+import type { DbFilter, DbQuery, DbValue } from "./db.ts";
+
+/** What differs between databases. */
+export interface Dialect {
+  /** Returns the expressions that compare a field as {@link DbValue} describes. */
+  field(name: string): readonly string[];
+  /** Returns the parameters that are compared with these expressions. */
+  value(value: DbValue): readonly (string | number)[];
+  /** Returns the placeholder of a parameter, or its literal. Positions begin at 1. */
+  placeholder(position: number, value: string | number): string;
+  /** The column of the keys. @default {"key"} */
+  readonly key?: string;
+  /** Whether an index serves a comparison of rows, as `(a, b) > (1, 2)`. If not, a field is one expression. @default {true} */
+  readonly comparesRows?: boolean;
+}
+
+/** Returns the condition for the keys of a table. `0` follows `/`. */
+export function inTable(table: string, key = "key"): string {
+  if (!isName(table)) throw new TypeError(`Invalid name of a table: ${JSON.stringify(table)}`);
+  return `${key} >= '${table}/' AND ${key} < '${table}0'`;
+}
+
+/** Returns the expressions of a field. */
+export function columnsOf(dialect: Dialect, field: string): readonly string[] {
+  if (!isField(field)) throw new TypeError(`Invalid name of a field: ${JSON.stringify(field)}`);
+  return dialect.field(field);
+}
+
+/** Returns the part of a `SELECT` after `WHERE`, and its parameters. With a `limit`, it also sorts. */
+export function searchSql(
+  dialect: Dialect,
+  { table, where, order, after, limit }: DbFilter & Partial<DbQuery>,
+): { readonly sql: string; readonly parameters: (string | number)[] } {
+  const { key = "key", comparesRows = true } = dialect;
+  const parameters: (string | number)[] = [];
+  const row = (values: readonly (string | number)[]) =>
+    `(${values.map((value) => dialect.placeholder(parameters.push(value), value)).join()})`;
+  const bind = (value: DbValue) => row(dialect.value(value));
+  const conditions = [inTable(table, key)];
+  const sorted = order === undefined ? [] : columnsOf(dialect, order.field);
+  if (after !== undefined) {
+    const beyond = order?.descending ? "<" : ">";
+    // Redundant, but SQLite does not seek in an index on an expression for a comparison of rows.
+    if (order !== undefined) conditions.push(`(${sorted.join()}) ${beyond}= ${bind(after.value)}`);
+    const position = [...order === undefined ? [] : dialect.value(after.value), after.key];
+    conditions.push(
+      comparesRows || order === undefined
+        ? `(${[...sorted, key].join()}) ${beyond} ${row(position)}`
+        : `(${sorted[0]} ${beyond} ${bind(after.value)} OR ${sorted[0]} = ${bind(after.value)} ` +
+          `AND ${key} ${beyond} ${row([after.key])})`,
+    );
+  }
+  for (const condition of where) {
+    const field = `(${columnsOf(dialect, condition.field).join()})`;
+    if ("in" in condition) {
+      conditions.push(condition.in.length === 0 ? "1 = 0" : `${field} IN (${condition.in.map(bind).join()})`);
+      continue;
+    }
+    conditions.push(`${field} >= ${bind(condition.from)}`);
+    if (condition.to !== undefined) conditions.push(`${field} <= ${bind(condition.to)}`);
+  }
+  const by = [...sorted, key].map((column) => order?.descending ? `${column} DESC` : column);
+  const page = limit === undefined ? "" : ` ORDER BY ${by.join()} LIMIT ${Number(limit)}`;
+  return { sql: conditions.join(" AND ") + page, parameters };
+}

@@ -1,0 +1,98 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { openSqlite } from "../../adapters/node/sqlite.ts";
+import { seeded } from "../../runtime/system/random.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import { manualWall } from "../../tests/support/stores.ts";
+import { SqliteKv } from "./drivers/sqlite/sqlite.ts";
+import { search } from "./memory_search.ts";
+import { compile, positionOf } from "./query.ts";
+import { SqliteSearch } from "./sqlite_search.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "muon-search-"));
+after(() => rmSync(folder, { recursive: true, force: true }));
+const FIELDS = ["status", "customer", "cents"];
+const step = (n: number, row: object) => ({ key: `sales/${n}`, value: utf8(JSON.stringify(row)) });
+const sale = (n: number) =>
+  step(n, { status: n % 10 === 0 ? "open" : "paid", customer: `c${n % 1_000}`, cents: n * 7_919 % 10_007 });
+
+for (const when of ["never", "first", "last"]) {
+  test(`random queries find what a search in memory finds, with indexes created ${when}`, async () => {
+    const random = seeded(7);
+    const pick = <T>(...all: T[]) => all[Math.floor(random.next() * all.length)]!;
+    const number = () => Math.floor(random.next() * 40);
+    const values = {
+      status: () => pick<unknown>("open", "paid", "paid", null, true),
+      customer: () => `c${number()}`,
+      cents: () => pick<unknown>(number(), number() / 4, `${number()}`),
+    };
+    const row = () => Object.fromEntries(Object.entries(values).map(([field, value]) => [field, value()]));
+    await using store = new SqliteKv(join(folder, `${when}.db`), manualWall().system);
+    const index = async () => void await Promise.all(FIELDS.map((field) => store.index("sales", field)));
+    if (when === "first") await index();
+    await store.commit(Array.from({ length: 5_000 }, (_, n) => ({ ...sale(n), key: `sales.old/${n}` })));
+    await store.commit(Array.from({ length: 2_200 }, (_, n) => step(n, row())));
+    let building = when === "last" ? index().then(() => building = undefined) : undefined;
+    for (let writes = 0; building !== undefined || writes < 20; writes++) {
+      const key = `sales/${number() * 61}`;
+      await store.commit([pick<never>({ key, value: null } as never, { ...step(0, row()), key } as never)]);
+    }
+    const all = await Array.fromAsync(store.list("sales/"));
+    for (let n = 0; n < 30; n++) {
+      const where = Object.fromEntries(
+        Object.entries(values).filter(() => pick(true, false)).map(([field, value]) => [
+          field,
+          pick(value(), { in: [value(), value(), value()] }, { from: number() / 2, to: number() }, {
+            from: `c${number()}`,
+          }),
+        ]),
+      );
+      const order = pick(undefined, undefined, ...FIELDS, ...FIELDS.map((field) => `-${field}`));
+      const first = compile("sales", { where, order, limit: pick(1, 20, 256) } as never);
+      const query = { ...first, after: pick(undefined, positionOf(all[number() * 50]!, first)) };
+      const keys = (entries: readonly { key: string }[]) => entries.map(({ key }) => key);
+      assert.deepEqual(keys(await store.find(query)), keys(search(all, query)), JSON.stringify(query));
+      assert.equal(
+        await store.count(query),
+        search(all, { ...first, order: undefined, limit: Infinity }).length,
+      );
+    }
+  });
+}
+
+test("a query reads few slices if any index suits it, and a scan lets timers run", async () => {
+  const path = join(folder, "cost.db");
+  await using store = new SqliteKv(path, manualWall().system);
+  for (const field of FIELDS) await store.index("sales", field);
+  for (let at = 0; at < 30_000; at += 10_000) {
+    await store.commit(Array.from({ length: 10_000 }, (_, n) => sale(at + n)));
+  }
+  const database = openSqlite(path);
+  const pauses = (query: object) =>
+    [...new SqliteSearch(database).find(compile("sales", { limit: 256, ...query }), 0)].length;
+  const queries = [
+    { where: { cents: { from: 500 } } },
+    { where: { cents: { from: 10_000 } } },
+    { where: { status: "paid", customer: "c7" } },
+    { where: { customer: "c7", status: "paid" } },
+    { where: { status: "open" }, order: "-cents", limit: 20 },
+    { where: { customer: "c7" }, order: "-cents", limit: 20 },
+  ];
+  assert.deepEqual(queries.map(pauses), queries.map(() => 0));
+  assert.ok(pauses({ where: { note: "none" } }) > 5);
+  database.close();
+});
+
+test("other writes go on while the index of a large table is built", async () => {
+  await using store = new SqliteKv(join(folder, "large.db"), manualWall().system);
+  await store.commit(Array.from({ length: 10_000 }, (_, n) => sale(n)));
+  let built = false;
+  let writes = 0;
+  const building = store.index("sales", "cents").then(() => built = true);
+  for (; !built; writes++) await store.commit([{ key: "muon.locks/a", ttl: 1_000 }]);
+  await building;
+  assert.ok(writes >= 10, `${writes} writes`);
+});
