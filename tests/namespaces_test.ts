@@ -11,7 +11,7 @@ import { discoveryDefinition, discoveryService } from "../os/discovery/service.t
 import { kvDefinition, kvService } from "../os/kv/service.ts";
 import { definePlugin } from "../plugin.ts";
 import { system } from "../preset.ts";
-import { readCommandLine } from "../toolkit/command_line.ts";
+import { readCommandLine } from "../toolkit/process/command_line.ts";
 import { projectNamespace } from "../toolkit/cli/project.ts";
 import { createMemoryRegistry } from "../runtime/registry/memory.ts";
 import { SILENT } from "../runtime/system/log.ts";

@@ -10,7 +10,7 @@ import process from "node:process";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
-import { serveGuarded } from "../../toolkit/guarded_server.ts";
+import { serveGuarded } from "../../toolkit/serving/guarded_server.ts";
 import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
 import { serve, settings } from "../load.ts";
 

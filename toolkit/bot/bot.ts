@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asksForHelp, nearest } from "../command_line.ts";
+import { asksForHelp, nearest } from "../process/command_line.ts";
 import { CommandError, type Io, wrongUse } from "../cli/command.ts";
 import { COMMANDS, findCommand } from "../cli/commands.ts";
 import { showCommand } from "../cli/commands/help.ts";

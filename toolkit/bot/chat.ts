@@ -4,10 +4,10 @@
  * @module
  */
 
-import { iterateUntil, redact, untilAborted } from "../command_line.ts";
+import { iterateUntil, redact, untilAborted } from "../process/command_line.ts";
 import type { Io } from "../cli/command.ts";
 import { noStdin } from "../cli/input.ts";
-import { networkReason } from "../network_error.ts";
+import { networkReason } from "../process/network_error.ts";
 import type { Bot } from "./bot.ts";
 import type { Input, InputContext, Message } from "./input.ts";
 

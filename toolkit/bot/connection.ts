@@ -6,9 +6,9 @@
 
 import { WebSocket } from "ws";
 import { sleep } from "../../plugin.ts";
-import { LIMITS, PushIterator } from "../rest.ts";
+import { LIMITS, PushIterator } from "../serving/rest.ts";
 import { CommandError } from "../cli/command.ts";
-import { networkReason } from "../network_error.ts";
+import { networkReason } from "../process/network_error.ts";
 import { fields } from "../web/stats.ts";
 import type { InputContext } from "./input.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type CommandLine, sleep } from "../command_line.ts";
+import { type CommandLine, sleep } from "../process/command_line.ts";
 import type { Io } from "./command.ts";
 
 /** Time between two looks, in ms. */

@@ -6,7 +6,7 @@
 
 import type { Mesh } from "../../mod.ts";
 import { wrongUse } from "./command.ts";
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import {
   type Authorize,
   authorizeBy,

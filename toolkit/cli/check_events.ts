@@ -12,9 +12,9 @@ import {
   UNSTORED_QUEUES,
   withSeparateStores,
 } from "../../runtime/service/one_host.ts";
-import { type Backlog, brokerNameOf, readBacklog } from "../backlog.ts";
-import type { CommandLine, Health } from "../command_line.ts";
-import { type Asking, readDeadLetters } from "../dead_letters.ts";
+import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
+import type { CommandLine, Health } from "../process/command_line.ts";
+import { type Asking, readDeadLetters } from "../inspect/dead_letters.ts";
 import { eachNode } from "./nodes.ts";
 import { eventCount } from "./view/backlog.ts";
 import { ago } from "./view/duration.ts";

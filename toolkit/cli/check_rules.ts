@@ -8,9 +8,9 @@ import { withRules } from "../../os/auth/authenticator.ts";
 import { ruleProblem, scopeProblem } from "../../os/auth/rule_check.ts";
 import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { type CommandLine, MuonError } from "../command_line.ts";
+import { type CommandLine, MuonError } from "../process/command_line.ts";
 import { authOf } from "../gateway/tokens.ts";
-import { readUsage } from "../resources.ts";
+import { readUsage } from "../inspect/resources.ts";
 
 /** What is wrong, and what to do. */
 export interface RuleFinding {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord, Status } from "../../plugin.ts";
 
 /** Where a command writes, and how. */

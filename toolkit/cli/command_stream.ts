@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../plugin.ts";
-import { type BareAnswer, LIMITS, utf8 } from "../rest.ts";
+import { type BareAnswer, LIMITS, utf8 } from "../serving/rest.ts";
 import type { Io } from "./command.ts";
 import { type Failure, writeFailure } from "./errors.ts";
 import { type CommandOutput, KEEP_ALIVE, OUTPUT_TYPE } from "./proxy.ts";

@@ -5,8 +5,8 @@
  */
 
 import { existsSync } from "node:fs";
-import type { CommandLine, Description } from "../command_line.ts";
-import { metadataOf } from "../unlisted_methods.ts";
+import type { CommandLine, Description } from "../process/command_line.ts";
+import { metadataOf } from "../inspect/unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
 import { describeFile } from "./describe_file.ts";
 import { type Described, describeRecord } from "./nodes.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError, pathOf, redact, StartError, UsageError } from "../command_line.ts";
+import { MuonError, pathOf, redact, StartError, UsageError } from "../process/command_line.ts";
 import type { Status } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { CommandError, type Io } from "./command.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { brokerNameOf, reassignEvents } from "../backlog.ts";
-import type { CommandLine } from "../command_line.ts";
-import { type Asking, discardDeadLetters, redriveDeadLetters } from "../dead_letters.ts";
+import { brokerNameOf, reassignEvents } from "../inspect/backlog.ts";
+import type { CommandLine } from "../process/command_line.ts";
+import { type Asking, discardDeadLetters, redriveDeadLetters } from "../inspect/dead_letters.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { reportUnread } from "./recordings.ts";

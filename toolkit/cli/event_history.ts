@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type CommandLine, MuonError, parseValue } from "../command_line.ts";
+import { type CommandLine, MuonError, parseValue } from "../process/command_line.ts";
 import { eventHistory } from "../../os/event/service.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";

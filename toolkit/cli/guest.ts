@@ -6,10 +6,10 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { type CommandLine, redact, type ServiceOverrides } from "../command_line.ts";
-import { errorForOutside, redactedError } from "../outside_error.ts";
+import { type CommandLine, redact, type ServiceOverrides } from "../process/command_line.ts";
+import { errorForOutside, redactedError } from "../serving/outside_error.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import type { Exposure } from "../exposure.ts";
+import type { Exposure } from "../inspect/exposure.ts";
 import {
   checkCommonFlags,
   CommandError,

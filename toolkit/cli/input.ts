@@ -6,10 +6,10 @@
 
 import { Buffer } from "node:buffer";
 import { createReadStream } from "node:fs";
-import { readJson } from "../command_line.ts";
+import { readJson } from "../process/command_line.ts";
 import type { ValueRecord } from "../../plugin.ts";
 import { encodingOf, fileJson, fileText } from "../../runtime/util/text_file.ts";
-import { fileReason } from "../file_error.ts";
+import { fileReason } from "../process/file_error.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 
 /** What an error suggests. */

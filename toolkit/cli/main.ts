@@ -13,7 +13,7 @@ import {
   StartError,
   takesValue,
   UsageError,
-} from "../command_line.ts";
+} from "../process/command_line.ts";
 import type { MeshOptions } from "../../mod.ts";
 import type { OwnFlags, System } from "../../plugin.ts";
 import { checkCommonFlags, COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { type CommandLine, type Description, MuonError } from "../command_line.ts";
+import { type CommandLine, type Description, MuonError } from "../process/command_line.ts";
 import { askEach, isWebServer, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
-import { describeNodes } from "../describe_nodes.ts";
-import { isUnlisted, withMethods } from "../unlisted_methods.ts";
+import { describeNodes } from "../inspect/describe_nodes.ts";
+import { isUnlisted, withMethods } from "../inspect/unlisted_methods.ts";
 
 export { toNode };
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import type { Io } from "./command.ts";
 import { COMMANDS } from "./commands.ts";
 import { failureOf } from "./errors.ts";

@@ -7,7 +7,7 @@
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
-import { parseValue, UsageError } from "../command_line.ts";
+import { parseValue, UsageError } from "../process/command_line.ts";
 
 /** Name of the file. */
 export const PROJECT_FILE = "muon.json";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { type CommandLine, isLoopback } from "../command_line.ts";
+import { type CommandLine, isLoopback } from "../process/command_line.ts";
 import type { OwnFlags } from "../../plugin.ts";
-import { networkReason } from "../network_error.ts";
+import { networkReason } from "../process/network_error.ts";
 import { CommandError, type Io, type PROXY_FLAGS, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { linesOf, readInputFile, textOf } from "./input.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkServiceName, parseRecord } from "../command_line.ts";
+import { checkServiceName, parseRecord } from "../process/command_line.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { type Io, wrongUse } from "./command.ts";
 import { readInput } from "./input.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { CommandLine, RecentRequest } from "../command_line.ts";
+import type { CommandLine, RecentRequest } from "../process/command_line.ts";
 import { processesOf } from "../../os/nodes/places.ts";
 import {
   readRecordings as read,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { BROKER_SERVICE, type CommandLine, endpointOf, nearest } from "../command_line.ts";
+import { BROKER_SERVICE, type CommandLine, endpointOf, nearest } from "../process/command_line.ts";
 import type { EndpointRecord, Node, Registry, ServiceRecord } from "../../plugin.ts";
 import { CommandError, wrongUse } from "./command.ts";
 import { hasProtocol, isDatabase, UNLISTED } from "../../runtime/model/foreign_nodes.ts";

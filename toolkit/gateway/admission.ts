@@ -6,7 +6,7 @@
 
 import type { Peer } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { type BareRequest, isPromise, RateLimit } from "../rest.ts";
+import { type BareRequest, isPromise, RateLimit } from "../serving/rest.ts";
 import { type Account, ANONYMOUS, type Authorize, type Called } from "./authorize.ts";
 import { ipOf, networkOf } from "./client_address.ts";
 import type { Passed } from "./handler.ts";

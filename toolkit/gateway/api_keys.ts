@@ -10,8 +10,8 @@ import type { Logger } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { encodingOf } from "../../runtime/util/text_file.ts";
 import { listOf, wrongUse } from "../cli/command.ts";
-import { methodPatterns } from "../exposure.ts";
-import { fileReason } from "../file_error.ts";
+import { methodPatterns } from "../inspect/exposure.ts";
+import { fileReason } from "../process/file_error.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
 /** What the file says about a key. */

@@ -11,9 +11,9 @@ import { reasonOf } from "../../os/auth/rules.ts";
 import { bearerOf } from "../../os/auth/token_cache.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
-import { endpointOf } from "../command_line.ts";
+import { endpointOf } from "../process/command_line.ts";
 import { wrongUse } from "../cli/command.ts";
-import type { Exposure } from "../exposure.ts";
+import type { Exposure } from "../inspect/exposure.ts";
 import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";
 import type { TokenOptions, VerifyToken } from "./tokens.ts";
 

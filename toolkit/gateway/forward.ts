@@ -19,9 +19,9 @@ import {
   statusOf,
   withNativeTypes,
   withoutInternal,
-} from "../rest.ts";
+} from "../serving/rest.ts";
 import { tag, untag } from "../browser/tagged_json.ts";
-import { errorForOutside, LOGGED, redactedError } from "../outside_error.ts";
+import { errorForOutside, LOGGED, redactedError } from "../serving/outside_error.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Options of {@link forwarder}. */

@@ -34,10 +34,10 @@ import {
   type RouteMatch,
   textOf,
   withoutInternal,
-} from "../rest.ts";
+} from "../serving/rest.ts";
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
-import { Catalog } from "../catalog.ts";
-import { type Exposure, exposureOf } from "../exposure.ts";
+import { Catalog } from "../inspect/catalog.ts";
+import { type Exposure, exposureOf } from "../inspect/exposure.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
 import type { Called } from "./authorize.ts";
 import { forwarder } from "./forward.ts";

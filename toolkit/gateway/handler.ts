@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { BareAnswer, BareRequest, Limits, ProxyAnswer, RequestBody } from "../rest.ts";
-import type { Catalog } from "../catalog.ts";
+import type { BareAnswer, BareRequest, Limits, ProxyAnswer, RequestBody } from "../serving/rest.ts";
+import type { Catalog } from "../inspect/catalog.ts";
 import type { Account } from "./authorize.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 

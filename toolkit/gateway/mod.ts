@@ -24,4 +24,4 @@ export { proxy, type ProxyOptions } from "./handlers/proxy.ts";
 export { rpc } from "./handlers/rpc.ts";
 export { seedApi } from "./handlers/seed_api.ts";
 export { seedPaths } from "./handlers/seed_paths.ts";
-export type { Exposure } from "../exposure.ts";
+export type { Exposure } from "../inspect/exposure.ts";

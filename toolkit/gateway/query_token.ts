@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type BareRequest, pathOfUrl, type RequestHead, Shape } from "../rest.ts";
+import { type BareRequest, pathOfUrl, type RequestHead, Shape } from "../serving/rest.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 const NAME = "access_token";

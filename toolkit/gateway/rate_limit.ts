@@ -5,7 +5,7 @@
  */
 
 import { wrongUse } from "../cli/command.ts";
-import type { Rate } from "../rest.ts";
+import type { Rate } from "../serving/rest.ts";
 
 const PERIODS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000 };
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { RouteOf } from "../request_observer.ts";
+import type { RouteOf } from "../serving/request_observer.ts";
 import type { Gateway } from "./gateway.ts";
 import { seedService, seedTarget } from "./handlers/seed_paths.ts";
 

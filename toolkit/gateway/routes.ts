@@ -15,10 +15,10 @@ import {
   RouteTable,
   sameRequests,
   type Schema,
-} from "../rest.ts";
-import type { Catalog } from "../catalog.ts";
-import type { Exposure } from "../exposure.ts";
-import { schemaOf } from "../value_schema.ts";
+} from "../serving/rest.ts";
+import type { Catalog } from "../inspect/catalog.ts";
+import type { Exposure } from "../inspect/exposure.ts";
+import { schemaOf } from "../inspect/value_schema.ts";
 
 /** A method that the gateway serves. */
 export interface ExposedMethod extends RestTarget {

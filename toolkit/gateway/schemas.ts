@@ -7,7 +7,7 @@
 
 import { MuonError } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import type { Catalog } from "../catalog.ts";
+import type { Catalog } from "../inspect/catalog.ts";
 import type { ExposedMethod } from "./routes.ts";
 import { versionFor } from "./versions.ts";
 

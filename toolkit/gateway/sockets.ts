@@ -18,7 +18,7 @@ import {
   Shape,
   utf8,
   withNativeTypes,
-} from "../rest.ts";
+} from "../serving/rest.ts";
 import { errorForClient, type ForwardOptions, patienceFor, takesStream } from "./forward.ts";
 import type { ExposedMethod } from "./routes.ts";
 

@@ -15,7 +15,7 @@ import {
   SILENT,
   system,
 } from "../../mod.ts";
-import { type GuardedServer, serveGuarded } from "../guarded_server.ts";
+import { type GuardedServer, serveGuarded } from "../serving/guarded_server.ts";
 import { createGateway, type Gateway } from "./gateway.ts";
 
 const Line = z.object({ room: z.string(), text: z.string() });

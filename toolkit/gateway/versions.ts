@@ -5,7 +5,7 @@
  */
 
 import type { Weight } from "../../plugin.ts";
-import { Shape } from "../rest.ts";
+import { Shape } from "../serving/rest.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Weight of the other versions. Not 0: where a route gives the chosen version 0, that must still decide. */

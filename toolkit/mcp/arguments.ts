@@ -6,7 +6,7 @@
  */
 
 import type { EndpointDescription, EndpointRecord } from "../../plugin.ts";
-import { MuonError } from "../command_line.ts";
+import { MuonError } from "../process/command_line.ts";
 import {
   choicesOf,
   type Fields,
@@ -17,9 +17,9 @@ import {
   mapSchema,
   resolved,
   type Schema,
-} from "../json_schema.ts";
-import { Shape, withNativeTypes } from "../rest.ts";
-import { schemaOf } from "../value_schema.ts";
+} from "../inspect/json_schema.ts";
+import { Shape, withNativeTypes } from "../serving/rest.ts";
+import { schemaOf } from "../inspect/value_schema.ts";
 
 /** The arguments of a tool. */
 export interface Arguments {

@@ -7,7 +7,7 @@
 
 import type { Mesh } from "../../mod.ts";
 import { type Caller, exposureFor, type Identify, metadataOf } from "../gateway/authorize.ts";
-import { refuse, responseOf } from "../rest.ts";
+import { refuse, responseOf } from "../serving/rest.ts";
 import { McpServer } from "./protocol.ts";
 import { Tools, type ToolsOptions } from "./tools.ts";
 

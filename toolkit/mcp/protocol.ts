@@ -7,9 +7,9 @@
 
 import { VERSION } from "../cli/version.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { readJson } from "../command_line.ts";
-import { isObject } from "../json_schema.ts";
-import { errorForOutside } from "../outside_error.ts";
+import { readJson } from "../process/command_line.ts";
+import { isObject } from "../inspect/json_schema.ts";
+import { errorForOutside } from "../serving/outside_error.ts";
 import type { Tools } from "./tools.ts";
 
 /** The version without `initialize`, in which each request names its version. */

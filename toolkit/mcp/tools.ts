@@ -7,11 +7,11 @@
 import { type Mesh, MuonError } from "../../mod.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import type { Catalog } from "../catalog.ts";
-import type { Exposure } from "../exposure.ts";
+import type { Catalog } from "../inspect/catalog.ts";
+import type { Exposure } from "../inspect/exposure.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { errorForOutside } from "../outside_error.ts";
-import { isObject, type Schema } from "../json_schema.ts";
+import { errorForOutside } from "../serving/outside_error.ts";
+import { isObject, type Schema } from "../inspect/json_schema.ts";
 import { type Arguments, argumentsOf } from "./arguments.ts";
 
 /** A tool, as `tools/list` returns it. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type BareAnswer, JSON_CODEC, LIMITS, readBody, utf8 } from "../rest.ts";
+import { type BareAnswer, JSON_CODEC, LIMITS, readBody, utf8 } from "../serving/rest.ts";
 import { wrongUse } from "../cli/command.ts";
 import { type Guest, runAsGuest } from "../cli/guest.ts";
 import { streamCommand } from "../cli/command_stream.ts";

@@ -13,7 +13,7 @@ import {
   hasCredentials,
   isCredential,
   parseValue,
-} from "../command_line.ts";
+} from "../process/command_line.ts";
 import { type Broker, Metadata, MuonError, type Registry } from "../../plugin.ts";
 import {
   type BareAnswer,
@@ -25,12 +25,12 @@ import {
   PushIterator,
   readBody,
   utf8,
-} from "../rest.ts";
+} from "../serving/rest.ts";
 import type { EventPublisher } from "../cli/command.ts";
 import { checkedRecord } from "../cli/record.ts";
 import { allServices, findService } from "../cli/services.ts";
 import { headersOf } from "../gateway/handlers/seed_request.ts";
-import { redactedError } from "../outside_error.ts";
+import { redactedError } from "../serving/outside_error.ts";
 import { publishingAs } from "../gateway/publishing.ts";
 import { toBase64 } from "../../runtime/util/bytes.ts";
 

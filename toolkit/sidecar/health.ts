@@ -7,7 +7,7 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { type Clock, sleep } from "../../plugin.ts";
-import { networkReason } from "../network_error.ts";
+import { networkReason } from "../process/network_error.ts";
 
 /** Timeout of one check, in ms. */
 const TIMEOUT = 2_000;

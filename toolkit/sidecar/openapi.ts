@@ -5,12 +5,12 @@
  * @module
  */
 
-import { endpointOf, pathOf, routeOf } from "../command_line.ts";
+import { endpointOf, pathOf, routeOf } from "../process/command_line.ts";
 import type { ServiceDefinition } from "../../mod.ts";
 import type { AnySchema } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
 import { memberOfEndpoint } from "../cli/services.ts";
-import { mapSchema } from "../json_schema.ts";
+import { mapSchema } from "../inspect/json_schema.ts";
 import { fields } from "../web/stats.ts";
 
 type Json = Readonly<Record<string, unknown>>;

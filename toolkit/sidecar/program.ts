@@ -11,8 +11,8 @@ import { constants } from "node:os";
 import process from "node:process";
 import type { Clock } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
-import { fileReason } from "../file_error.ts";
-import { signalProcess } from "../signal_process.ts";
+import { fileReason } from "../process/file_error.ts";
+import { signalProcess } from "../process/signal_process.ts";
 
 /** A running program. Disposing it sends SIGTERM, and SIGKILL after its stop timeout. */
 export interface Program extends AsyncDisposable {

@@ -16,12 +16,12 @@ import {
   SERVICE_DEFAULTS,
   type ServiceOverrides,
   untilAborted,
-} from "../command_line.ts";
+} from "../process/command_line.ts";
 import { type Context, MuonError, type ServiceDefinition } from "../../mod.ts";
 import { type DeliveryResult, type ServiceRecord, sleep } from "../../plugin.ts";
-import { encodeValue, isTransport, JSON_CODEC } from "../rest.ts";
+import { encodeValue, isTransport, JSON_CODEC } from "../serving/rest.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
-import { networkReason } from "../network_error.ts";
+import { networkReason } from "../process/network_error.ts";
 
 /** How long callers need to learn from the registry that a node has left, in ms. */
 const HANDOVER = 250;

@@ -12,7 +12,7 @@
  * @module
  */
 
-import { type CommandService, eventCredentials, redact } from "../command_line.ts";
+import { type CommandService, eventCredentials, redact } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
 import {
   type BareAnswer,
@@ -29,15 +29,15 @@ import {
   RestServer,
   type RestTarget,
   utf8,
-} from "../rest.ts";
+} from "../serving/rest.ts";
 import type { EndpointRecord } from "../../plugin.ts";
-import type { Catalog } from "../catalog.ts";
+import type { Catalog } from "../inspect/catalog.ts";
 import { CommandError, type EventPublisher } from "../cli/command.ts";
 import { allowChange, exposedMethod, type Guest } from "../cli/guest.ts";
 import { COMMAND_PATH } from "../cli/proxy.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { ANONYMOUS, type Caller, exposureFor, type Identify, metadataOf } from "../gateway/authorize.ts";
-import { redactedError } from "../outside_error.ts";
+import { redactedError } from "../serving/outside_error.ts";
 import { forwarder } from "../gateway/forward.ts";
 import { readRpc, type RpcRequest } from "../gateway/handlers/rpc.ts";
 import { exposed, type ExposedMethod } from "../gateway/routes.ts";

@@ -5,12 +5,12 @@
  */
 
 import { readFile } from "node:fs/promises";
-import { advertisedAddress, type CommandLine, isLoopback, parseAddress } from "../command_line.ts";
+import { advertisedAddress, type CommandLine, isLoopback, parseAddress } from "../process/command_line.ts";
 import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
 import { fileJson, fileText } from "../../runtime/util/text_file.ts";
-import { fileReason } from "../file_error.ts";
+import { fileReason } from "../process/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsOf } from "./openapi.ts";
 import { freePort } from "./program.ts";

@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { fileReason } from "../file_error.ts";
+import { fileReason } from "../process/file_error.ts";
 import { type Copied, refusal, type Source } from "./transfer.ts";
 
 const START = '{"muon_backup":';

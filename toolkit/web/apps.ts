@@ -7,15 +7,15 @@
  * @module
  */
 
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { createGateway } from "../gateway/gateway.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../gateway/handler.ts";
 import { proxy } from "../gateway/handlers/proxy.ts";
 import { seedService } from "../gateway/handlers/seed_paths.ts";
-import { exposureOf } from "../exposure.ts";
-import type { GuardOptions } from "../guard.ts";
-import { type Section, serveGuarded } from "../guarded_server.ts";
-import type { Ops } from "../ops.ts";
+import { exposureOf } from "../inspect/exposure.ts";
+import type { GuardOptions } from "../serving/guard.ts";
+import { type Section, serveGuarded } from "../serving/guarded_server.ts";
+import type { Ops } from "../serving/ops.ts";
 import { MuonError } from "../../mod.ts";
 
 /** Options of {@link serveApps}. The names and the token are the dashboard's. */

@@ -5,7 +5,7 @@
  */
 
 import { randomBytes } from "node:crypto";
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { type CallOptions, type Decision, type Mesh, MuonError } from "../../mod.ts";
 import { isOsService } from "../../os/auth/auth.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
@@ -13,7 +13,7 @@ import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine, jsonText } from "../cli/view/json.ts";
-import { redactedError } from "../outside_error.ts";
+import { redactedError } from "../serving/outside_error.ts";
 import { fields } from "./stats.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readCommandLine } from "../command_line.ts";
+import { readCommandLine } from "../process/command_line.ts";
 import { serving } from "../../testing/conformance/part.ts";
 import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
 import { tryCall } from "./call.ts";

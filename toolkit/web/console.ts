@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { MuonError } from "../../mod.ts";
 import { Bot } from "../bot/bot.ts";
 import { streamCommand } from "../cli/command_stream.ts";
 import { noStdin } from "../cli/input.ts";
-import { exposureOf } from "../exposure.ts";
+import { exposureOf } from "../inspect/exposure.ts";
 import { fields } from "./stats.ts";
 
 /**

@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import type { Description, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { memberOf, methodsOf } from "../cli/services.ts";
 import { typeText, valueText } from "../cli/view/type.ts";
-import { describeNodes } from "../describe_nodes.ts";
-import { schemaOf } from "../value_schema.ts";
+import { describeNodes } from "../inspect/describe_nodes.ts";
+import { schemaOf } from "../inspect/value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
 import { fields } from "./stats.ts";
 import { callTo } from "./targets.ts";
-import { withMethods } from "../unlisted_methods.ts";
+import { withMethods } from "../inspect/unlisted_methods.ts";
 
 /** How long a node has to respond, in ms. */
 const PATIENCE = 2_000;

@@ -5,7 +5,7 @@
  */
 
 import type { Decision, ResourceReport } from "../../plugin.ts";
-import type { Backlog } from "../backlog.ts";
+import type { Backlog } from "../inspect/backlog.ts";
 
 /**
  * One message to the pages, each second. A part that has not changed since the message before is left out; the first

@@ -9,14 +9,14 @@ import {
   type CachedRegistry,
   type CommandLine,
   createCachedRegistry,
-} from "../command_line.ts";
-import { redactedError } from "../outside_error.ts";
+} from "../process/command_line.ts";
+import { redactedError } from "../serving/outside_error.ts";
 import type { Mesh } from "../../mod.ts";
 import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
 import { isDatabase } from "../../runtime/model/foreign_nodes.ts";
-import { readBacklog } from "../backlog.ts";
+import { readBacklog } from "../inspect/backlog.ts";
 import { isAlive, reasonOf } from "../cli/nodes.ts";
-import { readDeadLetters } from "../dead_letters.ts";
+import { readDeadLetters } from "../inspect/dead_letters.ts";
 import { Descriptions } from "./descriptions.ts";
 import type { Line, Point, ServiceView, Update } from "./model.ts";
 import { KEPT, Series } from "./rates.ts";

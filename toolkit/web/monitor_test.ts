@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readCommandLine } from "../command_line.ts";
+import { readCommandLine } from "../process/command_line.ts";
 import { createService, type Interceptor } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
 import type { Update } from "./model.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { CommandLine } from "../command_line.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { recordingOf } from "../../os/nodes/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../plugin.ts";
 import type { Line, SpanView } from "./model.ts";

@@ -4,17 +4,17 @@
  * @module
  */
 
-import { BROKER_SERVICE, type CommandLine, readJson } from "../command_line.ts";
+import { BROKER_SERVICE, type CommandLine, readJson } from "../process/command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
 import { recordsOf } from "../../os/nodes/places.ts";
-import { looseText, readBody } from "../rest.ts";
+import { looseText, readBody } from "../serving/rest.ts";
 import { CommandError } from "../cli/command.ts";
 import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { redriveDeadLetters } from "../dead_letters.ts";
-import { redactedError } from "../outside_error.ts";
-import { readUsage } from "../resources.ts";
+import { redriveDeadLetters } from "../inspect/dead_letters.ts";
+import { redactedError } from "../serving/outside_error.ts";
+import { readUsage } from "../inspect/resources.ts";
 import { tokenFor, tryCall } from "./call.ts";
 import { runInConsole } from "./console.ts";
 import type { Monitor } from "./monitor.ts";

@@ -1,8 +1,8 @@
 /** `muon api` */
-import { type CommandLine, isLoopback, parseAddress } from "../../command_line.ts";
+import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { exposureOf, matchesAny } from "../../exposure.ts";
+import { exposureOf, matchesAny } from "../../inspect/exposure.ts";
 import { createGateway, type Gateway } from "../../gateway/gateway.ts";
 import type { GatewayHandler } from "../../gateway/handler.ts";
 import { docsPage } from "../../gateway/handlers/docs_page.ts";
@@ -12,9 +12,9 @@ import { rpc } from "../../gateway/handlers/rpc.ts";
 import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
 import { routeNames } from "../../gateway/route_name.ts";
 import type { Routes } from "../../gateway/routes.ts";
-import { type Limits, limitsOf, parseOrigin } from "../../rest.ts";
-import { serveGuarded } from "../../guarded_server.ts";
-import { openOps, OPS_FLAGS } from "../../ops.ts";
+import { type Limits, limitsOf, parseOrigin } from "../../serving/rest.ts";
+import { serveGuarded } from "../../serving/guarded_server.ts";
+import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { API_AUTH_FLAGS, apiAuthorize } from "../auth_flags.ts";
 import { checked, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";

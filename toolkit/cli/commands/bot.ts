@@ -1,12 +1,12 @@
 /** `muon bot` */
-import { type CommandLine, MuonError } from "../../command_line.ts";
+import { type CommandLine, MuonError } from "../../process/command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
 import { Bot, BOT_NAMESPACE } from "../../bot/bot.ts";
 import { serveChat } from "../../bot/chat.ts";
 import type { Input, InputContext } from "../../bot/input.ts";
 import { runShell } from "../../bot/shell.ts";
-import { exposureOf } from "../../exposure.ts";
-import { openOps, STATS_ADDRESS } from "../../ops.ts";
+import { exposureOf } from "../../inspect/exposure.ts";
+import { openOps, STATS_ADDRESS } from "../../serving/ops.ts";
 import { defineCommand, listOf, wrongUse } from "../command.ts";
 import { reportBug } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";

@@ -1,5 +1,5 @@
 /** `muon call`, also as `query` and `stream` */
-import { formatDecision, MuonError, nearest, redact, untilAborted } from "../../command_line.ts";
+import { formatDecision, MuonError, nearest, redact, untilAborted } from "../../process/command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import { isOsService, WARNING } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";

@@ -1,7 +1,7 @@
 /** `muon check` */
-import type { CommandLine, Description, Stats } from "../../command_line.ts";
+import type { CommandLine, Description, Stats } from "../../process/command_line.ts";
 import { breakingChanges, type EndpointDescription, type ServiceRecord } from "../../../plugin.ts";
-import { isVoid, type Schema } from "../../json_schema.ts";
+import { isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
 import { namesFile } from "../described_services.ts";

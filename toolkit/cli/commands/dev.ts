@@ -2,7 +2,7 @@
 import { relative, resolve } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { isLoopback, parseAddress } from "../../command_line.ts";
+import { isLoopback, parseAddress } from "../../process/command_line.ts";
 import { checked, CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { changedFiles, readSources, runsService, type Sources } from "../dev/sources.ts";
 import type { DevServers } from "../dev/servers.ts";

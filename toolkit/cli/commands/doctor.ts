@@ -1,5 +1,5 @@
 /** `muon doctor` */
-import type { Stats } from "../../command_line.ts";
+import type { Stats } from "../../process/command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { checkDefaults, checkKeptEvents, checkSubscriptions, type Finding } from "../check_events.ts";
 import { checkRules } from "../check_rules.ts";
@@ -168,7 +168,7 @@ async function sameRoutes(records: readonly ServiceRecord[]): Promise<readonly F
   }
   const [{ Routes }, { exposureOf }] = await Promise.all([
     import("../../gateway/routes.ts"),
-    import("../../exposure.ts"),
+    import("../../inspect/exposure.ts"),
   ]);
   const { conflicts } = new Routes({ records }, { exposure: exposureOf(undefined) });
   return conflicts.map(({ http, first, second }) => ({

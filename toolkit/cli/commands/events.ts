@@ -1,9 +1,9 @@
 /** `muon events` */
-import type { LetterList, Stats } from "../../command_line.ts";
+import type { LetterList, Stats } from "../../process/command_line.ts";
 import { processesOf } from "../../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
-import { type Backlog, readBacklog } from "../../backlog.ts";
-import { readDeadLetters } from "../../dead_letters.ts";
+import { type Backlog, readBacklog } from "../../inspect/backlog.ts";
+import { readDeadLetters } from "../../inspect/dead_letters.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import * as actions from "../event_actions.ts";
 import { eachNode } from "../nodes.ts";

@@ -1,7 +1,7 @@
 /** `muon get` */
 import type { EndpointRecord } from "../../../plugin.ts";
-import { readUsage, type Usage } from "../../resources.ts";
-import { isUnlisted, whyUnlisted } from "../../unlisted_methods.ts";
+import { readUsage, type Usage } from "../../inspect/resources.ts";
+import { isUnlisted, whyUnlisted } from "../../inspect/unlisted_methods.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { type Described, describeRecord, withAllMethods } from "../nodes.ts";
 import {

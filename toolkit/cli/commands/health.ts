@@ -1,5 +1,5 @@
 /** `muon health` */
-import type { Health } from "../../command_line.ts";
+import type { Health } from "../../process/command_line.ts";
 import { again, WATCH } from "../again.ts";
 import { defineCommand } from "../command.ts";
 import { eachNode, isAlive, type NodeAnswer, reasonOf } from "../nodes.ts";

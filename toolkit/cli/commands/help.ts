@@ -1,5 +1,5 @@
 /** `muon help` */
-import { FLAGS, flagsHelp, nearest, seconds } from "../../command_line.ts";
+import { FLAGS, flagsHelp, nearest, seconds } from "../../process/command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
 import { type Command, COMMON_FLAGS, defineCommand, type Io, PROXY_FLAGS, wrongUse } from "../command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "../commands.ts";

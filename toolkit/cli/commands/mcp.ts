@@ -1,13 +1,13 @@
 /** `muon mcp` */
-import { type CommandLine, iterateUntil } from "../../command_line.ts";
-import { Catalog } from "../../catalog.ts";
-import { exposureOf } from "../../exposure.ts";
-import { serveGuarded } from "../../guarded_server.ts";
+import { type CommandLine, iterateUntil } from "../../process/command_line.ts";
+import { Catalog } from "../../inspect/catalog.ts";
+import { exposureOf } from "../../inspect/exposure.ts";
+import { serveGuarded } from "../../serving/guarded_server.ts";
 import { forEachCaller } from "../../mcp/callers.ts";
 import { respond } from "../../mcp/http.ts";
 import { MAX_MESSAGE, type McpMessage, McpServer } from "../../mcp/protocol.ts";
 import { Tools } from "../../mcp/tools.ts";
-import { openOps, OPS_FLAGS } from "../../ops.ts";
+import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { authFlags, serverIdentify } from "../auth_flags.ts";
 import { defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";

@@ -1,8 +1,8 @@
 /** `muon new` */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { checkServiceName } from "../../command_line.ts";
-import { fileReason } from "../../file_error.ts";
+import { checkServiceName } from "../../process/command_line.ts";
+import { fileReason } from "../../process/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { shareOwnPackage, VENDOR } from "../own_package.ts";

@@ -1,5 +1,5 @@
 /** `muon openapi` */
-import { exposureOf } from "../../exposure.ts";
+import { exposureOf } from "../../inspect/exposure.ts";
 import { openApi } from "../../gateway/handlers/openapi.ts";
 import { Routes } from "../../gateway/routes.ts";
 import { CommandError, defineCommand } from "../command.ts";

@@ -1,5 +1,5 @@
 /** `muon os` */
-import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../command_line.ts";
+import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../process/command_line.ts";
 import type { Service } from "../../../mod.ts";
 import { OS_PARTS, type OsPart, serveDiscoveryReader, serveOs } from "../../../os/services.ts";
 import { checked, defineCommand, wrongUse } from "../command.ts";

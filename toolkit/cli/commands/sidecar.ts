@@ -1,13 +1,13 @@
 /** `muon sidecar` */
-import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../command_line.ts";
+import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../process/command_line.ts";
 import { MuonError } from "../../../mod.ts";
 import { routedIfStored } from "../../../os/router/for_tools.ts";
 import { sleep } from "../../../plugin.ts";
-import { parseOrigin } from "../../rest.ts";
-import { Catalog } from "../../catalog.ts";
-import { exposureOf } from "../../exposure.ts";
-import { checkListening, serveGuarded } from "../../guarded_server.ts";
-import { openOps, OPS_FLAGS } from "../../ops.ts";
+import { parseOrigin } from "../../serving/rest.ts";
+import { Catalog } from "../../inspect/catalog.ts";
+import { exposureOf } from "../../inspect/exposure.ts";
+import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";
+import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { healthChanges } from "../../sidecar/health.ts";
 import { startProgram } from "../../sidecar/program.ts";
 import { ProgramNode } from "../../sidecar/program_node.ts";

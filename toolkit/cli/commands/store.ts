@@ -5,7 +5,7 @@ import { stores } from "../../../os/kv/stores.ts";
 import { parseUrls, storeUrl } from "../../../os/kv/urls.ts";
 import { type Mesh, MuonError, type Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { parseValue } from "../../command_line.ts";
+import { parseValue } from "../../process/command_line.ts";
 import { backupSource, writeBackup } from "../../store/backup_file.ts";
 import {
   hasEntries,

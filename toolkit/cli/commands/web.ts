@@ -1,7 +1,7 @@
 /** `muon web` */
-import { parseOrigin } from "../../rest.ts";
-import { checkListening, serveGuarded } from "../../guarded_server.ts";
-import { openOps, OPS_FLAGS } from "../../ops.ts";
+import { parseOrigin } from "../../serving/rest.ts";
+import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";
+import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { Monitor } from "../../web/monitor.ts";
 import { webServer } from "../../web/server.ts";
 import { checked, defineCommand, interrupted, listOf, wrongUse } from "../command.ts";

@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { CommandLine } from "../../command_line.ts";
-import { exposureOf } from "../../exposure.ts";
+import type { CommandLine } from "../../process/command_line.ts";
+import { exposureOf } from "../../inspect/exposure.ts";
 import { createGateway } from "../../gateway/gateway.ts";
 import { docsPage } from "../../gateway/handlers/docs_page.ts";
 import { exposedMethods } from "../../gateway/handlers/exposed_methods.ts";
 import { openApiDocument } from "../../gateway/handlers/openapi.ts";
-import { type GuardedServer, serveGuarded } from "../../guarded_server.ts";
+import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { Monitor } from "../../web/monitor.ts";
 import { webServer } from "../../web/server.ts";
 import type { COMMON_FLAGS } from "../command.ts";

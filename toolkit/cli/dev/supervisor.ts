@@ -8,9 +8,9 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { BROKER_SERVICE } from "../../command_line.ts";
+import { BROKER_SERVICE } from "../../process/command_line.ts";
 import type { Clock, Registry } from "../../../plugin.ts";
-import { signalProcess } from "../../signal_process.ts";
+import { signalProcess } from "../../process/signal_process.ts";
 import { placeOf } from "../services.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
 

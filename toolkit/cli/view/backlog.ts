@@ -5,7 +5,7 @@
  */
 
 import type { ListedQueue } from "../../../runtime/model/event.ts";
-import type { Backlog } from "../../backlog.ts";
+import type { Backlog } from "../../inspect/backlog.ts";
 import type { Io } from "../command.ts";
 import { ago } from "./duration.ts";
 import { clean } from "./style.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type BareAnswer, utf8 } from "../../rest.ts";
+import { type BareAnswer, utf8 } from "../../serving/rest.ts";
 import { pageFile } from "../../web/page.ts";
 import type { GatewayHandler } from "../handler.ts";
 

@@ -12,7 +12,7 @@ import { launchChromium } from "../../../tests/support/chromium.ts";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../../mod.ts";
 import { without } from "../../../tools/programs.ts";
-import { serveGuarded } from "../../guarded_server.ts";
+import { serveGuarded } from "../../serving/guarded_server.ts";
 import { createGateway } from "../gateway.ts";
 import { docsPage } from "./docs_page.ts";
 import { openApiDocument } from "./openapi.ts";

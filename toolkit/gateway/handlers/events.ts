@@ -8,8 +8,8 @@
 import { randomUUID } from "node:crypto";
 import { type Mesh, MuonError } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { eventCredentials, isCredential, VOUCHED } from "../../command_line.ts";
-import { utf8 } from "../../rest.ts";
+import { eventCredentials, isCredential, VOUCHED } from "../../process/command_line.ts";
+import { utf8 } from "../../serving/rest.ts";
 import type { GatewayHandler } from "../handler.ts";
 import { carriedAccount, checkTopic } from "../publishing.ts";
 import { seedService } from "./seed_paths.ts";

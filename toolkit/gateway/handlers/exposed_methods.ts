@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../../mod.ts";
-import { refuse } from "../../rest.ts";
+import { refuse } from "../../serving/rest.ts";
 import type { GatewayHandler } from "../handler.ts";
 
 /** Serves `/<service>/<method>`: with `POST`, and with `GET` if the method changes nothing. */

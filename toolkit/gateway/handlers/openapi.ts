@@ -5,10 +5,10 @@
  */
 
 import type { EndpointDescription, ServiceRecord } from "../../../plugin.ts";
-import type { Catalog } from "../../catalog.ts";
-import { fieldsOf, isVoid, type Schema } from "../../json_schema.ts";
-import { type HttpRoute, Shape, utf8 } from "../../rest.ts";
-import { schemaOf } from "../../value_schema.ts";
+import type { Catalog } from "../../inspect/catalog.ts";
+import { fieldsOf, isVoid, type Schema } from "../../inspect/json_schema.ts";
+import { type HttpRoute, Shape, utf8 } from "../../serving/rest.ts";
+import { schemaOf } from "../../inspect/value_schema.ts";
 import type { GatewayHandler } from "../handler.ts";
 import type { ExposedMethod, Routes } from "../routes.ts";
 import { BINARY, requestOf } from "./openapi_request.ts";

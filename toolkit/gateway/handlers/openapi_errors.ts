@@ -8,7 +8,7 @@ import { httpStatus, MuonError } from "../../../mod.ts";
 import { DECLARED } from "../../../runtime/model/declared_detail.ts";
 import { DECLARABLE } from "../../../runtime/model/declared_errors.ts";
 import type { EndpointDescription } from "../../../plugin.ts";
-import { mapSchema, type Schema } from "../../json_schema.ts";
+import { mapSchema, type Schema } from "../../inspect/json_schema.ts";
 
 /**
  * Returns the responses by HTTP status. Other errors can have the same status, so `details` stays open.

@@ -4,8 +4,15 @@
  * @module
  */
 
-import { choicesOf, type Fields, fieldsOf, isObject, resolved, type Schema } from "../../json_schema.ts";
-import type { Shape } from "../../rest.ts";
+import {
+  choicesOf,
+  type Fields,
+  fieldsOf,
+  isObject,
+  resolved,
+  type Schema,
+} from "../../inspect/json_schema.ts";
+import type { Shape } from "../../serving/rest.ts";
 
 /** The input of a method, and its route. */
 export interface RequestPlan {

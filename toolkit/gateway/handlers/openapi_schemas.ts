@@ -4,7 +4,14 @@
  * @module
  */
 
-import { choicesOf, isObject, jsonForm, mapSchema, type Schema, targetOf } from "../../json_schema.ts";
+import {
+  choicesOf,
+  isObject,
+  jsonForm,
+  mapSchema,
+  type Schema,
+  targetOf,
+} from "../../inspect/json_schema.ts";
 
 /** Whose schema it is. */
 export interface SchemaOwner {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Schema } from "../../json_schema.ts";
+import type { Schema } from "../../inspect/json_schema.ts";
 
 const KEY = { type: "apiKey", in: "header", name: "x-api-key", description: "An API key" };
 const BEARER = { type: "http", scheme: "bearer" };

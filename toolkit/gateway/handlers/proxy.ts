@@ -7,8 +7,8 @@
 import { type Logger, MuonError } from "../../../mod.ts";
 import { isWebServer } from "../../../os/nodes/places.ts";
 import type { Node } from "../../../plugin.ts";
-import { pathOfUrl, refuseBodyOfGet, ROUTES_ONLY } from "../../rest.ts";
-import type { Exposure } from "../../exposure.ts";
+import { pathOfUrl, refuseBodyOfGet, ROUTES_ONLY } from "../../serving/rest.ts";
+import type { Exposure } from "../../inspect/exposure.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../handler.ts";
 import { seedService } from "./seed_paths.ts";
 import { headersOf } from "./seed_request.ts";

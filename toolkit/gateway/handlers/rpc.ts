@@ -17,7 +17,7 @@ import {
   readFields,
   type RequestBody,
   textOf,
-} from "../../rest.ts";
+} from "../../serving/rest.ts";
 import type { GatewayHandler, Unrouted } from "../handler.ts";
 
 /** Serves `/rpc` with `{"service","method","request"}`, or with a form or a query of the same fields. */

@@ -12,7 +12,7 @@ import {
   SILENT,
   system,
 } from "../../../mod.ts";
-import { exposureOf } from "../../exposure.ts";
+import { exposureOf } from "../../inspect/exposure.ts";
 import { createGateway, type GatewayOptions } from "../gateway.ts";
 import { events } from "./events.ts";
 import { proxy } from "./proxy.ts";

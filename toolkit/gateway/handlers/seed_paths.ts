@@ -7,7 +7,7 @@
  */
 
 import { MuonError } from "../../../mod.ts";
-import { refuse } from "../../rest.ts";
+import { refuse } from "../../serving/rest.ts";
 import type { GatewayHandler } from "../handler.ts";
 
 const VERSION = /^v\d+$/;

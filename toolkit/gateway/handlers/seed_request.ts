@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type BareRequest, type RequestBody, textReader, unsupported } from "../../rest.ts";
+import { type BareRequest, type RequestBody, textReader, unsupported } from "../../serving/rest.ts";
 
 /** Several values of a header or a field. */
 export interface Pair {

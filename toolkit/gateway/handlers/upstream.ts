@@ -9,7 +9,7 @@ import { type IncomingMessage, request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import { isIP, type Socket } from "node:net";
 import type { Writable } from "node:stream";
-import { addBackpressure, type ProxyAnswer } from "../../rest.ts";
+import { addBackpressure, type ProxyAnswer } from "../../serving/rest.ts";
 
 /** A request for a server. */
 export interface UpstreamRequest {

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { MuonError, type Status } from "../mod.ts";
-import { forPublic } from "../runtime/server/reply_error.ts";
-import { redact } from "./command_line.ts";
+import { MuonError, type Status } from "../../mod.ts";
+import { forPublic } from "../../runtime/server/reply_error.ts";
+import { redact } from "../process/command_line.ts";
 
 /** Errors for callers whose cause is in the log. A host reports one again if it cuts a response off. */
 export const LOGGED: WeakSet<MuonError> = new WeakSet();

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { isOnEdge } from "../os/nodes/places.ts";
-import { type CommandLine, MuonError } from "./command_line.ts";
-import { callAsOwner } from "../os/nodes/owner_call.ts";
-import type { ResourceReport, ServiceRecord } from "../plugin.ts";
-import type { Usage } from "./web/model.ts";
+import { isOnEdge } from "../../os/nodes/places.ts";
+import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { callAsOwner } from "../../os/nodes/owner_call.ts";
+import type { ResourceReport, ServiceRecord } from "../../plugin.ts";
+import type { Usage } from "../web/model.ts";
 
 export type { Usage };
 

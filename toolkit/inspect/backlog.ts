@@ -4,22 +4,22 @@
  * @module
  */
 
-import { KV } from "../os/kv/kinds.ts";
-import { stores } from "../os/kv/stores.ts";
-import { lacksEndpoint } from "../os/nodes/places.ts";
-import type { Unread } from "../os/nodes/recordings.ts";
-import type { Broker } from "../runtime/broker/broker.ts";
+import { KV } from "../../os/kv/kinds.ts";
+import { stores } from "../../os/kv/stores.ts";
+import { lacksEndpoint } from "../../os/nodes/places.ts";
+import type { Unread } from "../../os/nodes/recordings.ts";
+import type { Broker } from "../../runtime/broker/broker.ts";
 import {
   type LaneState,
   type ListedQueue,
   type NodeBacklog,
   type OutboxState,
   sumOfQueues,
-} from "../runtime/model/event.ts";
-import { type Outboxes, outboxes } from "../runtime/events/outboxes.ts";
-import { deadlineIn, until } from "../runtime/mesh/phases.ts";
-import { fileIn } from "../runtime/system/namespace.ts";
-import { type CommandLine, MuonError } from "./command_line.ts";
+} from "../../runtime/model/event.ts";
+import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
+import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
+import { fileIn } from "../../runtime/system/namespace.ts";
+import { type CommandLine, MuonError } from "../process/command_line.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";
 
 type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
@@ -142,7 +142,7 @@ async function withOwnStore<T>(line: Line, work: (open: Outboxes) => Promise<T>)
 async function leftBehind(line: Line, { name }: Broker): Promise<Backlog["left"]> {
   const path = name === "sqlite" || name === "memory" ? undefined : await defaultFile(line, "events.db");
   if (path === undefined) return undefined;
-  const { createSqliteBroker } = await import("../runtime/broker/sqlite/sqlite.ts");
+  const { createSqliteBroker } = await import("../../runtime/broker/sqlite/sqlite.ts");
   await using broker = createSqliteBroker({ system: line.system, path });
   const queues = (await broker.queues?.() ?? []).filter(({ members, waiting }) =>
     members === 0 && waiting > 0

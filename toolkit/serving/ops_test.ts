@@ -4,11 +4,11 @@ import { get } from "node:http";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { z } from "zod";
-import { freePort } from "../bench/peers/peer.ts";
-import { createService, Method, Service, SILENT } from "../mod.ts";
-import { inMemory } from "../testing.ts";
-import { startSlack } from "../tests/support/chat_servers.ts";
-import { eventually, startMuon } from "../tests/support/command.ts";
+import { freePort } from "../../bench/peers/peer.ts";
+import { createService, Method, Service, SILENT } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
+import { startSlack } from "../../tests/support/chat_servers.ts";
+import { eventually, startMuon } from "../../tests/support/command.ts";
 
 @Service("shop")
 class Shop {

@@ -15,8 +15,8 @@
  */
 
 import { createHash, timingSafeEqual } from "node:crypto";
-import { isLoopback, MuonError } from "./command_line.ts";
-import { httpStatus, type Status } from "../mod.ts";
+import { isLoopback, MuonError } from "../process/command_line.ts";
+import { httpStatus, type Status } from "../../mod.ts";
 import type { BareAnswer } from "./rest.ts";
 
 /** How long a browser remembers the token, in s. */

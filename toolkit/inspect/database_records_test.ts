@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
-import { connect, createService, SILENT, system } from "../mod.ts";
-import { inMemory } from "../testing.ts";
-import { eventually, runMuon } from "../tests/support/command.ts";
-import { startNotes } from "../tests/support/notes.ts";
+import { connect, createService, SILENT, system } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
+import { eventually, runMuon } from "../../tests/support/command.ts";
+import { startNotes } from "../../tests/support/notes.ts";
 import { Catalog } from "./catalog.ts";
-import { readCommandLine } from "./command_line.ts";
-import { Monitor } from "./web/monitor.ts";
+import { readCommandLine } from "../process/command_line.ts";
+import { Monitor } from "../web/monitor.ts";
 
 const NAME = "go.micro.db.shop";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ValueRecord } from "../plugin.ts";
+import type { ValueRecord } from "../../plugin.ts";
 import type { Schema } from "./json_schema.ts";
 
 const TYPES: readonly (readonly [RegExp, string])[] = [

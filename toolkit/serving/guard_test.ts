@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type IncomingHttpHeaders, request as httpRequest } from "node:http";
 import { after, before, describe, test } from "node:test";
-import { system } from "../mod.ts";
+import { system } from "../../mod.ts";
 import { Guard, type GuardOptions } from "./guard.ts";
 import { type GuardedServer, serveGuarded } from "./guarded_server.ts";
 

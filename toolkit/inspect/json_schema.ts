@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { EndpointDescription } from "../plugin.ts";
+import type { EndpointDescription } from "../../plugin.ts";
 
 /** A JSON Schema. */
 export type Schema = Readonly<Record<string, unknown>>;

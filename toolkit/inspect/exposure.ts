@@ -5,8 +5,8 @@
  * @module
  */
 
-import type { EndpointRecord, ServiceRecord } from "../plugin.ts";
-import { wrongUse } from "./cli/command.ts";
+import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { wrongUse } from "../cli/command.ts";
 
 /** Decides which methods may be called from outside. */
 export interface Exposure {

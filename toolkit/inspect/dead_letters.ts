@@ -12,11 +12,11 @@ import {
   redriveLetters,
   type Redriven,
   removeLetters,
-} from "./command_line.ts";
-import { callAsOwner } from "../os/nodes/owner_call.ts";
-import { askEach, isOnEdge, processesOf } from "../os/nodes/places.ts";
-import type { Unread } from "../os/nodes/recordings.ts";
-import type { ServiceRecord } from "../plugin.ts";
+} from "../process/command_line.ts";
+import { callAsOwner } from "../../os/nodes/owner_call.ts";
+import { askEach, isOnEdge, processesOf } from "../../os/nodes/places.ts";
+import type { Unread } from "../../os/nodes/recordings.ts";
+import type { ServiceRecord } from "../../plugin.ts";
 
 type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
 

@@ -11,11 +11,11 @@ import {
   MuonError,
   parseAddress,
   StartError,
-} from "./command_line.ts";
-import type { Peer } from "../mod.ts";
-import { LIMITS, type Limits } from "../runtime/model/policy.ts";
-import type { Protocol } from "../runtime/system/host.ts";
-import { checked, wrongUse } from "./cli/command.ts";
+} from "../process/command_line.ts";
+import type { Peer } from "../../mod.ts";
+import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
+import type { Protocol } from "../../runtime/system/host.ts";
+import { checked, wrongUse } from "../cli/command.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
 import { LOGGED } from "./outside_error.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { Metadata } from "../runtime/model/metadata.ts";
-import { TRACEPARENT, validTraceparent } from "../runtime/model/trace.ts";
-import type { OpenTelemetry } from "../runtime/tracing/open_telemetry.ts";
+import { Metadata } from "../../runtime/model/metadata.ts";
+import { TRACEPARENT, validTraceparent } from "../../runtime/model/trace.ts";
+import type { OpenTelemetry } from "../../runtime/tracing/open_telemetry.ts";
 import type { RequestObserver } from "./request_observer.ts";
 
 /** Others count as `_OTHER`, so that callers cannot create names without limit. */

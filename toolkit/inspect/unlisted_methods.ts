@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../plugin.ts";
-import { hasProtocol, UNLISTED } from "../runtime/model/foreign_nodes.ts";
-import { HTTP_BODY, HTTP_DOWNLOAD } from "../runtime/model/http_route.ts";
-import { schemaHash } from "../runtime/model/description.ts";
-import { VALUE_LEVELS, valueRecordOf } from "../runtime/model/value_record.ts";
+import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { hasProtocol, UNLISTED } from "../../runtime/model/foreign_nodes.ts";
+import { HTTP_BODY, HTTP_DOWNLOAD } from "../../runtime/model/http_route.ts";
+import { schemaHash } from "../../runtime/model/description.ts";
+import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/value_record.ts";
 
 /** Whether only the nodes of a record know its methods. */
 export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {

@@ -4,12 +4,12 @@
  * @module
  */
 
-import type { Mesh } from "../mod.ts";
-import { registeredTelemetry } from "../runtime/tracing/recorder.ts";
-import type { Host, Peer, Protocol, RequestHead } from "../runtime/system/host.ts";
-import { METRICS_CONTENT_TYPE } from "../runtime/util/metrics_text.ts";
-import { checked } from "./cli/command.ts";
-import { type CommandLine, isLoopback, parseAddress, StartError } from "./command_line.ts";
+import type { Mesh } from "../../mod.ts";
+import { registeredTelemetry } from "../../runtime/tracing/recorder.ts";
+import type { Host, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
+import { METRICS_CONTENT_TYPE } from "../../runtime/util/metrics_text.ts";
+import { checked } from "../cli/command.ts";
+import { type CommandLine, isLoopback, parseAddress, StartError } from "../process/command_line.ts";
 import { observed, type RouteOf } from "./request_observer.ts";
 import { requestSpans } from "./request_spans.ts";
 import { RequestStats } from "./request_stats.ts";

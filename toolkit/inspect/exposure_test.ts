@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EndpointRecord } from "../plugin.ts";
+import type { EndpointRecord } from "../../plugin.ts";
 import { exposureOf } from "./exposure.ts";
 
 const method = (name: string, metadata: Record<string, string> = {}): EndpointRecord => ({

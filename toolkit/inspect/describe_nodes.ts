@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Description, Node, ServiceRecord } from "../plugin.ts";
-import { nodesByEndpoints } from "./command_line.ts";
+import type { Description, Node, ServiceRecord } from "../../plugin.ts";
+import { nodesByEndpoints } from "../process/command_line.ts";
 
 /** What the nodes of a record say. */
 export interface NodesDescription {

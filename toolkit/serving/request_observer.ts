@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareRequest, Peer, Protocol } from "../runtime/system/host.ts";
+import type { BareRequest, Peer, Protocol } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "./rest.ts";
 
 /** Names the route of a request, such as `GET /orders/:id`; `undefined` if it has none. */

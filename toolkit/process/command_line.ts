@@ -5,23 +5,23 @@
  * @module
  */
 
-import { BUILT_IN, system as systemOfRuntime } from "../preset.ts";
-import { asVariables } from "../runtime/config/command_line.ts";
-import { readOwnFlags, readSettings, withSettings } from "../runtime/config/flags.ts";
-import type { OwnFlags, OwnFlagValues } from "../runtime/model/custom_flags.ts";
-import { type MeshOptions, type ServiceOptions } from "../runtime/config/options.ts";
-import { isConfigured } from "../runtime/plugin/plugin.ts";
-import type { Broker } from "../runtime/broker/broker.ts";
-import type { Registry } from "../runtime/registry/registry.ts";
-import type { Decision } from "../runtime/model/selection.ts";
-import type { ExplainRequest } from "../runtime/model/span.ts";
-import type { Mesh } from "../runtime/mesh/mesh.ts";
-import { openRegistry } from "../runtime/mesh/part_factory.ts";
-import { PluginCatalog } from "../runtime/config/plugin_catalog.ts";
-import type { Service } from "../runtime/service/service.ts";
-import type { ServiceRecord } from "../runtime/model/record.ts";
-import { type Logger, loggerFor } from "../runtime/system/log.ts";
-import type { System } from "../runtime/system/platform.ts";
+import { BUILT_IN, system as systemOfRuntime } from "../../preset.ts";
+import { asVariables } from "../../runtime/config/command_line.ts";
+import { readOwnFlags, readSettings, withSettings } from "../../runtime/config/flags.ts";
+import type { OwnFlags, OwnFlagValues } from "../../runtime/model/custom_flags.ts";
+import { type MeshOptions, type ServiceOptions } from "../../runtime/config/options.ts";
+import { isConfigured } from "../../runtime/plugin/plugin.ts";
+import type { Broker } from "../../runtime/broker/broker.ts";
+import type { Registry } from "../../runtime/registry/registry.ts";
+import type { Decision } from "../../runtime/model/selection.ts";
+import type { ExplainRequest } from "../../runtime/model/span.ts";
+import type { Mesh } from "../../runtime/mesh/mesh.ts";
+import { openRegistry } from "../../runtime/mesh/part_factory.ts";
+import { PluginCatalog } from "../../runtime/config/plugin_catalog.ts";
+import type { Service } from "../../runtime/service/service.ts";
+import type { ServiceRecord } from "../../runtime/model/record.ts";
+import { type Logger, loggerFor } from "../../runtime/system/log.ts";
+import type { System } from "../../runtime/system/platform.ts";
 
 /** Options that override the command line. `undefined` restores the default. */
 export type ServiceOverrides = { readonly [K in keyof ServiceOptions]?: ServiceOptions[K] | undefined };
@@ -138,8 +138,8 @@ export async function readCommandLine<const F extends OwnFlags>(
   let caller: typeof mesh;
   const openMesh = async (own?: MeshOptions) => {
     const [{ assembler }, { openMesh }] = await Promise.all([
-      import("../assembler.ts"),
-      import("../runtime/service/connect.ts"),
+      import("../../assembler.ts"),
+      import("../../runtime/service/connect.ts"),
     ]);
     const made = await openMesh(assembler, { system, options: { ...options, ...own }, settings });
     opened.unshift(made);
@@ -149,8 +149,8 @@ export async function readCommandLine<const F extends OwnFlags>(
   const owner = (parts: AsyncDisposable[], defaults: ServiceOverrides) => ({
     async service(given: ServiceOverrides) {
       const [{ assembler }, { ServiceCore }] = await Promise.all([
-        import("../assembler.ts"),
-        import("../runtime/service/service_core.ts"),
+        import("../../assembler.ts"),
+        import("../../runtime/service/service_core.ts"),
       ]);
       // The address on the command line belongs to the registry on the command line.
       const own = { ...defaults, ...("registry" in given ? { registryAddress: undefined } : {}), ...given };
@@ -190,7 +190,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     mesh: (own) => mesh ??= openMesh(own),
     async caller() {
       if (mesh !== undefined || !isConfigured(options.broker)) return await (caller ??= mesh ??= openMesh());
-      const { default: memory } = await import("../runtime/broker/memory.ts");
+      const { default: memory } = await import("../../runtime/broker/memory.ts");
       return await (caller ??= openMesh({
         broker: memory(),
         brokerAddress: undefined,
@@ -199,7 +199,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     broker: async () => (await (mesh ??= openMesh())).broker,
     explain: async (call) => await (await (mesh ??= openMesh())).explain(call),
     async keepRegistered(record) {
-      const { Registration, timesOf } = await import("../runtime/service/registration.ts");
+      const { Registration, timesOf } = await import("../../runtime/service/registration.ts");
       const registration = new Registration({
         registry: await line.registry(),
         records: [record],
@@ -229,25 +229,25 @@ export async function readCommandLine<const F extends OwnFlags>(
   return line;
 }
 
-export { advertisedAddress } from "../runtime/config/address.ts";
-export { isLoopback, parseAddress } from "../runtime/system/host_port.ts";
-export { asksForHelp, takesValue } from "../runtime/config/command_line.ts";
-export { FLAGS, seconds } from "../runtime/config/flag_table.ts";
-export { parseValue } from "../runtime/config/flag_values.ts";
-export { SERVICE_DEFAULTS } from "../runtime/config/options.ts";
-export { UsageError } from "../runtime/config/usage_error.ts";
-export { checkServiceName, endpointOf, handlerOf } from "../runtime/model/definition.ts";
-export { MuonError } from "../runtime/model/errors.ts";
-export { nodesByEndpoints } from "../runtime/model/node_endpoints.ts";
-export { BROKER_SERVICE, parseRecord } from "../runtime/model/record.ts";
-export { applyChange } from "../runtime/model/record_set.ts";
-export type { ProtoSource } from "../runtime/protobuf/print.ts";
-export { type CachedRegistry, createCachedRegistry } from "../runtime/registry/cache.ts";
-export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "../runtime/model/span.ts";
-export type { Description, Health, Stats } from "../runtime/server/debug.ts";
-export { formatDecision } from "../runtime/selector/decision.ts";
-export type { LetterList, Redriven } from "../runtime/model/event.ts";
-export { listLetters, redriveLetters, removeLetters } from "../runtime/events/dead_letters.ts";
+export { advertisedAddress } from "../../runtime/config/address.ts";
+export { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
+export { asksForHelp, takesValue } from "../../runtime/config/command_line.ts";
+export { FLAGS, seconds } from "../../runtime/config/flag_table.ts";
+export { parseValue } from "../../runtime/config/flag_values.ts";
+export { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
+export { UsageError } from "../../runtime/config/usage_error.ts";
+export { checkServiceName, endpointOf, handlerOf } from "../../runtime/model/definition.ts";
+export { MuonError } from "../../runtime/model/errors.ts";
+export { nodesByEndpoints } from "../../runtime/model/node_endpoints.ts";
+export { BROKER_SERVICE, parseRecord } from "../../runtime/model/record.ts";
+export { applyChange } from "../../runtime/model/record_set.ts";
+export type { ProtoSource } from "../../runtime/protobuf/print.ts";
+export { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
+export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "../../runtime/model/span.ts";
+export type { Description, Health, Stats } from "../../runtime/server/debug.ts";
+export { formatDecision } from "../../runtime/selector/decision.ts";
+export type { LetterList, Redriven } from "../../runtime/model/event.ts";
+export { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
 export {
   ACCOUNT_HEADER,
   CARRIED,
@@ -256,22 +256,22 @@ export {
   hasCredentials,
   isCredential,
   VOUCHED,
-} from "../runtime/events/event_credentials.ts";
-export { listenTls } from "../runtime/service/tls.ts";
-export { type Clock, sleep } from "../runtime/system/clock.ts";
-export { isNamespace } from "../runtime/system/namespace.ts";
-export { redact } from "../runtime/system/redact.ts";
-export { StartError } from "../runtime/system/start_error.ts";
-export { pathOf, routeOf } from "../runtime/transport/http/paths.ts";
-export { iterateUntil, untilAborted } from "../runtime/util/async.ts";
-export { readJson } from "../runtime/util/json.ts";
-export { noteInLogFile } from "../runtime/system/log.ts";
-export { nearest } from "../runtime/util/suggest.ts";
+} from "../../runtime/events/event_credentials.ts";
+export { listenTls } from "../../runtime/service/tls.ts";
+export { type Clock, sleep } from "../../runtime/system/clock.ts";
+export { isNamespace } from "../../runtime/system/namespace.ts";
+export { redact } from "../../runtime/system/redact.ts";
+export { StartError } from "../../runtime/system/start_error.ts";
+export { pathOf, routeOf } from "../../runtime/transport/http/paths.ts";
+export { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
+export { readJson } from "../../runtime/util/json.ts";
+export { noteInLogFile } from "../../runtime/system/log.ts";
+export { nearest } from "../../runtime/util/suggest.ts";
 
 /** The text of `--help` on the flags that choose the registry, the broker and the rest. */
 export async function flagsHelp(): Promise<string> {
   const [{ helpText }, { platform }] = await Promise.all([
-    import("../runtime/config/help.ts"),
+    import("../../runtime/config/help.ts"),
     systemOfRuntime(),
   ]);
   const catalog = new PluginCatalog({ platform, builtIn: BUILT_IN, options: {} });
