@@ -8,10 +8,12 @@
  * | 5 | `os/`, `protobuf/` |
  * | 4 | `mod.ts`, `preset.ts`, `assembler.ts`, `plugin.ts`, `edge.ts`, `testing.ts`: the entry files; `testing/` |
  * | 3 | `decorators/`, `deprecated/` |
- * | 2 | `runtime/service`, `runtime/server`, `runtime/client`, `runtime/config`, `runtime/protobuf`, `runtime/edge` |
+ * | 2 | the folders of `runtime/` that make a mesh or a service from the concepts: {@link COMPOSITION} |
  * | 1 | `runtime/registry`, `selector`, `transport`, `broker`, `codec`, `plugin`: the concepts |
  * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2`, `runtime/engine` |
  * | leaf | `adapters/`: imported only by `preset.ts`, and `adapters/workers/` by `edge.ts` |
+ *
+ * Floors 2 and 5 have layers of their own: {@link LAYERS}.
  *
  * @module
  */
@@ -24,19 +26,25 @@ export interface Place {
   readonly concept?: string;
 }
 
+/** The layers of floor 2, from the lowest to the highest. */
+const COMPOSITION: readonly (readonly string[])[] = [
+  ["runtime/client", "runtime/config", "runtime/protobuf", "runtime/rest"],
+  ["runtime/server"],
+  ["runtime/events", "runtime/tracing"],
+  ["runtime/mesh"],
+  ["runtime/edge", "runtime/service"],
+];
+/** The layers of floor 5 that keep data, from the lowest to the highest. */
+const STORAGE: readonly (readonly string[])[] = [
+  ["os/store"],
+  ["os/outbox"],
+  ["os/kv"],
+  ["os/db", "os/event"],
+];
+/** A folder may import the folders of lower layers. Of its own layer and higher ones, it may import only types. */
+const LAYERS = [COMPOSITION, STORAGE];
+
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
-const COMPOSITION = new Set([
-  "service",
-  "mesh",
-  "events",
-  "tracing",
-  "server",
-  "client",
-  "config",
-  "rest",
-  "protobuf",
-  "edge",
-]);
 const SHARED = new Set(["model", "system", "util", "http2", "engine"]);
 const ENTRIES = new Set([
   "mod.ts",
@@ -75,7 +83,7 @@ export function placeOf(file: string): Place {
   if (top === "runtime") {
     if (rest.length > 0 && SHARED.has(second)) return { floor: 0 };
     if (CONCEPTS.has(second)) return { floor: 1, concept: second };
-    if (COMPOSITION.has(second)) return { floor: 2 };
+    if (COMPOSITION.flat().includes(`runtime/${second}`)) return { floor: 2 };
   }
   return { floor: "none" };
 }
@@ -96,6 +104,7 @@ export function isCore(file: string): boolean {
  *
  * @param from The importing file, from the project's root.
  * @param to The imported file, from the project's root. It begins with `..` if it is outside.
+ * @param options `type`: only types are imported.
  * @returns The problem, as a message for people. `undefined`: the import is allowed.
  *
  * @example
@@ -103,7 +112,11 @@ export function isCore(file: string): boolean {
  * climbs("runtime/model/errors.ts", "runtime/codec/codec.ts"); // "runtime/model/errors.ts (floor 0) may not import …"
  * ```
  */
-export function climbs(from: string, to: string): string | undefined {
+export function climbs(
+  from: string,
+  to: string,
+  options: { readonly type?: boolean } = {},
+): string | undefined {
   const here = placeOf(from);
   const there = placeOf(to);
   const no = (why: string) => `${from} may not import ${to}: ${why}`;
@@ -137,7 +150,23 @@ export function climbs(from: string, to: string): string | undefined {
     const face = `runtime/${there.concept}/${there.concept}.ts`;
     if (to !== face) return no(`a concept sees of another one its interface file alone, ${face}`);
   }
+  if (!options.type && climbsLayers(from, to)) {
+    return no("within a floor, a folder imports only the folders of lower layers (tools/floors.ts)");
+  }
   return undefined;
+}
+
+function climbsLayers(from: string, to: string): boolean {
+  const [importer, imported] = [folderOf(from), folderOf(to)];
+  return importer !== imported && LAYERS.some((layers) => {
+    const importerLayer = layers.findIndex((folders) => folders.includes(importer));
+    const importedLayer = layers.findIndex((folders) => folders.includes(imported));
+    return importerLayer !== -1 && importedLayer >= importerLayer;
+  });
+}
+
+function folderOf(file: string): string {
+  return file.split("/", 2).join("/");
 }
 
 /**

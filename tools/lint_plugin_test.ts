@@ -146,6 +146,20 @@ import { helper } from "../../tests/helper.ts"; //! floors
 import { made } from "../../somewhere/else.ts"; //! floors
 console.log(codec, client, Service, helper, made);
 `,
+  "runtime/edge/core.ts": `
+import { MeshCore } from "../mesh/mesh_core.ts";
+import { door } from "./door.ts";
+import type { Service } from "../service/service.ts";
+import { ports } from "../service/ports.ts"; //! floors
+console.log(MeshCore, door, ports, null as unknown as Service);
+`,
+  "os/store/drivers/redis/redis.ts": `
+import { bucketOf } from "../../kv.ts";
+import { recent } from "../../../recent.ts";
+import { bucket } from "../../../kv/bucket.ts"; //! floors
+const lazy = () => import("../../../outbox/relay.ts"); //! floors
+console.log(bucketOf, recent, bucket, lazy);
+`,
   "runtime/registry/file/file.ts": `
 import { registry } from "../registry.ts";
 import { other } from "../memory.ts";
