@@ -5,7 +5,7 @@ import { readReport } from "./junit.ts";
 
 // One file of tests, as the three runtimes reported on it: two tests at the top of which one fails, a group of one that
 // passes, one that fails, one that is skipped and one that lies deeper, and a test with a subtest.
-const EXPECTED = { passed: 4, failed: [`bad <x> & "q"`, "in bad"], skipped: ["sk"] };
+const EXPECTED = { passed: 4, failed: [`bad <x> & "q"`, "in bad"], skipped: ["sk"], notApplicable: [] };
 
 test("a report of Deno's, where groups are cases", () => {
   const report = readReport(`<?xml version="1.0" encoding="UTF-8"?>
@@ -43,6 +43,7 @@ test("a report of Deno's, where groups are cases", () => {
     passed: EXPECTED.passed,
     failed: [EXPECTED.failed[0], `group > ${EXPECTED.failed[1]}`],
     skipped: [`group > ${EXPECTED.skipped[0]}`],
+    notApplicable: [],
   });
 });
 
@@ -107,9 +108,9 @@ test("a group that fails although its tests pass counts as failed", () => {
     <testcase name="group"><failure message="its hook threw">its hook threw</failure></testcase>
     <testcase name="group &gt; one"></testcase>
     <testcase name="group &gt; two"></testcase>`);
-  assert.deepEqual(report, { passed: 2, failed: ["group"], skipped: [] });
+  assert.deepEqual(report, { passed: 2, failed: ["group"], skipped: [], notApplicable: [] });
 });
 
 test("an empty report has no tests", () => {
-  assert.deepEqual(readReport(""), { passed: 0, failed: [], skipped: [] });
+  assert.deepEqual(readReport(""), { passed: 0, failed: [], skipped: [], notApplicable: [] });
 });

@@ -22,7 +22,7 @@ export interface RunOptions {
   readonly shared: string;
   /** Time after which the file is killed, in ms. */
   readonly timeout: number;
-  /** Whether a skipped test counts as failed. */
+  /** Whether a skipped test counts as failed. One that does not apply never does. */
   readonly strict: boolean;
   /** More environment variables. */
   readonly env: Readonly<Record<string, string>>;
@@ -63,12 +63,12 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
     MUON_TEST_SHARED: shared,
     MUON_TEST_MISSING: `${report}.missing`,
   };
-  const { ended, output } = await run(
+  const { ended, output, printed } = await run(
     { ...command, env: { ...command.env, ...env, ...options.env } },
     timeout,
   );
 
-  const { passed, failed, skipped } = readReport(await read("") ?? "");
+  const { passed, failed, skipped, notApplicable } = readReport(await read("") ?? "", printed);
   const uncaught = await read(".uncaught");
   const noted = await read(".missing");
   const missing = (noted?.match(/.+/g) ?? []) as ProgramName[];
@@ -78,7 +78,7 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
   if (ended === "late") problems.push(`it had not ended after ${timeout / 1000} s, and was killed`);
   else if (failed.length === 0 && ended !== "code 0") problems.push(`it ended with ${ended}`);
   // Bun reports nothing of a skipped `describe`: only `missing` tells that from an empty file.
-  else if (passed + problems.length + skipped.length + missing.length === 0) {
+  else if (passed + problems.length + skipped.length + notApplicable.length + missing.length === 0) {
     problems.push("it ended without a test");
   }
   if (strict) problems.push(...skipped.map((name) => `skipped, which counts as failed: ${name}`));
@@ -89,6 +89,7 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
     passed,
     failed: problems,
     skipped,
+    notApplicable,
     needsPrograms: noted !== undefined,
     missing,
     output,
@@ -97,7 +98,7 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
 }
 
 /** Runs a command in its own process group. Kills what is left of the group at the end. */
-function run(command: Command, timeout: number): Promise<{ ended: string; output: string }> {
+function run(command: Command, timeout: number): Promise<{ ended: string; output: string; printed: string }> {
   return new Promise((resolve, reject) => {
     const inherited = Object.entries(process.env).filter(([name]) =>
       FOR_TESTS.has(name) || !/^(MICRO|MUON)_/.test(name)
@@ -110,11 +111,14 @@ function run(command: Command, timeout: number): Promise<{ ended: string; output
     });
     children.add(child);
     let output = "";
+    // The standard output alone, where no line is cut in two by the other stream.
+    let printed = "";
     let ended = "";
     for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding("utf8");
       stream.on("data", (chunk: string) => output += chunk);
     }
+    child.stdout.on("data", (chunk: string) => printed += chunk);
     const timer = setTimeout(() => {
       ended = "late";
       killGroup(child);
@@ -128,7 +132,7 @@ function run(command: Command, timeout: number): Promise<{ ended: string; output
     });
     child.on("close", () => {
       children.delete(child);
-      resolve({ ended, output });
+      resolve({ ended, output, printed });
     });
   });
 }

@@ -55,6 +55,7 @@ export class Output {
   finish(): boolean {
     clearInterval(this.#timer);
     this.#print("");
+    if (this.#files === 1) this.#showNotApplicable();
     for (const runtime of RUNTIMES) {
       this.#showSum(runtime, this.#outcomes.filter((outcome) => outcome.runtime === runtime));
     }
@@ -85,13 +86,19 @@ export class Output {
 
   #showSum(title: string, outcomes: readonly Outcome[]): void {
     if (outcomes.length === 0) return;
-    const { passed, failed, skipped } = sum(outcomes);
+    const { passed, failed, skipped, notApplicable } = sum(outcomes);
     const files = new Set(outcomes.map(({ file }) => file)).size;
     const { file, seconds } = outcomes.reduce((a, b) => a.seconds > b.seconds ? a : b);
     this.#print(
-      `${title.padEnd(4)}  ${passed} passed, ${failed} failed, ${skipped} skipped in ${files} files ` +
-        `(longest: ${file}, ${seconds.toFixed(1)} s)`,
+      `${title.padEnd(4)}  ${passed} passed, ${failed} failed, ${skipped} skipped in ${files} files, ` +
+        `${notApplicable} not applicable (longest: ${file}, ${seconds.toFixed(1)} s)`,
     );
+  }
+
+  /** Lists the tests that do not apply. Many files have hundreds, so this is for a run of one file. */
+  #showNotApplicable(): void {
+    const names = this.#outcomes.flatMap(({ notApplicable }) => notApplicable);
+    for (const name of new Set(names)) this.#print(`Not applicable: ${name}`);
   }
 
   #showSkipped(): void {
@@ -116,10 +123,13 @@ export class Output {
   }
 }
 
-function sum(outcomes: readonly Outcome[]): { passed: number; failed: number; skipped: number } {
+function sum(
+  outcomes: readonly Outcome[],
+): { passed: number; failed: number; skipped: number; notApplicable: number } {
   return {
     passed: outcomes.reduce((all, { passed }) => all + passed, 0),
     failed: outcomes.flatMap(({ failed }) => failed).length,
     skipped: outcomes.flatMap(({ skipped }) => skipped).length,
+    notApplicable: outcomes.flatMap(({ notApplicable }) => notApplicable).length,
   };
 }
