@@ -6,6 +6,7 @@ import type { AnySchema } from "../runtime/model/schema.ts";
 import { connect, createService, type Interceptor, Method, MuonError } from "../mod.ts";
 import type { Filter } from "../runtime/selector/mod.ts";
 import { type Mesh, Service, SILENT, Subscribe } from "../mod.ts";
+import { ifApplicable, notApplicable } from "../testing/conformance/not_applicable.ts";
 
 const user = new AsyncLocalStorage<string>();
 const current = () => user.getStore() ?? "nobody";
@@ -134,48 +135,58 @@ for (const transport of TRANSPORTS) {
       assert.deepEqual(chosen, ["the caller", "the call", "the caller"]);
     });
 
-    if (transport === "mucp") return;
-
-    test("each step of a stream runs in the context that interceptors set", async () => {
-      const who = mesh.client<Who>("who");
-      for (const key of ["x-enter", "x-run"]) {
-        for (const map of [false, true]) {
-          seen.length = 0;
-          closed = Promise.withResolvers();
-          const items: string[] = [];
-          const metadata = { [key]: "ann", ...(map ? { "x-map": "yes" } : {}) };
-          for await (const item of who.often(undefined, { metadata })) {
-            if (items.push(item) === 2) break;
+    test(
+      "each step of a stream runs in the context that interceptors set",
+      ifApplicable(async () => {
+        if (transport === "mucp") notApplicable("mucp has no streams");
+        const who = mesh.client<Who>("who");
+        for (const key of ["x-enter", "x-run"]) {
+          for (const map of [false, true]) {
+            seen.length = 0;
+            closed = Promise.withResolvers();
+            const items: string[] = [];
+            const metadata = { [key]: "ann", ...(map ? { "x-map": "yes" } : {}) };
+            for await (const item of who.often(undefined, { metadata })) {
+              if (items.push(item) === 2) break;
+            }
+            const item = map ? "ann by ann" : "ann";
+            assert.deepEqual(items, [item, item]);
+            assert.deepEqual([...new Set(seen)], ["schema: ann"]);
+            assert.equal(await closed.promise, "ann");
           }
-          const item = map ? "ann by ann" : "ann";
-          assert.deepEqual(items, [item, item]);
-          assert.deepEqual([...new Set(seen)], ["schema: ann"]);
-          assert.equal(await closed.promise, "ann");
         }
-      }
-    });
+      }),
+    );
 
-    test("a call does not run in the async context of a stream before it", async () => {
-      async function* items() {
-        yield 1;
-      }
-      for (const name of ["ann", "nobody"]) {
-        const metadata = name === "nobody" ? undefined : { "x-enter": name };
+    test(
+      "a call does not run in the async context of a stream before it",
+      ifApplicable(async () => {
+        if (transport === "mucp") notApplicable("mucp has no streams");
+        async function* items() {
+          yield 1;
+        }
+        for (const name of ["ann", "nobody"]) {
+          const metadata = name === "nobody" ? undefined : { "x-enter": name };
+          seen.length = 0;
+          await mesh.call("who", "Who.Sends", items(), { metadata });
+          assert.deepEqual(seen, [`schema: ${name}`]);
+        }
+      }),
+    );
+
+    test(
+      "schemas check the items of an input stream in the handler's context",
+      ifApplicable(async () => {
+        if (transport === "mucp") notApplicable("mucp has no streams");
         seen.length = 0;
-        await mesh.call("who", "Who.Sends", items(), { metadata });
-        assert.deepEqual(seen, [`schema: ${name}`]);
-      }
-    });
-
-    test("schemas check the items of an input stream in the handler's context", async () => {
-      seen.length = 0;
-      async function* items() {
-        yield 1;
-        yield 2;
-      }
-      await mesh.call("who", "Who.Sends", items(), { metadata: { "x-run": "ann" } });
-      assert.deepEqual(seen, ["schema: ann", "schema: ann"]);
-    });
+        async function* items() {
+          yield 1;
+          yield 2;
+        }
+        await mesh.call("who", "Who.Sends", items(), { metadata: { "x-run": "ann" } });
+        assert.deepEqual(seen, ["schema: ann", "schema: ann"]);
+      }),
+    );
   });
 }
 

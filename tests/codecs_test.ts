@@ -5,6 +5,7 @@ import { z } from "zod";
 import { edge } from "../edge.ts";
 import { connect, createService, Method, MuonError, Service, SILENT, Subscribe } from "../mod.ts";
 import type { Codec, Marshal } from "../plugin.ts";
+import { ifApplicable, notApplicable } from "../testing/conformance/not_applicable.ts";
 
 const TYPE = "application/x-scrambled";
 const marshal: Marshal = {
@@ -36,7 +37,7 @@ class Teller {
 
 describe("a codec of one's own", () => {
   for (const transport of ["ws", "http", "mucp", "grpc", "memory"]) {
-    test(`writes calls and streams over ${transport}`, async () => {
+    test(`writes calls over ${transport}`, async () => {
       const options = { registry: "memory", broker: "memory", transport, log: SILENT };
       await using service = createService({ ...options, codecs: [scrambled] }).handle(new Teller());
       await service.start();
@@ -47,11 +48,22 @@ describe("a codec of one's own", () => {
         teller.hello({ name: 1 as never }),
         (error) => error instanceof MuonError && error.status === "invalid_argument",
       );
-      if (transport === "mucp") return;
-      const items: number[] = [];
-      for await (const n of teller.count(3)) items.push(n);
-      assert.deepEqual(items, [1, 2, 3]);
     });
+
+    test(
+      `writes streams over ${transport}`,
+      ifApplicable(async () => {
+        if (transport === "mucp") notApplicable("mucp has no streams");
+        const options = { registry: "memory", broker: "memory", transport, log: SILENT };
+        await using service = createService({ ...options, codecs: [scrambled] }).handle(new Teller());
+        await service.start();
+        await using mesh = await connect({ ...options, codecs: [scrambled], contentType: TYPE });
+        const teller = mesh.client<Teller>("teller");
+        const items: number[] = [];
+        for await (const n of teller.count(3)) items.push(n);
+        assert.deepEqual(items, [1, 2, 3]);
+      }),
+    );
   }
 
   for (const broker of ["http", "memory"]) {

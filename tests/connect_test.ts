@@ -51,6 +51,7 @@ import {
 } from "../mod.ts";
 import { keepAbortable } from "../runtime/system/fetch.ts";
 import { runtime } from "../testing/conformance/own_adapter.ts";
+import { ifApplicable, notApplicable } from "../testing/conformance/not_applicable.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 
@@ -307,13 +308,15 @@ for (const [library, createTransport] of Object.entries(LIBRARIES)) {
     });
 
     // A page cannot stream what it sends, and neither does connect-web.
-    if (library === "connect-node") {
-      test("streams of inputs", async () => {
+    test(
+      "streams of inputs",
+      ifApplicable(async () => {
+        if (library !== "connect-node") notApplicable("connect-web cannot stream what it sends");
         assert.equal((await client.sum(numbers(1, 2, 3))).n, 6);
         assert.equal((await client.sum(numbers())).n, 0);
         assert.deepEqual(await collect(client.double(numbers(1, 2))), [2, 4]);
-      });
-    }
+      }),
+    );
   });
 }
 

@@ -19,6 +19,7 @@ import { declaredError } from "../runtime/server/declared_error.ts";
 import { lineLogger } from "../runtime/system/loggers.ts";
 import { seeded } from "../runtime/system/random.ts";
 import { inMemory } from "../testing.ts";
+import { ifApplicable, notApplicable } from "../testing/conformance/not_applicable.ts";
 
 const Taken = z.object({
   seat: z.string(),
@@ -94,7 +95,7 @@ async function world(options = inMemory({ isolated: true })) {
 }
 
 for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
-  test(`a declared error arrives with its data, also at the end of a stream, over ${transport}`, async () => {
+  test(`a declared error arrives with its data, over ${transport}`, async () => {
     await using w = await world({ registry: "memory", broker: "memory", transport });
     const { output, error } = await safe(w.seats.fail({ type: "Taken" }));
     assert.ok(error instanceof MuonError);
@@ -105,13 +106,20 @@ for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
     // The largest that is allowed.
     const data = "é".repeat(675);
     assert.equal((await safe(w.seats.fail({ type: "Text", data }))).error.data, data);
-    if (transport === "mucp") return; // It has no streams.
-    const items = [];
-    await assert.rejects(async () => {
-      for await (const item of w.seats.watch()) items.push(item);
-    }, (error) => isDeclared(error, w.seats.watch, "Closed") && !isDeclared(error, w.seats.watch, "Taken"));
-    assert.deepEqual(items, [1]);
   });
+
+  test(
+    `a declared error arrives at the end of a stream, over ${transport}`,
+    ifApplicable(async () => {
+      if (transport === "mucp") notApplicable("mucp has no streams");
+      await using w = await world({ registry: "memory", broker: "memory", transport });
+      const items = [];
+      await assert.rejects(async () => {
+        for await (const item of w.seats.watch()) items.push(item);
+      }, (error) => isDeclared(error, w.seats.watch, "Closed") && !isDeclared(error, w.seats.watch, "Taken"));
+      assert.deepEqual(items, [1]);
+    }),
+  );
 }
 
 test("safe rejects with other errors, and returns an output", async () => {

@@ -16,6 +16,7 @@ import { testQueues } from "./broker/queues.ts";
 import { testRedelivery } from "./broker/redelivery.ts";
 import { testRefusals } from "./broker/refusals.ts";
 import { testRetries } from "./broker/retries.ts";
+import { ifApplicable, notApplicable } from "./not_applicable.ts";
 
 export { type BrokerHarness, type BrokerProcess, type BrokerSettings, messageOf } from "./broker/harness.ts";
 
@@ -71,16 +72,18 @@ export function testBrokerOutages(suite: Pick<BrokerSuite, "name" | "create" | "
  */
 export function testBroker(suite: BrokerSuite): void {
   const run = runner(suite);
+  // Without a harness: it need not accept the settings of such a test.
+  const lacking = (reason: string): Run => runner({ skip: suite.skip, create: () => notApplicable(reason) });
   describe(`broker ${suite.name}`, () => {
     testDelivery(run);
     testRetries(run);
     testClosing(run);
-    if (suite.redelivery ?? true) testRedelivery(run);
+    testRedelivery(suite.redelivery ?? true ? run : lacking("a message never goes to another member"));
     testDurable(run);
     testFaults(run);
     testLater(run);
     testQueues(run);
-    if (suite.bounded ?? true) testCapacity(run, SETTINGS);
+    testCapacity(suite.bounded ?? true ? run : lacking("no limit of waiting messages can be set"), SETTINGS);
     testRefusals(run);
   });
 }
@@ -90,12 +93,16 @@ const SETTINGS: BrokerSettings = { attempts: 3, capacity: undefined };
 /** Returns a function that defines a test with a harness of its own. */
 function runner({ create, skip = false }: Pick<BrokerSuite, "create" | "skip">): Run {
   return (title, body, wants = SETTINGS) =>
-    test(title, { skip }, async () => {
-      const harness = await create(wants);
-      try {
-        await body(harness);
-      } finally {
-        await harness[Symbol.asyncDispose]();
-      }
-    });
+    test(
+      title,
+      { skip },
+      ifApplicable(async () => {
+        const harness = await create(wants);
+        try {
+          await body(harness);
+        } finally {
+          await harness[Symbol.asyncDispose]();
+        }
+      }),
+    );
 }

@@ -9,6 +9,7 @@ import { describe, test } from "node:test";
 import { giveBack } from "../../runtime/util/message_buffer.ts";
 import type { Codec } from "../../runtime/codec/codec.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { ifApplicable, notApplicable } from "./not_applicable.ts";
 
 /** Options of {@link testCodec}. */
 export interface CodecSuite {
@@ -130,16 +131,20 @@ export function testCodec(suite: CodecSuite): void {
       for (const { bytes, was } of kept) assert.deepEqual(bytes, was);
     });
 
-    test("a decoded value does not change with the bytes that it came from", () => {
-      const marshal = suite.create().bind();
-      for (const value of values) {
-        if (value instanceof Uint8Array) continue;
-        const bytes = marshal.encode(value).slice();
-        const read = marshal.decode(bytes);
-        bytes.fill(0xff);
-        assert.deepEqual(read, value);
-      }
-    });
+    test(
+      "a decoded value does not change with the bytes that it came from",
+      ifApplicable(() => {
+        if (values.every((value) => value instanceof Uint8Array)) notApplicable("all values are bytes");
+        const marshal = suite.create().bind();
+        for (const value of values) {
+          if (value instanceof Uint8Array) continue;
+          const bytes = marshal.encode(value).slice();
+          const read = marshal.decode(bytes);
+          bytes.fill(0xff);
+          assert.deepEqual(read, value);
+        }
+      }),
+    );
 
     test("decode() reads a view into a larger buffer, and does not change it", () => {
       const marshal = suite.create().bind();
@@ -162,8 +167,10 @@ export function testCodec(suite: CodecSuite): void {
     });
 
     const malformed = suite.malformed ?? cuts(suite.create(), values);
-    if (malformed.length > 0) {
-      test("malformed bytes fail with invalid_argument, and the codec still works", () => {
+    test(
+      "malformed bytes fail with invalid_argument, and the codec still works",
+      ifApplicable(() => {
+        if (malformed.length === 0) notApplicable("all bytes are valid");
         const marshal = suite.create().bind();
         for (const bytes of malformed) {
           assert.throws(
@@ -174,21 +181,27 @@ export function testCodec(suite: CodecSuite): void {
         }
         const value = values.at(-1);
         assert.deepEqual(marshal.decode(marshal.encode(value).slice()), value);
-      });
-    }
+      }),
+    );
 
-    if (suite.limitsDepth ?? true) {
-      test("a value that refers to itself is a TypeError", () => {
+    test(
+      "a value that refers to itself is a TypeError",
+      ifApplicable(() => {
+        if (suite.limitsDepth === false) notApplicable("the codec does not limit the depth");
         const cycle: { self?: unknown } = {};
         cycle.self = cycle;
         assert.throws(() => suite.create().bind().encode(cycle), TypeError);
-      });
+      }),
+    );
 
-      test("a value of 64 levels arrives", () => {
+    test(
+      "a value of 64 levels arrives",
+      ifApplicable(() => {
+        if (suite.limitsDepth === false) notApplicable("the codec does not limit the depth");
         const marshal = suite.create().bind();
         assert.deepEqual(marshal.decode(marshal.encode(nested(64)).slice()), nested(64));
-      });
-    }
+      }),
+    );
   });
 }
 

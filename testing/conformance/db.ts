@@ -12,6 +12,7 @@ import { type Table, table } from "../../os/db/table.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";
 import { anything, REFUSED, runner, StoreUser } from "./store_user.ts";
+import { notApplicable } from "./not_applicable.ts";
 
 type Fields = Record<string, string | number | boolean | null | undefined>;
 
@@ -118,9 +119,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
       run(
         "order puts missing values first, then numbers, then texts by UTF-8",
         async ({ orders, fill, refuses }) => {
-          if (refuses({ order: "note" })) {
-            return await assert.rejects(keysOf(orders, { order: "note" }), REFUSED);
-          }
+          if (refuses({ order: "note" })) notApplicable("the store cannot order by this field");
           const notes = [
             undefined,
             -1e21,
@@ -158,6 +157,18 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
         },
       );
 
+      run("an order that the abilities rule out is refused", async ({ orders, refuses }) => {
+        if (!refuses({ order: "note" })) notApplicable("the store can order by this field");
+        await assert.rejects(keysOf(orders, { order: "note" }), REFUSED);
+      });
+
+      run("a count that the abilities rule out is refused", async ({ orders, fill, refuses }) => {
+        const where = { cents: 250 };
+        if (!refuses({ where })) notApplicable("the store can search this field");
+        await fill(ORDERS);
+        await assert.rejects(orders.count({ where }), REFUSED);
+      });
+
       run(
         "pages skip and repeat no row, also with equal values or after a deleted row",
         async ({ orders, fill, can, refuses }) => {
@@ -179,9 +190,9 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
       run(
         "rows that were changed, deleted, expired or are not JSON are not found",
         async ({ orders, fill, harness, refuses }) => {
-          await fill(ORDERS);
           const where = { cents: 250 };
-          if (refuses({ where })) return await assert.rejects(orders.count({ where }), REFUSED);
+          if (refuses({ where })) notApplicable("the store searches no field without an index");
+          await fill(ORDERS);
           assert.equal(await orders.count({ where }), 2);
           await harness.here.commit([{ key: "orders/x", value: Uint8Array.of(255, 0) }]);
           await orders.set("a", { cents: 1 });

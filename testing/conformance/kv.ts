@@ -14,6 +14,7 @@ import { byUtf8, type Kv, type KvChange, type KvEntry } from "../../os/store/kv.
 import { lock } from "../../os/sync/lock.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { anything, REFUSED, runner, StoreUser } from "./store_user.ts";
+import { notApplicable } from "./not_applicable.ts";
 
 /** Two stores that share a backend, as in two processes. Disposing the harness disposes both. */
 export interface KvHarness extends AsyncDisposable {
@@ -61,17 +62,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
 
     run("a step with a revision applies only to an entry with that revision", async ({ here, there }) => {
-      if (here.can.conditional === false) {
-        const revision = await here.commit([{ key: "a", value: utf8("1") }]);
-        for (
-          const step of [{ value: utf8("2"), revision: 0 }, { value: null, revision: revision! }, {
-            revision: 1,
-          }]
-        ) {
-          await assert.rejects(there.commit([{ key: "a", ...step }]), REFUSED);
-        }
-        return assert.equal(text((await here.get("a"))!.value), "1");
-      }
+      if (here.can.conditional === false) notApplicable("the store cannot check a revision");
       const first = await here.commit([{ key: "a", value: utf8("1"), revision: 0 }]);
       assert.ok(first);
       assert.equal(await there.commit([{ key: "a", value: utf8("2"), revision: 0 }]), undefined);
@@ -81,8 +72,21 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.equal(text((await here.get("a"))!.value), "2");
     });
 
+    run("a step with a revision is refused by a store that cannot check it", async ({ here, there }) => {
+      if (here.can.conditional !== false) notApplicable("the store can check a revision");
+      const revision = await here.commit([{ key: "a", value: utf8("1") }]);
+      for (
+        const step of [{ value: utf8("2"), revision: 0 }, { value: null, revision: revision! }, {
+          revision: 1,
+        }]
+      ) {
+        await assert.rejects(there.commit([{ key: "a", ...step }]), REFUSED);
+      }
+      assert.equal(text((await here.get("a"))!.value), "1");
+    });
+
     run("a step with only a revision checks it, and changes nothing", async ({ here, there }) => {
-      if (here.can.conditional === false) return;
+      if (here.can.conditional === false) notApplicable("the store cannot check a revision");
       assert.notEqual(await here.commit([{ key: "a", revision: 0 }]), undefined);
       assert.equal(await here.commit([{ key: "a", revision: 1 }]), undefined);
       const revision = (await here.commit([{ key: "a", value: utf8("1") }]))!;
@@ -109,7 +113,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       if (here.can.watch === false) {
         await assert.rejects(here.watch("p/")[Symbol.asyncIterator]().next(), REFUSED);
       }
-      if (weaknessOf(here.can) === undefined) return;
+      if (weaknessOf(here.can) === undefined) notApplicable("the abilities rule out none of these");
       await using mesh = (await StoreUser.connect(here)).mesh;
       await assert.rejects(mesh.use(lock("report")).try(), REFUSED);
       const publish = event(topic("noted", anything<number>()), 1);
@@ -118,7 +122,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
 
     run("of several deletes with the same revision, one succeeds", async ({ here, there }) => {
-      if (here.can.conditional === false) return;
+      if (here.can.conditional === false) notApplicable("the store cannot check a revision");
       const revision = await here.commit([{ key: "a", value: utf8("1") }]);
       const deletes = [here, there, here, there].map((kv) =>
         kv.commit([{ key: "a", value: null, revision: revision! }])
@@ -127,12 +131,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
 
     run("a commit performs all steps or none", async ({ here, there }) => {
-      if (here.can.steps === 1) {
-        await assert.rejects(here.commit(["x", "y"].map((key) => ({ key, value: utf8("") }))), {
-          status: "unimplemented",
-        });
-        return assert.equal(await there.get("x"), undefined);
-      }
+      if (here.can.steps === 1) notApplicable("a commit has only one step");
       const revision = await here.commit([{ key: "lock", value: utf8("me") }, {
         key: "x",
         value: utf8("0"),
@@ -150,6 +149,14 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.equal(await there.get("x"), undefined);
       assert.equal((await there.get("y"))!.revision, next);
       assert.equal((await there.get("lock"))!.revision, revision, "a check does not change the revision");
+    });
+
+    run("a commit of several steps is refused by a store that has only one", async ({ here, there }) => {
+      if (here.can.steps > 1) notApplicable("a commit can have several steps");
+      await assert.rejects(here.commit(["x", "y"].map((key) => ({ key, value: utf8("") }))), {
+        status: "unimplemented",
+      });
+      assert.equal(await there.get("x"), undefined);
     });
 
     run("no revision is used twice, even if the entry was deleted or has expired", async (harness) => {
@@ -190,7 +197,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       "with keepTtl an entry expires when it would have, and ttl applies only to a new one",
       async (harness) => {
         const { here, there, advance } = harness;
-        if (!here.can.keepTtl) return;
+        if (!here.can.keepTtl) notApplicable("the store has no keepTtl");
         const ttl = 2 * ttlOf(here);
         await here.commit([{ key: "old", value: utf8("1"), ttl }]);
         await here.commit([{ key: "lasting", value: utf8("1") }]);
@@ -205,9 +212,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     );
 
     run("dump returns all entries, with the time that they have left", async ({ here, there }) => {
-      if (there.dump === undefined) {
-        return;
-      }
+      if (there.dump === undefined) notApplicable("the store has no dump");
       const revision = await here.commit([{ key: "a/1", value: utf8("1") }]);
       await here.commit([{ key: "b", value: utf8("2"), ttl: 600_000 }]);
       await here.commit([{ key: "c", value: utf8("3") }]);
@@ -223,32 +228,31 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.ok(b!.ttl! > 300_000 && b!.ttl! <= 601_000, `${b!.ttl} ms`);
     });
 
-    run("list returns all entries with a prefix, in the order of UTF-8", async ({ here, there }) => {
-      if (here.can.list === false) return;
-      const steps = Array.from(
-        { length: 300 },
-        (_, n) => ({ key: `p/${String(n).padStart(4, "0")}`, value: utf8("") }),
-      );
-      const size = Math.min(steps.length, here.can.steps);
-      for (let at = 0; at < steps.length; at += size) await here.commit(steps.slice(at, at + size));
-      // In UTF-16, the emoji would come before U+FF5E.
-      const odd = ["p/_%*?[a]", "p/a. >=//../", "p/~", "p/é", "p/\uff5e", "p/😀"];
-      for (const key of [...odd, "p", "p0", "q/1"]) await here.commit([{ key, value: utf8("") }]);
-      assert.deepEqual(await keysOf(there.list("p/~", { after: "p/~" })), []);
-      const keys = await keysOf(there.list("p/"));
-      if (here.can.keyOrder === false) {
-        assert.deepEqual(keys.toSorted(byUtf8), [...steps.map(({ key }) => key), ...odd]);
+    run(
+      "list returns all entries with a prefix, and continues after a key that is deleted",
+      async ({ here, there }) => {
+        if (here.can.list === false) notApplicable("the store cannot list");
+        const written = await writeKeys(here);
+        assert.deepEqual(await keysOf(there.list("p/~", { after: "p/~" })), []);
+        const keys = await keysOf(there.list("p/"));
+        assert.deepEqual(keys.toSorted(byUtf8), written);
         await here.commit([{ key: keys[99]!, value: null }]);
-        return assert.deepEqual(await keysOf(there.list("p/", { after: keys[99] })), keys.slice(100));
-      }
-      assert.deepEqual(keys, [...steps.map(({ key }) => key), ...odd]);
-      assert.deepEqual(await keysOf(there.list("p/", { after: "p/0298" })), ["p/0299", ...odd]);
+        assert.deepEqual(await keysOf(there.list("p/", { after: keys[99] })), keys.slice(100));
+      },
+    );
+
+    run("list returns the entries in the order of UTF-8", async ({ here, there }) => {
+      if (here.can.list === false) notApplicable("the store cannot list");
+      if (here.can.keyOrder === false) notApplicable("the store does not list in the order of keys");
+      const written = await writeKeys(here);
+      assert.deepEqual(await keysOf(there.list("p/")), written);
+      assert.deepEqual(await keysOf(there.list("p/", { after: "p/0298" })), written.slice(299));
       assert.deepEqual(await keysOf(there.list("p/", { after: "p/é" })), ["p/\uff5e", "p/😀"]);
     });
 
     run("a watch reports all entries, then each change by any process, and expiry", async (harness) => {
       const { here, there, advance } = harness;
-      if (here.can.watch === false) return;
+      if (here.can.watch === false) notApplicable("the store cannot watch");
       await here.commit([{ key: "w/a", value: utf8("1") }]);
       const ending = new AbortController();
       const watch = there.watch("w/", { signal: ending.signal })[Symbol.asyncIterator]();
@@ -267,7 +271,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
 
     run("a watch whose reader has paused ends up with the latest entries", async ({ here, there }) => {
-      if (here.can.watch === false) return;
+      if (here.can.watch === false) notApplicable("the store cannot watch");
       await here.commit([{ key: "w/gone", value: utf8("1") }]);
       const known = new Map<string, string>();
       let paused = false;
@@ -287,7 +291,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
 
     run("a watch ends when its store is closed", async ({ there }) => {
-      if (there.can.watch === false) return;
+      if (there.can.watch === false) notApplicable("the store cannot watch");
       const watch = there.watch("")[Symbol.asyncIterator]();
       await watch.next();
       const last = watch.next();
@@ -296,7 +300,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
     });
 
     run("no change is lost if several processes count at the same time", async ({ here, there }) => {
-      if (here.can.conditional === false) return;
+      if (here.can.conditional === false) notApplicable("the store cannot check a revision");
       const count = async (kv: Kv) => {
         for (let n = 0; n < 20; n++) {
           for (;;) {
@@ -341,6 +345,20 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.equal(await there.get("a"), undefined);
     });
   });
+}
+
+/** Writes 306 keys that begin with `p/`, and some that do not. Returns the former, in the order of UTF-8. */
+async function writeKeys(here: Kv): Promise<string[]> {
+  const steps = Array.from(
+    { length: 300 },
+    (_, n) => ({ key: `p/${String(n).padStart(4, "0")}`, value: utf8("") }),
+  );
+  const size = Math.min(steps.length, here.can.steps);
+  for (let at = 0; at < steps.length; at += size) await here.commit(steps.slice(at, at + size));
+  // In UTF-16, the emoji would come before U+FF5E.
+  const odd = ["p/_%*?[a]", "p/a. >=//../", "p/~", "p/é", "p/\uff5e", "p/😀"];
+  for (const key of [...odd, "p", "p0", "q/1"]) await here.commit([{ key, value: utf8("") }]);
+  return [...steps.map(({ key }) => key), ...odd];
 }
 
 /** Returns the condition of a step, if the store takes one. */

@@ -13,6 +13,7 @@ import { QUEUE } from "../../os/sync/lock_queue.ts";
 import { text } from "../../runtime/util/bytes.ts";
 import type { KvSuite } from "./kv.ts";
 import { anything, runner, StoreUser } from "./store_user.ts";
+import { notApplicable } from "./not_applicable.ts";
 
 const report = lock("report", { ttl: 600_000 });
 const totals = kv("totals", anything<number>());
@@ -119,7 +120,7 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
     run(
       "a process that asks again and again lets a waiter of another process go first",
       async ({ a, b, can, queued }) => {
-        if (can.steps === 1) return;
+        if (can.steps === 1) notApplicable("with one step in a commit, waiters have no queue");
         const order: string[] = [];
         const first = await a.mesh.use(report).acquire();
         const use = async (name: string, { mesh }: StoreUser) => {
@@ -139,7 +140,7 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
     run(
       "a waiter that gives up leaves the queue, and a dead one is skipped",
       async ({ a, b, can, queued }) => {
-        if (can.steps === 1) return;
+        if (can.steps === 1) notApplicable("with one step in a commit, waiters have no queue");
         const first = await a.mesh.use(report).acquire();
         const patience = new AbortController();
         const impatient = assert.rejects(b.mesh.use(report).acquire({ signal: patience.signal }));

@@ -15,6 +15,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Protocol } from "../../runtime/system/host.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { Acceptor, Ear, type HostSubject, testHost } from "./host.ts";
+import { ifApplicable, notApplicable } from "./not_applicable.ts";
 
 const SERVER = { cert: SERVER_CERT, key: SERVER_KEY };
 const hello: Protocol = {
@@ -218,25 +219,30 @@ export function testMachineHost(name: string, subject: HostSubject): void {
         "is canceled": (body) => body.cancel(),
       })
     ) {
-      test(`does not hang a connection after a body that ${how}`, { timeout: 20_000 }, async () => {
-        await using host = await subject.serve({});
-        host.mount({
-          name: "early",
-          matches: () => true,
-          async fetch({ method, body }) {
-            if (method === "POST") await use(body!);
-            return new Response(`after ${method}`, { status: 401 });
-          },
-        });
-        const socket = (await dialTcp(host.addresses[0]!)).on("error", () => {});
-        socket.write(`POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n${"x".repeat(900_000)}`);
-        const first = await readUntil(socket, "after POST");
-        if (subject.keeps !== false && !/connection: close/i.test(first)) {
-          socket.write("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
-          await readUntil(socket, "after GET");
-        }
-        socket.destroy();
-      });
+      test(
+        `does not hang a connection after a body that ${how}`,
+        { timeout: 20_000 },
+        ifApplicable(async () => {
+          await using host = await subject.serve({});
+          host.mount({
+            name: "early",
+            matches: () => true,
+            async fetch({ method, body }) {
+              if (method === "POST") await use(body!);
+              return new Response(`after ${method}`, { status: 401 });
+            },
+          });
+          const socket = (await dialTcp(host.addresses[0]!)).on("error", () => {});
+          socket.write(`POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 900000\r\n\r\n${"x".repeat(900_000)}`);
+          const first = await readUntil(socket, "after POST");
+          if (subject.keeps !== false && !/connection: close/i.test(first)) {
+            socket.write("GET / HTTP/1.1\r\nHost: x\r\n\r\n");
+            await readUntil(socket, "after GET");
+          }
+          socket.destroy();
+          if (subject.keeps === false) notApplicable("the host does not keep such a connection");
+        }),
+      );
     }
 
     test("a client that goes away ends what is done for it", async () => {

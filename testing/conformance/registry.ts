@@ -10,6 +10,7 @@ import { type Registry, renewOrRegister } from "../../runtime/registry/registry.
 import { LACKS } from "../../runtime/model/node_endpoints.ts";
 import type { EndpointRecord, Node, ServiceRecord } from "../../runtime/model/record.ts";
 import { shape, watching } from "./registry_watching.ts";
+import { ifApplicable, notApplicable } from "./not_applicable.ts";
 
 export { type ReadOnlyRegistryHarness, testReadOnlyRegistry } from "./registry_read_only.ts";
 
@@ -68,29 +69,30 @@ export function testRegistry(suite: RegistrySuite): void {
       }
     });
 
-  const expiring: typeof run | (() => void) = suite.lifetime === "process" ? () => {} : run;
+  const lacking = (reason: string): typeof run => (title) =>
+    test(title, { skip: suite.skip ?? false }, ifApplicable(() => notApplicable(reason)));
+  const expiring = suite.lifetime === "process" ? lacking("a node ends with its process") : run;
+  const lasting = suite.lifetime === "process" ? run : lacking("a node ends with its time to live");
 
   describe(`registry ${suite.name}`, () => {
-    if (suite.lifetime === "process") {
-      run("a node stays without renewals, and is gone when its process has ended", async (harness) => {
-        const { here, there } = harness;
-        const ttl = suite.ttl ?? 1_000;
-        await here.register(greeter("1.0.0", "a"), { ttl });
-        await using watch = watching(harness, there, "greeter");
-        await harness.advance(2 * ttl);
-        await watch.until(() => watch.events.length > 0);
-        assert.deepEqual(shape(watch.records), ["1.0.0: a"]);
-        assert.equal(await here.renew?.(greeter("1.0.0", "a"), { ttl }) ?? true, true);
-        await (harness.end?.() ?? here[Symbol.asyncDispose]());
-        await watch.until(() => watch.records.length === 0);
-      });
+    lasting("a node stays without renewals, and is gone when its process has ended", async (harness) => {
+      const { here, there } = harness;
+      const ttl = suite.ttl ?? 1_000;
+      await here.register(greeter("1.0.0", "a"), { ttl });
+      await using watch = watching(harness, there, "greeter");
+      await harness.advance(2 * ttl);
+      await watch.until(() => watch.events.length > 0);
+      assert.deepEqual(shape(watch.records), ["1.0.0: a"]);
+      assert.equal(await here.renew?.(greeter("1.0.0", "a"), { ttl }) ?? true, true);
+      await (harness.end?.() ?? here[Symbol.asyncDispose]());
+      await watch.until(() => watch.records.length === 0);
+    });
 
-      run("a record that should outlive its process is refused", async ({ here, there }) => {
-        const registering = here.register(greeter("1.0.0", "a"), { ttl: MINUTE, detached: true });
-        await assert.rejects(registering, { status: "unimplemented" });
-        assert.deepEqual(await there.listServices(), []);
-      });
-    }
+    lasting("a record that should outlive its process is refused", async ({ here, there }) => {
+      const registering = here.register(greeter("1.0.0", "a"), { ttl: MINUTE, detached: true });
+      await assert.rejects(registering, { status: "unimplemented" });
+      assert.deepEqual(await there.listServices(), []);
+    });
 
     run("getService returns nothing for an unknown service", async ({ there }) => {
       assert.deepEqual(await there.getService("nobody"), []);

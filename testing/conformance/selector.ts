@@ -21,6 +21,7 @@ import type {
   Strategy,
 } from "../../runtime/selector/selector.ts";
 import { VirtualClock } from "../virtual_clock.ts";
+import { ifApplicable, notApplicable } from "./not_applicable.ts";
 
 /** Options of {@link testStrategy}. */
 export interface StrategySuite {
@@ -31,6 +32,8 @@ export interface StrategySuite {
   /** Whether equal, idle nodes get about the same number of calls. @default {true} */
   readonly even?: boolean;
 }
+
+const UNEVEN = "the strategy does not spread calls evenly";
 
 /** Runs the suite of a strategy. */
 export function testStrategy({ name, create, even = true }: StrategySuite): void {
@@ -66,31 +69,38 @@ export function testStrategy({ name, create, even = true }: StrategySuite): void
       assert.deepEqual(run(), run());
     });
 
-    test("picks every node of a service while another service is called", () => {
-      const strategy = create(seeded(3));
-      const from = candidates(4);
-      const seen = new Set<string>();
-      for (let i = 0; i < 400; i++) {
-        seen.add(strategy.pick(from, call).node.id);
-        strategy.pick(from, pickContext("other"));
-      }
-      assert.equal(seen.size, even ? 4 : seen.size);
-    });
+    test(
+      "picks every node of a service while another service is called",
+      ifApplicable(() => {
+        const strategy = create(seeded(3));
+        const from = candidates(4);
+        const seen = new Set<string>();
+        for (let i = 0; i < 400; i++) {
+          seen.add(strategy.pick(from, call).node.id);
+          strategy.pick(from, pickContext("other"));
+        }
+        if (!even) notApplicable(UNEVEN);
+        assert.equal(seen.size, 4);
+      }),
+    );
 
-    if (!even) return;
-    test("gives equal nodes about the same number of calls", () => {
-      const strategy = create(seeded(11));
-      const from = candidates(4);
-      const counts = new Map<string, number>();
-      for (let i = 0; i < 4_000; i++) {
-        const { id } = strategy.pick(from, call).node;
-        counts.set(id, (counts.get(id) ?? 0) + 1);
-      }
-      for (const { node } of from) {
-        const count = counts.get(node.id) ?? 0;
-        assert.ok(count > 800 && count < 1_200, `${node.id} got ${count} of 4000`);
-      }
-    });
+    test(
+      "gives equal nodes about the same number of calls",
+      ifApplicable(() => {
+        if (!even) notApplicable(UNEVEN);
+        const strategy = create(seeded(11));
+        const from = candidates(4);
+        const counts = new Map<string, number>();
+        for (let i = 0; i < 4_000; i++) {
+          const { id } = strategy.pick(from, call).node;
+          counts.set(id, (counts.get(id) ?? 0) + 1);
+        }
+        for (const { node } of from) {
+          const count = counts.get(node.id) ?? 0;
+          assert.ok(count > 800 && count < 1_200, `${node.id} got ${count} of 4000`);
+        }
+      }),
+    );
   });
 }
 

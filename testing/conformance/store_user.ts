@@ -13,6 +13,7 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { inMemory } from "../in_memory.ts";
 import { VirtualClock } from "../virtual_clock.ts";
 import { createVirtualSystem } from "../virtual_platform.ts";
+import { ifApplicable } from "./not_applicable.ts";
 
 /** The error for what the abilities of a store rule out. */
 export const REFUSED = { status: "unimplemented" } as const;
@@ -22,16 +23,19 @@ export function runner<H extends AsyncDisposable>(
   create: () => H | Promise<H>,
 ): (title: string, body: (harness: H) => Promise<void>) => void {
   return (title, body) =>
-    void test(title, async () => {
-      // A watch alone does not keep the process alive.
-      const alive = setInterval(() => {}, 1_000);
-      try {
-        await using harness = await create();
-        await body(harness);
-      } finally {
-        clearInterval(alive);
-      }
-    });
+    void test(
+      title,
+      ifApplicable(async () => {
+        // A watch alone does not keep the process alive.
+        const alive = setInterval(() => {}, 1_000);
+        try {
+          await using harness = await create();
+          await body(harness);
+        } finally {
+          clearInterval(alive);
+        }
+      }),
+    );
 }
 
 /** Returns a schema that accepts every value. */

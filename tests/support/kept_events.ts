@@ -15,6 +15,7 @@ import { currentRuntime, type Runtime, RUNTIMES } from "../../tools/runtimes.ts"
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import type { ServerName } from "../../tools/servers/servers.ts";
 import { type Spawned, spawnOn } from "../processes.ts";
+import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 
 const [one, two] = RUNTIMES.filter((runtime) => runtime !== currentRuntime()) as [Runtime, Runtime];
 
@@ -107,28 +108,31 @@ export function testKeptEvents(broker: KeptEvents): void {
       assert.deepEqual(lost, []);
     });
 
-    test("are handled if publish resolved before the server was killed and started again", async () => {
-      const { env, server } = world;
-      if (server === undefined) return; // A file needs none.
-      await using member = spawnOn(one, "tests/fixtures/member.ts", { env });
-      await member.ready(/address +127/);
-      await using publisher = spawnOn(two, "tests/fixtures/publisher.ts", { env });
-      for (let kills = 1; kills <= 3; kills++) {
+    test(
+      "are handled if publish resolved before the server was killed and started again",
+      ifApplicable(async () => {
+        const { env, server } = world;
+        if (server === undefined) notApplicable("the broker has no server");
+        await using member = spawnOn(one, "tests/fixtures/member.ts", { env });
+        await member.ready(/address +127/);
+        await using publisher = spawnOn(two, "tests/fixtures/publisher.ts", { env });
+        for (let kills = 1; kills <= 3; kills++) {
+          const before = said(publisher, "published").size;
+          await until("more events", () => said(publisher, "published").size > before + 200);
+          await server.kill();
+          await server.restart();
+        }
         const before = said(publisher, "published").size;
-        await until("more events", () => said(publisher, "published").size > before + 200);
-        await server.kill();
-        await server.restart();
-      }
-      const before = said(publisher, "published").size;
-      await until("events of the restarted server", () => said(publisher, "published").size > before);
-      await publisher.stop("SIGKILL");
-      const missing = () => {
-        const handled = said(member, "handled");
-        return [...said(publisher, "published")].filter((n) => !handled.has(n));
-      };
-      await until("all events", () => missing().length === 0);
-      assert.equal(await member.stop("SIGTERM"), 0);
-    });
+        await until("events of the restarted server", () => said(publisher, "published").size > before);
+        await publisher.stop("SIGKILL");
+        const missing = () => {
+          const handled = said(member, "handled");
+          return [...said(publisher, "published")].filter((n) => !handled.has(n));
+        };
+        await until("all events", () => missing().length === 0);
+        assert.equal(await member.stop("SIGTERM"), 0);
+      }),
+    );
   });
 }
 

@@ -16,6 +16,7 @@ import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "../processes.ts";
 import { type FaultyStore, faultyStore, recovered } from "./faulty_store.ts";
 import { manualWall, withStore } from "./stores.ts";
+import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 
 /** The bucket of these tests. */
 export const numbers = kv("numbers", z.number());
@@ -141,27 +142,30 @@ export function testFaults(name: Parameters<typeof faultyStore>[0]): void {
       });
     });
 
-    if (name === "sqlite") return;
-    test("while the server is killed, a service starts, responds and is not ready; then it recovers", async () => {
-      await using mesh = await open();
-      await mesh.use(numbers).set("killed", 1);
-      const reports = await watching(mesh, "killed");
-      await store.server!.kill();
-      await using service = createService({ ...withStore({ kv: store.server!.url }), transport: "http" })
-        .handle(Shop);
-      await Promise.all([
-        service.start(),
-        assert.rejects(mesh.use(leader).try(), { status: "unavailable", message: /127\.0\.0\.1/ }),
-      ]);
-      const readiness = async () =>
-        (await fetch(`http://${service.address}/readyz`, { method: "HEAD" })).status;
-      await service.client<Shop>("shop").ping();
-      assert.equal(await readiness(), 503);
-      const waiting = mesh.use(leader).acquire();
-      await store.server!.restart();
-      await mesh.use(numbers).update("killed", (n) => n! + 1, { lease: await waiting });
-      await reports(2);
-      while (await readiness() !== 200) await sleep(50);
-    });
+    test(
+      "while the server is killed, a service starts, responds and is not ready; then it recovers",
+      ifApplicable(async () => {
+        if (name === "sqlite") notApplicable("the store has no server");
+        await using mesh = await open();
+        await mesh.use(numbers).set("killed", 1);
+        const reports = await watching(mesh, "killed");
+        await store.server!.kill();
+        await using service = createService({ ...withStore({ kv: store.server!.url }), transport: "http" })
+          .handle(Shop);
+        await Promise.all([
+          service.start(),
+          assert.rejects(mesh.use(leader).try(), { status: "unavailable", message: /127\.0\.0\.1/ }),
+        ]);
+        const readiness = async () =>
+          (await fetch(`http://${service.address}/readyz`, { method: "HEAD" })).status;
+        await service.client<Shop>("shop").ping();
+        assert.equal(await readiness(), 503);
+        const waiting = mesh.use(leader).acquire();
+        await store.server!.restart();
+        await mesh.use(numbers).update("killed", (n) => n! + 1, { lease: await waiting });
+        await reports(2);
+        while (await readiness() !== 200) await sleep(50);
+      }),
+    );
   });
 }

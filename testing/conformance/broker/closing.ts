@@ -18,6 +18,7 @@ import {
   TOPIC,
   until,
 } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of this file. */
 export function testClosing(run: Run): void {
@@ -66,7 +67,8 @@ export function testClosing(run: Run): void {
 
   run("an event whose handler had not finished when draining ended is a dead letter", async (harness) => {
     const { deadLetters, can } = harness.there;
-    if (deadLetters === undefined || can.durable) return;
+    if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
+    if (can.durable) notApplicable("the broker keeps an event that was not finished");
     for (const queue of [undefined, "alone"]) {
       const gate = Promise.withResolvers<void>();
       let started = false;
@@ -119,7 +121,7 @@ export function testClosing(run: Run): void {
   });
 
   run("what an ended subscription had not handled is not dropped in silence", async (harness) => {
-    if (harness.there.can.replay) return; // The message is stored and can be read again.
+    if (harness.there.can.replay) notApplicable("the message is stored and can be read again");
     const gate = Promise.withResolvers<void>();
     let started = false;
     const subscription = await harness.there.subscribe(TOPIC, async () => {
@@ -138,7 +140,7 @@ export function testClosing(run: Run): void {
 
   run("a broker that is disposed first stores what is being published", async (harness) => {
     const { here, there } = harness;
-    if (!there.can.durable) return;
+    if (!there.can.durable) notApplicable("the broker is not durable");
     const got = await collect(here, TOPIC, "mail");
     await there.publish(TOPIC, messageOf("1"));
     await Promise.all([there.publish(TOPIC, messageOf("2")), there[Symbol.asyncDispose]()]);

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { aborted, acceptedBy, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of this file. */
 export function testDelivery(run: Run): void {
@@ -32,16 +33,9 @@ export function testDelivery(run: Run): void {
   });
 
   run("headers of as many bytes as a call's metadata may have arrive", async (harness) => {
+    const { maxHeader = Infinity } = harness.here.can;
+    if (maxHeader < LIMITS.maxMetadata) notApplicable(`a header has at most ${maxHeader} bytes`);
     const got = await collect(harness.there, TOPIC);
-    const { maxHeader } = harness.here.can;
-    if (maxHeader !== undefined && maxHeader < LIMITS.maxMetadata) {
-      const most = { ...messageOf("1").header, "x-much": "x".repeat(maxHeader) };
-      const more = { ...most, "x-much": `\u20ac${most["x-much"].slice(2)}` };
-      await assert.rejects(harness.here.publish(TOPIC, { ...messageOf("0"), header: more }), RefusedMessage);
-      await harness.here.publish(TOPIC, { ...messageOf("1"), header: most });
-      await until(harness, () => got.length === 1);
-      return assert.deepEqual({ ...got[0]!.message.header }, most);
-    }
     const header = {
       ...messageOf("1").header,
       "x-much": "x".repeat(LIMITS.maxMetadata / 4),
@@ -52,6 +46,18 @@ export function testDelivery(run: Run): void {
     await harness.here.publish(TOPIC, { ...messageOf("1"), header });
     await until(harness, () => got.length === 1);
     assert.deepEqual({ ...got[0]!.message.header }, header);
+  });
+
+  run("a header of the broker's largest size arrives, and a larger one is refused", async (harness) => {
+    const { maxHeader = Infinity } = harness.here.can;
+    if (maxHeader >= LIMITS.maxMetadata) notApplicable("a header can be as large as a call's metadata");
+    const got = await collect(harness.there, TOPIC);
+    const most = { ...messageOf("1").header, "x-much": "x".repeat(maxHeader) };
+    const more = { ...most, "x-much": `\u20ac${most["x-much"].slice(2)}` };
+    await assert.rejects(harness.here.publish(TOPIC, { ...messageOf("0"), header: more }), RefusedMessage);
+    await harness.here.publish(TOPIC, { ...messageOf("1"), header: most });
+    await until(harness, () => got.length === 1);
+    assert.deepEqual({ ...got[0]!.message.header }, most);
   });
 
   run("an empty body arrives as one", async (harness) => {
@@ -82,7 +88,7 @@ export function testDelivery(run: Run): void {
   });
 
   run("a subscription to a pattern gets the messages of all topics that match", async (harness) => {
-    if (!harness.there.can.wildcard) return;
+    if (!harness.there.can.wildcard) notApplicable("the broker has no patterns");
     const got = await collect(harness.there, "shop.*.paid");
     for (const topic of ["shop.order.paid", "shop.order.sent", "shop.bill.paid"]) {
       await harness.here.publish(topic, messageOf(topic));

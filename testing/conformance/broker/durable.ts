@@ -7,12 +7,13 @@
 import assert from "node:assert/strict";
 import type { Delivery, ReadFrom } from "../../../runtime/broker/broker.ts";
 import { collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 /** Defines a test in which so many thousand events wait for a queue without subscribers. */
 export function testBacklog(run: Run, count: number): void {
   run(`${count} events wait for a queue, and each is delivered once`, async (harness) => {
     const { here, there, other } = harness;
-    if (!there.can.durable) return;
+    if (!there.can.durable) notApplicable("the broker is not durable");
     const queue = "mail";
     await (await there.subscribe(TOPIC, () => {}, { queue }))[Symbol.asyncDispose]();
     for (let i = 0; i < count; i += 1_000) {
@@ -44,7 +45,7 @@ export function testDurable(run: Run): void {
 
   run("a queue keeps the events that are published while none of its members is there", async (harness) => {
     const { here, there, other } = harness;
-    if (!there.can.durable) return;
+    if (!there.can.durable) notApplicable("the broker is not durable");
     const first = await there.subscribe(TOPIC, () => {}, { queue, durable: true });
     await first[Symbol.asyncDispose]();
     for (let i = 0; i < 10; i++) {
@@ -59,7 +60,7 @@ export function testDurable(run: Run): void {
 
   run("events with the same key stay in order, also when one is delivered again", async (harness) => {
     const { here, there, other } = harness;
-    if (!there.can.ordered) return;
+    if (!there.can.ordered) notApplicable("the broker keeps no order for a key");
     const keys = ["a", "b", "c"];
     const got: string[] = [];
     let failures = 0;
@@ -86,7 +87,7 @@ export function testDurable(run: Run): void {
 
   run("what is kept is read from the first event, a position, or a time, and followed", async (harness) => {
     const { here, there } = harness;
-    if (!there.can.replay) return;
+    if (!there.can.replay) notApplicable("the broker has no replay");
     const read = async (from: ReadFrom) =>
       (await Array.fromAsync(there.read!(TOPIC, { from }))).map(({ message }) => message.id);
     for (const id of ["1", "2", "3"]) {
@@ -121,7 +122,7 @@ export function testDurable(run: Run): void {
 
   run("a queue that is new begins with the events that its first subscriber asks for", async (harness) => {
     const { here, there, other } = harness;
-    if (!there.can.replay) return;
+    if (!there.can.replay) notApplicable("the broker has no replay");
     // Only a key keeps the order over partitions.
     const key = there.can.partitioned ? "k" : undefined;
     for (const id of ["1", "2"]) await here.publish(TOPIC, { ...messageOf(id), key });

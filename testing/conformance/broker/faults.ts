@@ -8,86 +8,52 @@
 import assert from "node:assert/strict";
 import { type Delivery, type DeliveryResult, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { type BrokerHarness, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 const queue = "mail";
+/** The id of the event that crashes its process. */
+const POISON = `${TOPIC} 2`;
 
 /** Defines the tests of this file that take seconds. */
 export function testFaults(run: Run): void {
   run("a success counts although the process stood still and lost its reservation", async (harness) => {
-    if (harness.start === undefined) return;
-    const slow = await harness.start();
-    const finished = Promise.withResolvers<void>();
-    let started = 0;
-    await slow.broker.subscribe(TOPIC, () => (started++, finished.promise), { queue, concurrency: 2 });
-    await harness.here.publish(TOPIC, messageOf("plain"));
-    await harness.here.publish(TOPIC, { ...messageOf("keyed"), key: "k" });
-    await until(harness, () => started === 2);
-    slow.freeze();
-    const again: string[] = [];
-    await harness.other.subscribe(TOPIC, ({ message }) => (again.push(message.id), { retry: 1_500 }), {
-      queue,
-    });
-    await until(harness, () => again.length === 2, 30_000);
-    await harness.advance(100);
-    finished.resolve();
-    slow.thaw();
-    if (harness.lateSuccess === false) {
-      // The retries must not be lost with the acknowledgement that came too late.
-      return await until(harness, () => started + again.length >= 6);
-    }
+    if (harness.lateSuccess === false) notApplicable("the server takes no late acknowledgement");
+    const { started, again } = await succeedLate(harness);
     for (let i = 0; i < 25; i++) await harness.advance(100);
     if (harness.lateSuccess === "keyless") await until(harness, () => again.length === 3);
     const keyed = harness.lateSuccess === "keyless" ? ["keyed", "keyed"] : ["keyed"];
-    assert.deepEqual([started, sorted(again)], [2, [...keyed, "plain"]]);
+    assert.deepEqual([started(), sorted(again)], [2, [...keyed, "plain"]]);
     if (harness.lateSuccess !== "keyless") assert.deepEqual(harness.deadLetters(), []);
   });
 
+  run("a success that comes too late to count loses no retry", async (harness) => {
+    if (harness.lateSuccess !== false) notApplicable("the server takes a late acknowledgement");
+    const { started, again } = await succeedLate(harness);
+    await until(harness, () => started() + again.length >= 6);
+  });
+
   run("an event that crashes the process takes no other along, also of another topic", async (harness) => {
-    if (harness.start === undefined || !harness.there.can.durable) return;
-    const topics = [TOPIC, "other"];
-    for (const topic of topics) {
-      await (await harness.there.subscribe(topic, () => {}, { queue })).drain();
-      for (let i = 0; i < 6; i++) await harness.here.publish(topic, messageOf(`${topic} ${i}`));
-    }
-    const poison = `${TOPIC} 2`;
-    const handled: string[] = [];
-    let crashes = 0;
-    while (handled.length + harness.deadLetters().length < 12) {
-      const process = await harness.start();
-      const running = new Map<string, () => void>();
-      const handle = ({ message }: Delivery): Promise<void> =>
-        new Promise((done) => running.set(message.id, done));
-      for (const topic of topics) await process.broker.subscribe(topic, handle, { queue });
-      // The first two crashes hit all events.
-      if (crashes < 2) await until(harness, () => running.size === 12, 30_000);
-      await until(harness, () => {
-        if (running.has(poison)) return true;
-        for (const [id, done] of running) {
-          handled.push(id);
-          done();
-        }
-        running.clear();
-        return handled.length + harness.deadLetters().length === 12;
-      }, 30_000);
-      if (!running.has(poison)) break;
-      process.kill();
-      crashes++;
-    }
-    const buried = harness.deadLetters().map(({ message }) => message.id);
     if (harness.suspects === false) {
-      return assert.deepEqual([buried.includes(poison), new Set([...handled, ...buried]).size, crashes], [
-        true,
-        12,
-        3,
-      ]);
+      notApplicable("a crash uses up an attempt of every event that it interrupts");
     }
-    assert.deepEqual(buried, [poison]);
+    const { handled, buried, crashes } = await crashByEvent(harness);
+    assert.deepEqual(buried, [POISON]);
     assert.deepEqual([new Set(handled).size, crashes, harness.deadLetters()[0]!.attempts], [11, 3, 3]);
+  });
+
+  run("events that share the attempts of one that crashes the process are not lost", async (harness) => {
+    if (harness.suspects !== false) notApplicable("an event that crashes the process takes no other along");
+    const { handled, buried, crashes } = await crashByEvent(harness);
+    assert.deepEqual([buried.includes(POISON), new Set([...handled, ...buried]).size, crashes], [
+      true,
+      12,
+      3,
+    ]);
   });
 
   run("thousands of events that wait for their key delay no other key", async (harness) => {
     const { here, there } = harness;
-    if (!there.can.ordered) return;
+    if (!there.can.ordered) notApplicable("the broker keeps no order for a key");
     await (await there.subscribe(TOPIC, () => {}, { queue })).drain();
     await Promise.all(
       Array.from({ length: 5_000 }, (_, i) => here.publish(TOPIC, { ...messageOf(`${i}`), key: "hot" })),
@@ -104,7 +70,7 @@ export function testFaults(run: Run): void {
     "a message that is too large is refused for good, and the largest one can be a dead letter",
     async (harness) => {
       const { here, there, tooLarge } = harness;
-      if (tooLarge === undefined) return;
+      if (tooLarge === undefined) notApplicable("the harness names no size that is too large");
       const publish = (topic: string, bytes: number): Promise<boolean> =>
         here.publish(topic, messageOf("large", "x".repeat(bytes))).then(() => true, (error) => {
           assert.ok(error instanceof RefusedMessage, error);
@@ -133,7 +99,7 @@ export function testFaults(run: Run): void {
 
   run("subscriptions go on after the server has lost all its data", async (harness) => {
     const { here, there, other } = harness;
-    if (harness.empty === undefined) return;
+    if (harness.empty === undefined) notApplicable("the harness cannot empty the server");
     const all = await collect(other, TOPIC);
     const got: string[] = [];
     await there.subscribe(TOPIC, ({ message: { id } }): DeliveryResult => {
@@ -161,7 +127,7 @@ export function testOutages(run: Run): void {
 }
 
 async function testSilence(harness: BrokerHarness, busy: boolean): Promise<void> {
-  if (harness.start === undefined) return;
+  if (harness.start === undefined) notApplicable("the harness cannot start a process that fails");
   const process = await harness.start();
   const finished = Promise.withResolvers<void>();
   const got = new Set<string>();
@@ -178,4 +144,67 @@ async function testSilence(harness: BrokerHarness, busy: boolean): Promise<void>
   process.thaw();
   finished.resolve();
   await until(harness, () => subscription.problem === undefined && got.size === 2, 45_000);
+}
+
+/**
+ * Lets a process finish two events after another member has got them and asked for retries. Returns how often the first
+ * process has started a handler, and the ids that the other member has got.
+ */
+async function succeedLate(harness: BrokerHarness): Promise<{ started: () => number; again: string[] }> {
+  if (harness.start === undefined) notApplicable("the harness cannot start a process that fails");
+  const slow = await harness.start();
+  const finished = Promise.withResolvers<void>();
+  let started = 0;
+  await slow.broker.subscribe(TOPIC, () => (started++, finished.promise), { queue, concurrency: 2 });
+  await harness.here.publish(TOPIC, messageOf("plain"));
+  await harness.here.publish(TOPIC, { ...messageOf("keyed"), key: "k" });
+  await until(harness, () => started === 2);
+  slow.freeze();
+  const again: string[] = [];
+  await harness.other.subscribe(TOPIC, ({ message }) => (again.push(message.id), { retry: 1_500 }), {
+    queue,
+  });
+  await until(harness, () => again.length === 2, 30_000);
+  await harness.advance(100);
+  finished.resolve();
+  slow.thaw();
+  return { started: () => started, again };
+}
+
+/** Lets one of twelve events crash each process that gets it, until all are handled or dead letters. */
+async function crashByEvent(
+  harness: BrokerHarness,
+): Promise<{ handled: string[]; buried: string[]; crashes: number }> {
+  if (harness.start === undefined) notApplicable("the harness cannot start a process that fails");
+  if (!harness.there.can.durable) notApplicable("the broker is not durable");
+  const topics = [TOPIC, "other"];
+  for (const topic of topics) {
+    await (await harness.there.subscribe(topic, () => {}, { queue })).drain();
+    for (let i = 0; i < 6; i++) await harness.here.publish(topic, messageOf(`${topic} ${i}`));
+  }
+  const handled: string[] = [];
+  let crashes = 0;
+  while (handled.length + harness.deadLetters().length < 12) {
+    const process = await harness.start();
+    const running = new Map<string, () => void>();
+    const handle = ({ message }: Delivery): Promise<void> =>
+      new Promise((done) => running.set(message.id, done));
+    for (const topic of topics) await process.broker.subscribe(topic, handle, { queue });
+    // The first two crashes hit all events.
+    if (crashes < 2) await until(harness, () => running.size === 12, 30_000);
+    await until(harness, () => {
+      if (running.has(POISON)) return true;
+      for (const [id, done] of running) {
+        handled.push(id);
+        done();
+      }
+      running.clear();
+      return handled.length + harness.deadLetters().length === 12;
+    }, 30_000);
+    if (!running.has(POISON)) break;
+    process.kill();
+    crashes++;
+  }
+  const buried = harness.deadLetters().map(({ message }) => message.id);
+  return { handled, buried, crashes };
 }

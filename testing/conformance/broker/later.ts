@@ -6,6 +6,7 @@
 
 import assert from "node:assert/strict";
 import { collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 const MONTH = 30 * 86_400_000;
 
@@ -13,7 +14,7 @@ const MONTH = 30 * 86_400_000;
 export function testLater(run: Run): void {
   run("a message for later is delivered whole at its time, once, and not before", async (harness) => {
     const { here, there, other, wall = Date.now } = harness;
-    if (!here.can.schedule) return;
+    if (!here.can.schedule) notApplicable("the broker keeps no messages for later");
     const times: number[] = [];
     await other.subscribe(TOPIC, () => void times.push(wall()));
     const got = await collect(there, TOPIC, "mail");
@@ -31,7 +32,7 @@ export function testLater(run: Run): void {
 
   run("a message for later can be canceled or moved by its id, in any process", async (harness) => {
     const { here, there, other, wall = Date.now } = harness;
-    if (!here.can.schedule) return;
+    if (!here.can.schedule) notApplicable("the broker keeps no messages for later");
     const got = await collect(there, TOPIC);
     const far = wall() + 6 * MONTH;
     for (const id of ["canceled", "sooner", "now", "a. *ö"]) {
@@ -59,7 +60,8 @@ export function testLater(run: Run): void {
 
   run("due messages that their topic refuses are kept, and hold up no other topic", async (harness) => {
     const { here, there, wall = Date.now } = harness;
-    if (!here.can.schedule || harness.block === undefined) return;
+    if (!here.can.schedule) notApplicable("the broker keeps no messages for later");
+    if (harness.block === undefined) notApplicable("the harness cannot block a topic");
     await here.publish("blocked", messageOf("first"));
     await harness.block("blocked");
     const got = await collect(there, TOPIC);
@@ -74,7 +76,8 @@ export function testLater(run: Run): void {
 
   run("messages for later outlive their publisher, and wait for a subscriber", async (harness) => {
     const { here, there, other, wall = Date.now } = harness;
-    if (!here.can.schedule || !here.can.durable) return;
+    if (!here.can.schedule) notApplicable("the broker keeps no messages for later");
+    if (!here.can.durable) notApplicable("the broker is not durable");
     await (await other.subscribe(TOPIC, () => {}, { queue: "mail" })).drain();
     const all = Array.from({ length: 300 }, (_, i) => `${i}`);
     const at = wall() + 1_000;

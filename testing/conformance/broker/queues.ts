@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
 import { collect, ids, messageOf, type Run, TOPIC, until } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of this file. */
 export function testQueues(run: Run): void {
@@ -14,7 +15,8 @@ export function testQueues(run: Run): void {
     "queues are listed with their members and backlog, and one without members can be deleted",
     async (harness) => {
       const { here, there, other, wall = Date.now, backlog = "all" } = harness;
-      if (!here.can.durable || here.queues === undefined) return;
+      if (!here.can.durable) notApplicable("the broker is not durable");
+      if (here.queues === undefined) notApplicable("the broker does not list its queues");
       assert.deepEqual(await here.queues(), []);
       const [old, busy] = ["old_queue.ö", "busy"];
       await (await there.subscribe(TOPIC, () => {}, { queue: old })).drain();

@@ -18,6 +18,7 @@ import {
   TOPIC,
   until,
 } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of this file. */
 export function testRedelivery(run: Run): void {
@@ -142,7 +143,7 @@ export function testRedelivery(run: Run): void {
   });
 
   run("members that drain under a backlog use up no attempts", async (harness) => {
-    if (!retriesOnServer(harness)) return;
+    if (!retriesOnServer(harness)) notApplicable("retries do not wait on the server");
     const { here, there } = harness;
     const options = { queue, concurrency: 16, retry: { attempts: 1 } };
     await (await there.subscribe(TOPIC, () => {}, options)).drain();
@@ -164,7 +165,7 @@ export function testRedelivery(run: Run): void {
   });
 
   run("a member that drains does not wait to try again: another does", async (harness) => {
-    if (retriesOnServer(harness)) return; // The broker keeps the event until it is due.
+    if (retriesOnServer(harness)) notApplicable("the server keeps a retry until it is due");
     let failed = 0;
     const draining = await harness.there.subscribe(TOPIC, (): DeliveryResult => {
       failed++;

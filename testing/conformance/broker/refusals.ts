@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { collect, messageOf, rejection, type Run, TOPIC } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of this file. */
 export function testRefusals(run: Run): void {
@@ -24,7 +25,7 @@ export function testRefusals(run: Run): void {
   });
 
   run("a pattern of topics is refused by a broker without patterns", async ({ there }) => {
-    if (there.can.wildcard) return;
+    if (there.can.wildcard) notApplicable("the broker has patterns");
     for (const pattern of ["user.*", "user.>"]) {
       await assert.rejects(there.subscribe(pattern, () => {}), { status: "unimplemented" });
     }

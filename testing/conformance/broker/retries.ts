@@ -8,11 +8,12 @@ import assert from "node:assert/strict";
 import type { Delivery, DeliveryResult } from "../../../runtime/broker/broker.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import { collect, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
+import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of this file. */
 export function testRetries(run: Run): void {
   run("a handler that throws is given the message again, until it does not", async (harness) => {
-    if (!harness.there.can.ack) return;
+    if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
     const attempts: number[] = [];
     await harness.there.subscribe(TOPIC, ({ attempt }) => {
       attempts.push(attempt);
@@ -26,7 +27,7 @@ export function testRetries(run: Run): void {
   });
 
   run("a message that fails every time goes to the dead letters, with the reason", async (harness) => {
-    if (!harness.there.can.ack) return;
+    if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
     let deliveries = 0;
     await harness.there.subscribe(TOPIC, () => {
       deliveries++;
@@ -45,7 +46,7 @@ export function testRetries(run: Run): void {
   run("a dead letter can be delivered again where it was given up, and to nobody else", async (harness) => {
     const { here, there, other } = harness;
     const { deadLetters } = there;
-    if (deadLetters === undefined) return;
+    if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
     let mended = false;
     const got: Delivery[] = [];
     await there.subscribe(TOPIC, (delivery): DeliveryResult => {
@@ -80,7 +81,7 @@ export function testRetries(run: Run): void {
 
   run("a dead letter stays where its subscription is closed", async (harness) => {
     const { deadLetters } = harness.there;
-    if (deadLetters === undefined) return;
+    if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
     const subscription = await harness.there.subscribe(TOPIC, () => ({ deadLetter: "no" }));
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => deadLetters.size === 1);
@@ -91,7 +92,7 @@ export function testRetries(run: Run): void {
   });
 
   run("a handler says when it wants a message again", async (harness) => {
-    if (!harness.there.can.delay) return;
+    if (!harness.there.can.delay) notApplicable("the broker cannot delay a retry");
     const attempts: number[] = [];
     await harness.there.subscribe(TOPIC, ({ attempt }): DeliveryResult => {
       attempts.push(attempt);
@@ -105,7 +106,7 @@ export function testRetries(run: Run): void {
   });
 
   run("a handler gives a message up", async (harness) => {
-    if (!harness.there.can.ack) return;
+    if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
     let deliveries = 0;
     await harness.there.subscribe(TOPIC, (): DeliveryResult => {
       deliveries++;

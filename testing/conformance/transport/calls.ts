@@ -20,6 +20,9 @@ import {
   type TransportSuite,
   unary,
 } from "./harness.ts";
+import { ifApplicable, notApplicable } from "../not_applicable.ts";
+
+const ONE_WAY = "only the client can start calls";
 
 /** Defines the tests of this file. */
 export function testCalls({ create, serve, symmetrical, atOnce }: Required<TransportSuite>): void {
@@ -130,18 +133,24 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
     assert.equal(connection.inflight, 0);
   });
 
-  if (symmetrical) {
-    linked(
-      "the server can call the client over the client's connection",
-      answer,
-      async ({ connection, back }) => {
-        const far = await back();
-        const [there, here] = await Promise.all([unary(connection, bytes(1)), unary(far, bytes(2))]);
-        assert.deepEqual([there.body, here.body], [bytes(1), bytes(2)]);
-      },
-    );
+  const bothWays: typeof linked = symmetrical
+    ? linked
+    : (title) => void test(title, ifApplicable(() => notApplicable(ONE_WAY)));
 
-    test("a client that serves nothing refuses calls with unimplemented", async () => {
+  bothWays(
+    "the server can call the client over the client's connection",
+    answer,
+    async ({ connection, back }) => {
+      const far = await back();
+      const [there, here] = await Promise.all([unary(connection, bytes(1)), unary(far, bytes(2))]);
+      assert.deepEqual([there.body, here.body], [bytes(1), bytes(2)]);
+    },
+  );
+
+  test(
+    "a client that serves nothing refuses calls with unimplemented",
+    ifApplicable(async () => {
+      if (!symmetrical) notApplicable(ONE_WAY);
       const { promise, resolve } = Promise.withResolvers<Connection>();
       const transport = await made(create, resolve);
       const server = await serve(transport, answer);
@@ -150,6 +159,6 @@ export function testCalls({ create, serve, symmetrical, atOnce }: Required<Trans
       assert.deepEqual([error.status, error.notProcessed], ["unimplemented", true]);
       await connection[Symbol.asyncDispose]();
       await server[Symbol.asyncDispose]();
-    });
-  }
+    }),
+  );
 }

@@ -13,6 +13,7 @@ import { release } from "../../../../tests/support/releases.ts";
 import { without } from "../../../../tools/programs.ts";
 import { startCluster } from "../../../../tools/servers/clusters.ts";
 import { startServer } from "../../../../tools/servers/server.ts";
+import { ifApplicable, notApplicable } from "../../../../testing/conformance/not_applicable.ts";
 
 const value = utf8("1");
 const timeout = 300_000;
@@ -124,20 +125,24 @@ test("on a cluster, a store and its watches outlast each server, and one that is
   assert.doesNotMatch(store.lines.join(), /one replica/);
 });
 
-test("on a cluster of NATS 2.9.10, replicas are refused, and their lack is logged", {
-  skip: without("nats"),
-  timeout,
-}, async (t) => {
-  await using cluster = await startCluster("nats-cluster-debian");
-  await using admin = await adminOf(cluster.members);
-  if (admin.info.version !== "2.9.10") return t.skip(`the installed NATS is ${admin.info.version}`);
-  const refusal = { status: "failed_precondition", detail: /2\.9\.10 loses updates.*2\.9\.21 or later/ };
-  await using asking = await openStore(cluster.url, { MUON_JETSTREAM_REPLICAS: "3" });
-  await until(() => assert.rejects(asking.kv.get("a"), refusal).then(() => true));
-  await using plain = await openStore(cluster.url);
-  await until(() => plain.kv.commit([{ key: "a", value }]));
-  assert.match(plain.lines.join(), /one replica/);
-  await (await jetstreamManager(admin)).streams.update("KV_muon", { num_replicas: 3 });
-  await using later = await openStore(cluster.url);
-  await until(() => assert.rejects(later.kv.get("a"), refusal).then(() => true));
-});
+test(
+  "on a cluster of NATS 2.9.10, replicas are refused, and their lack is logged",
+  {
+    skip: without("nats"),
+    timeout,
+  },
+  ifApplicable(async () => {
+    await using cluster = await startCluster("nats-cluster-debian");
+    await using admin = await adminOf(cluster.members);
+    if (admin.info.version !== "2.9.10") notApplicable(`the installed NATS is ${admin.info.version}`);
+    const refusal = { status: "failed_precondition", detail: /2\.9\.10 loses updates.*2\.9\.21 or later/ };
+    await using asking = await openStore(cluster.url, { MUON_JETSTREAM_REPLICAS: "3" });
+    await until(() => assert.rejects(asking.kv.get("a"), refusal).then(() => true));
+    await using plain = await openStore(cluster.url);
+    await until(() => plain.kv.commit([{ key: "a", value }]));
+    assert.match(plain.lines.join(), /one replica/);
+    await (await jetstreamManager(admin)).streams.update("KV_muon", { num_replicas: 3 });
+    await using later = await openStore(cluster.url);
+    await until(() => assert.rejects(later.kv.get("a"), refusal).then(() => true));
+  }),
+);
