@@ -11,7 +11,7 @@ import type { DeadLetter } from "../../runtime/broker/broker.ts";
 import { createBroker } from "../../runtime/broker/create_broker.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { testBroker } from "../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../tests/support/broker_pins.ts";
 import { testDb } from "../../testing/conformance/db.ts";
 import { testKv } from "../../testing/conformance/kv.ts";
 import { testLock } from "../../testing/conformance/lock.ts";
@@ -105,7 +105,7 @@ test("the largest entries can be written and listed, and larger ones are refused
   );
 });
 
-testBroker({
+testBuiltInBroker({
   name: "cloudflare",
   bounded: false,
   create({ attempts }) {

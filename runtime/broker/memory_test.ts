@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { type BrokerHarness, messageOf, testBroker } from "../../testing/conformance/broker.ts";
+import { type BrokerHarness, messageOf } from "../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../tests/support/broker_pins.ts";
 import { lineLogger, SILENT } from "../system/log.ts";
 import { endOfTurn } from "../../adapters/node/event_loop.ts";
 import { seeded } from "../system/random.ts";
@@ -29,7 +30,7 @@ function harness(policy: Partial<DeliveryPolicy>): BrokerHarness {
   };
 }
 
-testBroker({
+testBuiltInBroker({
   name: "memory",
   create: ({ attempts, capacity }) => harness({ attempts, ...(capacity === undefined ? {} : { capacity }) }),
 });

@@ -187,7 +187,7 @@ export function testCodec(suite: CodecSuite): void {
     test(
       "a value that refers to itself is a TypeError",
       ifApplicable(() => {
-        if (suite.limitsDepth === false) notApplicable("the codec does not limit the depth");
+        if (suite.limitsDepth === false) notApplicable("the option limitsDepth is false");
         const cycle: { self?: unknown } = {};
         cycle.self = cycle;
         assert.throws(() => suite.create().bind().encode(cycle), TypeError);
@@ -197,7 +197,7 @@ export function testCodec(suite: CodecSuite): void {
     test(
       "a value of 64 levels arrives",
       ifApplicable(() => {
-        if (suite.limitsDepth === false) notApplicable("the codec does not limit the depth");
+        if (suite.limitsDepth === false) notApplicable("the option limitsDepth is false");
         const marshal = suite.create().bind();
         assert.deepEqual(marshal.decode(marshal.encode(nested(64)).slice()), nested(64));
       }),

@@ -1,4 +1,5 @@
-import { testBroker, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { emulatorOrSkip, pubSubHarness } from "../../../tests/support/pubsub_brokers.ts";
 
 const { skip, port } = await emulatorOrSkip();
@@ -10,5 +11,5 @@ const suite = {
   create: (settings) => pubSubHarness(port, settings),
 };
 
-testBroker(suite);
+testBuiltInBroker(suite);
 testBrokerOutages(suite);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { type BrokerHarness, messageOf, testBroker } from "../../../testing/conformance/broker.ts";
+import { type BrokerHarness, messageOf } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { join, recordsOf, world } from "../../../tests/support/http_world.ts";
 import { ScriptedRegistry } from "../../../tests/support/scripted_registry.ts";
 import { toBase64, utf8 } from "../../util/bytes.ts";
@@ -25,7 +26,7 @@ function logged(): { readonly log: Logger; readonly lines: string[] } {
   return { log, lines };
 }
 
-testBroker({
+testBuiltInBroker({
   name: "http",
   create({ attempts, capacity }): BrokerHarness {
     const at = world();

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";
-import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
+import { messageOf } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { jetStreamHarness } from "../../../tests/support/jetstream_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -17,7 +18,7 @@ import { type JetStream, nameOf, openJetStream, textOfName } from "./streams.ts"
 const system = await machine();
 const { skip, address } = await serverOrSkip("nats");
 
-testBroker({
+testBuiltInBroker({
   name: "jetstream",
   skip,
   bounded: false,

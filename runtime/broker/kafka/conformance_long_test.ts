@@ -1,4 +1,5 @@
-import { testBroker, testBrokerBacklog, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { testBrokerBacklog, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { kafkaHarness } from "../../../tests/support/kafka_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 
@@ -6,6 +7,6 @@ const { skip, port } = await serverOrSkip("kafka");
 
 const suite = { name: "kafka", skip, bounded: false, create: (settings) => kafkaHarness(port, settings) };
 
-testBroker(suite);
+testBuiltInBroker(suite);
 testBrokerBacklog(suite, 100_000);
 testBrokerOutages(suite);

@@ -1,5 +1,6 @@
 import { system as machine } from "../../../mod.ts";
-import { type BrokerHarness, testBroker } from "../../../testing/conformance/broker.ts";
+import type { BrokerHarness } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { sleep } from "../../system/clock.ts";
 import { SILENT } from "../../system/log.ts";
@@ -9,7 +10,7 @@ import { createNatsBroker } from "./nats.ts";
 const system = await machine();
 const { skip, address } = await serverOrSkip("nats");
 
-testBroker({
+testBuiltInBroker({
   name: "nats",
   skip,
   redelivery: false,

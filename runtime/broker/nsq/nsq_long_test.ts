@@ -8,7 +8,8 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import nsqjs from "nsqjs";
 import { createService, SILENT, system as machine } from "../../../mod.ts";
-import { messageOf, testBroker, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { messageOf, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids, TOPIC } from "../../../testing/conformance/broker/harness.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
@@ -214,5 +215,5 @@ describe("nsq broker", { skip }, () => {
   });
 });
 
-testBroker({ name: "nsq", skip, bounded: false, create: harness });
+testBuiltInBroker({ name: "nsq", skip, bounded: false, create: harness });
 testBrokerOutages({ name: "nsq", skip, create: harness });

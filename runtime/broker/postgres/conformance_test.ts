@@ -1,8 +1,13 @@
 // test: slow, on deno
-import { testBroker } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { postgresHarness } from "../../../tests/support/postgres_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 
 const { skip, url } = await serverOrSkip("postgres");
 
-testBroker({ name: "postgres", skip, bounded: false, create: (settings) => postgresHarness(url, settings) });
+testBuiltInBroker({
+  name: "postgres",
+  skip,
+  bounded: false,
+  create: (settings) => postgresHarness(url, settings),
+});

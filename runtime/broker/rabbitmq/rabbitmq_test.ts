@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
 import { connect, createService, SILENT } from "../../../mod.ts";
-import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
+import { messageOf } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
@@ -24,7 +25,12 @@ import { RefusedMessage } from "../broker.ts";
 
 const { skip, url, address, port } = await serverOrSkip("rabbitmq");
 
-testBroker({ name: "rabbitmq", skip, bounded: false, create: (settings) => rabbitHarness(url, settings) });
+testBuiltInBroker({
+  name: "rabbitmq",
+  skip,
+  bounded: false,
+  create: (settings) => rabbitHarness(url, settings),
+});
 testTransport({ name: "rabbitmq", skip, create: () => transport({ address: url }) });
 
 describe("rabbitmq broker", { skip }, () => {

@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
-import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
+import { messageOf } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
 import { flush, open, redisHarness } from "../../../tests/support/redis_brokers.ts";
@@ -16,7 +17,7 @@ import type { Delivery, ReadFrom } from "../broker.ts";
 
 const { skip, url } = await serverOrSkip("redis");
 
-testBroker({ name: "redis", skip, bounded: false, create: (settings) => redisHarness(url, settings) });
+testBuiltInBroker({ name: "redis", skip, bounded: false, create: (settings) => redisHarness(url, settings) });
 
 /** Collects the lines of a log. */
 function logger(lines: string[]) {

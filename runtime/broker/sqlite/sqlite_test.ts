@@ -3,7 +3,8 @@ import { cpSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeF
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";
-import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
+import { messageOf } from "../../../testing/conformance/broker.ts";
+import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { lineLogger } from "../../system/log.ts";
 import { seeded } from "../../system/random.ts";
@@ -15,7 +16,7 @@ import { createSqliteBroker } from "./sqlite.ts";
 const { platform } = await machine();
 const DAY = 86_400_000;
 
-testBroker({ name: "sqlite", bounded: false, create: sqliteHarness });
+testBuiltInBroker({ name: "sqlite", bounded: false, create: sqliteHarness });
 
 describe("sqlite broker", () => {
   test("dead letters outlive their process, and can be delivered again from another one", async () => {

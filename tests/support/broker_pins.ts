@@ -1,0 +1,243 @@
+/**
+ * What muon's own brokers can do, written out. The conformance suite leaves out the tests of an ability that a
+ * broker does not declare, so only these literals notice that it has lost one.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { BrokerAbilities } from "../../runtime/broker/broker.ts";
+import { type BrokerSuite, testBroker } from "../../testing/conformance/broker.ts";
+
+/** The flags of a broker's suite and harness that excuse it from a guarantee. Without a flag, it has the guarantee. */
+const EXCUSES = [
+  "bounded",
+  "redelivery",
+  "counts",
+  "backlog",
+  "lateSuccess",
+  "avoidsMember",
+  "suspects",
+] as const;
+
+/** What is pinned of a broker. */
+export interface BrokerPin {
+  /** The abilities that it declares. */
+  readonly can: BrokerAbilities;
+  /** The optional members that it has, of those that tests depend on. */
+  readonly has: readonly ("deadLetters" | "queues")[];
+  /** The flags that excuse it, each with its value and the words of the reference that say what the broker lacks. */
+  readonly excuses: { readonly [Flag in typeof EXCUSES[number]]?: readonly [value: unknown, words: string] };
+  /** The page in `docs/reference/` that has those words. */
+  readonly page: string;
+}
+
+const UNBOUNDED = [false, "`publish` does not fail just because a subscriber is behind"] as const;
+const UNCOUNTED = [false, "`accepted` is always 1"] as const;
+const UNCOUNTED_ON_NATS = [false, "Both report `accepted: 1` for every event"] as const;
+
+/** The brokers, by name. */
+export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
+  cloudflare: {
+    can: {
+      durable: true,
+      ack: true,
+      replay: false,
+      ordered: false,
+      delay: true,
+      wildcard: false,
+      schedule: true,
+    },
+    has: ["deadLetters"],
+    excuses: { bounded: [false, "With the others, including `cloudflare`, muon does not limit a backlog"] },
+    page: "brokers.md",
+  },
+  googlepubsub: {
+    can: {
+      durable: true,
+      ack: true,
+      replay: false,
+      ordered: true,
+      delay: true,
+      wildcard: false,
+      maxHeader: 1_024,
+      uncounted: true,
+    },
+    has: ["deadLetters"],
+    excuses: {
+      bounded: UNBOUNDED,
+      counts: UNCOUNTED,
+      lateSuccess: ["keyless", "If the event has a key, a late success does not stop its retry"],
+      avoidsMember: [false, "Every retry of an event may go to the member that has just failed"],
+      suspects: [false, "uses up an attempt of every event that the process had"],
+    },
+    page: "brokers/googlepubsub.md",
+  },
+  http: {
+    can: { durable: false, ack: true, replay: false, ordered: false, delay: true, wildcard: false },
+    has: ["deadLetters"],
+    excuses: {},
+    page: "brokers.md",
+  },
+  jetstream: {
+    can: {
+      durable: true,
+      ack: true,
+      replay: true,
+      ordered: false,
+      delay: true,
+      wildcard: false,
+      schedule: true,
+      uncounted: true,
+    },
+    has: ["deadLetters", "queues"],
+    excuses: { bounded: UNBOUNDED, counts: UNCOUNTED_ON_NATS },
+    page: "brokers/nats.md",
+  },
+  kafka: {
+    can: {
+      durable: true,
+      ack: true,
+      replay: true,
+      ordered: true,
+      delay: true,
+      wildcard: false,
+      partitioned: true,
+      uncounted: true,
+    },
+    has: ["deadLetters", "queues"],
+    excuses: { bounded: UNBOUNDED, counts: UNCOUNTED },
+    page: "brokers/kafka.md",
+  },
+  memory: {
+    can: {
+      durable: false,
+      ack: true,
+      replay: false,
+      ordered: false,
+      delay: true,
+      wildcard: false,
+      schedule: true,
+    },
+    has: ["deadLetters", "queues"],
+    excuses: {},
+    page: "brokers.md",
+  },
+  nats: {
+    can: {
+      durable: false,
+      ack: true,
+      replay: false,
+      ordered: false,
+      delay: true,
+      wildcard: true,
+      uncounted: true,
+    },
+    has: ["deadLetters"],
+    excuses: {
+      bounded: [
+        false,
+        "A subscriber whose inbox is full loses the event and logs that, but `publish` does not fail",
+      ],
+      redelivery: [false, "An event never goes on to another member of its queue"],
+      counts: UNCOUNTED_ON_NATS,
+    },
+    page: "brokers/nats.md",
+  },
+  nsq: {
+    can: {
+      durable: false,
+      ack: true,
+      replay: false,
+      ordered: false,
+      delay: true,
+      wildcard: false,
+      uncounted: true,
+    },
+    has: [],
+    excuses: {
+      bounded: UNBOUNDED,
+      counts: UNCOUNTED,
+      lateSuccess: [false, "A success after the reservation has ended does not count"],
+    },
+    page: "brokers/nsq.md",
+  },
+  postgres: {
+    can: {
+      durable: true,
+      ack: true,
+      replay: true,
+      ordered: true,
+      delay: true,
+      wildcard: false,
+      schedule: true,
+    },
+    has: ["deadLetters", "queues"],
+    excuses: { bounded: UNBOUNDED },
+    page: "brokers/postgres.md",
+  },
+  rabbitmq: {
+    can: { durable: true, ack: true, replay: false, ordered: false, delay: true, wildcard: true },
+    has: ["deadLetters", "queues"],
+    excuses: {
+      bounded: UNBOUNDED,
+      counts: ["any", "`accepted` is then 0, and otherwise 1"],
+      backlog: [
+        "ready",
+        "counts only events that no member has, leaves out retries, and does not know how old",
+      ],
+      lateSuccess: [false, "A success after that does not count"],
+    },
+    page: "brokers/rabbitmq.md",
+  },
+  redis: {
+    can: {
+      durable: true,
+      ack: true,
+      replay: true,
+      ordered: true,
+      delay: true,
+      wildcard: false,
+      schedule: true,
+    },
+    has: ["deadLetters", "queues"],
+    excuses: { bounded: UNBOUNDED },
+    page: "brokers/redis.md",
+  },
+  sqlite: {
+    can: {
+      durable: true,
+      ack: true,
+      replay: true,
+      ordered: true,
+      delay: true,
+      wildcard: false,
+      schedule: true,
+    },
+    has: ["deadLetters", "queues"],
+    excuses: { bounded: UNBOUNDED },
+    page: "brokers.md",
+  },
+};
+
+/** Runs the conformance suite for one of muon's brokers, and compares the open broker and its harness with its pin. */
+export function testBuiltInBroker(suite: BrokerSuite): void {
+  test(
+    `broker ${suite.name} has its pinned abilities, and no further excuse`,
+    { skip: suite.skip },
+    async () => {
+      const { can, has, excuses } = BROKER_PINS[suite.name]!;
+      await using harness = await suite.create({ attempts: 3, capacity: undefined });
+      const { there } = harness;
+      assert.deepEqual(there.can, can);
+      assert.deepEqual((["deadLetters", "queues"] as const).filter((name) => there[name] !== undefined), has);
+      const flags = { ...suite, ...harness };
+      assert.deepEqual(
+        Object.fromEntries(EXCUSES.filter((flag) => flag in flags).map((flag) => [flag, flags[flag]])),
+        Object.fromEntries(Object.entries(excuses).map(([flag, [value]]) => [flag, value])),
+      );
+    },
+  );
+  testBroker(suite);
+}
