@@ -28,6 +28,13 @@ export interface Engine extends AsyncDisposable {
   restore(records: readonly any[]): Promise<void>;
 }
 
+/** The fields of etcd's responses that a dump needs. */
+interface EtcdResponse {
+  readonly kvs: readonly { readonly key: string; readonly value?: string; readonly lease?: string }[];
+  readonly ID: string;
+  readonly grantedTTL: string;
+}
+
 const { platform } = await system();
 /** One character for each byte, so that texts stay readable in a fixture. */
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
@@ -140,7 +147,16 @@ export const ENGINES = {
       dump: async () =>
         await Array.fromAsync(
           (await redis.keys("*")).sort(),
-          async (key) => ["RESTORE", textOf(Buffer.from(key)), "0", textOf(await redis.dumpBuffer(key))],
+          async (key) => {
+            const expires = String(Math.max(0, await redis.pexpiretime(key)));
+            return [
+              "RESTORE",
+              textOf(Buffer.from(key)),
+              expires,
+              textOf(await redis.dumpBuffer(key)),
+              "ABSTTL",
+            ];
+          },
         ),
       async restore(commands) {
         for (const [command, ...args] of commands) await redis.call(command, ...args.map(bytesOf));
@@ -151,17 +167,23 @@ export const ENGINES = {
 
   async etcd(): Promise<Engine> {
     const server = await startServer("etcd", { args: ["--heartbeat-interval=10", "--election-timeout=50"] });
-    const ask = async (method: string, body: object): Promise<{ kvs: { key: string; value?: string }[] }> =>
-      await (await fetch(`${server.url}/v3/kv/${method}`, { method: "POST", body: JSON.stringify(body) }))
+    const ask = async (method: string, body: object): Promise<EtcdResponse> =>
+      await (await fetch(`${server.url}/v3/${method}`, { method: "POST", body: JSON.stringify(body) }))
         .json();
     return {
       url: `etcd://${server.address}`,
       async dump() {
-        const { kvs } = await ask("range", { key: "AA==", range_end: "AA==", sort_target: "MOD" });
-        return kvs.map(({ key, value = "" }) => [atob(key), atob(value)]);
+        const { kvs } = await ask("kv/range", { key: "AA==", range_end: "AA==", sort_target: "MOD" });
+        return await Array.fromAsync(kvs, async ({ key, value = "", lease }) => {
+          const seconds = lease ? [(await ask("lease/timetolive", { ID: lease })).grantedTTL] : [];
+          return [atob(key), atob(value), ...seconds];
+        });
       },
       async restore(entries) {
-        for (const [key, value] of entries) await ask("put", { key: btoa(key), value: btoa(value) });
+        for (const [key, value, seconds] of entries) {
+          const lease = seconds && (await ask("lease/grant", { TTL: seconds })).ID;
+          await ask("kv/put", { key: btoa(key), value: btoa(value), lease });
+        }
       },
       [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
     };

@@ -1,16 +1,14 @@
 /** What a release has stored opens whole, and what a later one has stored is refused and stays as it is. */
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
-import { join } from "node:path";
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 import { ENGINES } from "./engines.ts";
-import { optionsOf, releaseIn, SAMPLES } from "./samples.ts";
-
-/** The releases that follow the first fixture of each sample. */
-const LATER: readonly string[] = [];
+import { readFixture, releasesSince } from "./fixture.ts";
+import { joined } from "./part.ts";
+import { optionsOf, releaseIn } from "./release.ts";
+import { SAMPLES } from "./samples.ts";
 
 /** The marker of the next format, as a later release must write it. */
 const NEWER: Record<string, unknown[]> = {
@@ -27,6 +25,7 @@ const NEWER: Record<string, unknown[]> = {
   ],
   broker_sqlite: ["PRAGMA user_version = 2"],
   broker_redis: [["SET", "muon:format", "2"]],
+  broker_postgres: ["UPDATE muon_broker SET version = 2"],
   broker_jetstream: [{ stream: { name: "muon_format_2", subjects: ["muon.format"] } }],
   outbox_sqlite: ["CREATE TABLE muon_outbox_format AS SELECT 2 AS version"],
   outbox_postgres: ["COMMENT ON TABLE muon_outbox IS 'muon_format_2'"],
@@ -39,21 +38,21 @@ const muon = await releaseIn(ROOT);
 export function testStored(name: string): void {
   const sample = SAMPLES[name]!;
   const skip = sample.engine !== "sqlite" && sample.engine !== "deno" && without(sample.engine);
-  for (const release of [sample.since ?? "d510b07", ...LATER]) {
+  for (const release of releasesSince(sample.since)) {
     test(`${name}: opens the data of ${release}, and refuses a newer format`, { skip }, async () => {
       using _ = keepAlive();
-      const fixture = await readFile(join(ROOT, "tests/stored", release, `${name}.jsonl`), "utf8");
-      const [{ written, kept }, ...records] = fixture.trimEnd().split("\n").map((line) => JSON.parse(line));
+      const { written, kept, records } = await readFixture(release, name);
+      const { write, check } = joined(sample.parts, release);
       await using engine = await ENGINES[sample.engine]();
       await engine.restore(records);
       const options = await optionsOf(muon, sample.options(engine.url), written);
-      await sample.check(muon, options, kept);
+      await check(muon, options, kept);
 
       await engine.restore(NEWER[name]!);
       const before = await engine.dump();
       const refusal = /later version of muon, in format [23]\. .* update this program/;
-      await assert.rejects(sample.check(muon, options, kept), refusal);
-      await assert.rejects(sample.write(muon, options), refusal);
+      await assert.rejects(check(muon, options, kept), refusal);
+      await assert.rejects(write(muon, options), refusal);
       assert.deepEqual(await engine.dump(), before);
     });
   }

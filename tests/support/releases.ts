@@ -14,12 +14,18 @@ import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
-/** Unpacks a commit until the file's last test has run. `openStore` opens a store with its code, in this process. */
-export function release(commit: string): {
+/** A commit in a folder. */
+export interface Unpacked<Commit extends string = string> {
+  readonly commit: Commit;
+  /** Why git cannot provide it. */
   readonly skip: string | false;
   readonly folder: string;
+  /** Opens a store with its code, in this process. */
   openStore(url: string): Promise<{ readonly kv: Kv } & AsyncDisposable>;
-} {
+}
+
+/** Unpacks a commit until the file's last test has run. */
+export function release<Commit extends string>(commit: Commit): Unpacked<Commit> {
   const skip = without("git") ||
     spawnSync("git", ["cat-file", "-e", commit], { cwd: ROOT }).status !== 0 && "the git history is missing";
   const folder = mkdtempSync(join(tmpdir(), `muon-${commit}-`));
@@ -31,6 +37,7 @@ export function release(commit: string): {
   }
   const load = (path: string) => import(pathToFileURL(join(folder, path)).href);
   return {
+    commit,
     skip,
     folder,
     async openStore(kv) {

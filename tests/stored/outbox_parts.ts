@@ -1,0 +1,180 @@
+/**
+ * What outboxes keep, in a program's own database and in a key-value store. The setting `sql` names the database.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { createPool, type Pool } from "mysql2/promise";
+import postgres from "postgres";
+import { z } from "zod";
+import type { Context, Mesh, MeshOptions, Resource } from "../../mod.ts";
+import type { Outbox, OutboxPublishOptions } from "../../os/mod.ts";
+import type { Broker } from "../../runtime/broker/broker.ts";
+import type { OutboxState } from "../../runtime/model/event.ts";
+import { transaction } from "../fixtures/mysql_orders.ts";
+import { LONG, Order, order, type Part, waitFor } from "./part.ts";
+import { DAY, type Release } from "./release.ts";
+
+type AnyOutbox = Outbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
+
+/** Runs work with the outbox of a database, in one transaction. */
+type Transact = <T>(work: (events: AnyOutbox, sql: unknown) => T | Promise<T>) => Promise<T>;
+
+async function openDatabase(muon: Release, mesh: Pick<Mesh, "use">, url: string): Promise<Transact> {
+  if (url.startsWith("postgres")) {
+    const pool: Resource<postgres.Sql> = {
+      name: "sql",
+      open: () => postgres(url, { onnotice() {} }),
+      close: (sql) => sql.end(),
+    };
+    const events = mesh.use(muon.outbox(pool));
+    return (work) => mesh.use(pool).begin(async (sql) => await work(events, sql)) as never;
+  }
+  if (!url.startsWith("sqlite")) {
+    const pool: Resource<Pool> = { name: "sql", open: () => createPool(url), close: (sql) => sql.end() };
+    const events = mesh.use(muon.outbox(pool));
+    return (work) => transaction(mesh.use(pool), async (sql) => await work(events, sql));
+  }
+  const sql = new (await import("node:sqlite")).DatabaseSync(url.replace("sqlite://", ""));
+  const events = mesh.use(muon.outbox({ name: "sql", open: () => sql, close: () => sql.close() }));
+  // Nothing may interrupt a transaction of SQLite, so the work must be done when it returns.
+  return (work) => {
+    sql.exec("BEGIN");
+    try {
+      return Promise.resolve(work(events, sql));
+    } finally {
+      sql.exec("COMMIT");
+    }
+  };
+}
+
+/** The id of an event that was handled, and a waiting event that any process may publish. */
+export const HANDLED: Part = {
+  since: "d510b07",
+  async write(muon, options) {
+    const down = (): Promise<never> =>
+      Promise.reject(new muon.MuonError("unavailable", "The broker is down"));
+    await using mesh = await muon.connect({ ...options, callInterceptors: [() => down] });
+    const transact = await openDatabase(muon, mesh, options.settings!.sql!);
+    assert.equal(await transact((events, sql) => events.first(sql, "paid")), true);
+    await transact((events, sql) => events.publish(sql, muon.topic("placed", Order), order(1)));
+    // As before a rollback: d510b07 publishes only the events that name no broker.
+    if (muon.outboxes !== undefined) await mesh.use(muon.outboxes).reassign("memory", "any");
+    return {};
+  },
+  async check(muon, options) {
+    const placed: unknown[] = [];
+    await using service = muon.createService({ ...options, name: "mailer" })
+      .subscribe("placed", (event) => void placed.push(event));
+    await service.start();
+    const transact = await openDatabase(muon, service, options.settings!.sql!);
+    assert.equal(await transact((events, sql) => events.first(sql, "paid")), false);
+    await waitFor("the event in the outbox", () => placed.length > 0);
+    assert.deepEqual(placed[0], order(1));
+  },
+};
+
+/** What both kinds of outbox do. */
+interface OpenOutbox {
+  add(topic: string, event: Order, options: OutboxPublishOptions): Promise<unknown>;
+  cancel(topic: string, id: string): Promise<boolean>;
+}
+
+async function openOutbox(muon: Release, mesh: Pick<Mesh, "use">, url?: string): Promise<OpenOutbox> {
+  if (url !== undefined) {
+    const transact = await openDatabase(muon, mesh, url);
+    return {
+      add: (topic, event, options) =>
+        transact((events, sql) => events.publish(sql, muon.topic(topic, Order), event, options)),
+      cancel: (topic, id) => transact((events, sql) => events.cancelEvent(sql, topic, id)),
+    };
+  }
+  const orders = mesh.use(muon.kv("orders", z.number()));
+  await orders.get("last");
+  return {
+    add: (topic, event, options) =>
+      orders.set("last", event.cents, { publish: muon.event(muon.topic(topic, Order), event, options) }),
+    cancel: (topic, id) => orders.cancelEvent(topic, id),
+  };
+}
+
+/**
+ * Returns a broker in memory with the name and address of a server, which an outbox stores with each event. So no process
+ * of another part publishes these events.
+ */
+function namedBroker(muon: Release, { system, namespace }: MeshOptions): Broker {
+  const memory = muon.createMemoryBroker({ system: system! });
+  return {
+    name: "redis",
+    address: "redis://Events.invalid/2",
+    namespace,
+    can: memory.can,
+    publish: (topic, message, options) => memory.publish(topic, message, options),
+    subscribe: (topic, handle, options) => memory.subscribe(topic, handle, options),
+    [Symbol.asyncDispose]: () => memory[Symbol.asyncDispose](),
+  };
+}
+
+/** Returns such a broker that publishes nothing. It refuses the topic `oversized`, and is down for all others. */
+export function failingBroker(muon: Release, options: MeshOptions): Broker {
+  const publish = (topic: string): Promise<never> =>
+    Promise.reject(
+      topic === "oversized"
+        ? new muon.RefusedMessage("too large")
+        : new muon.MuonError("unavailable", "The broker is down"),
+    );
+  return { ...namedBroker(muon, options), publish };
+}
+
+async function stateOf(muon: Release, mesh: Pick<Mesh, "use">): Promise<OutboxState> {
+  return (await mesh.use(muon.outboxes).states())[0]!;
+}
+
+/** An event that the broker has refused. It must be the first part: events that wait would delay its turn by seconds. */
+export const REFUSED: Part = {
+  since: "7c65f33",
+  async write(muon, options) {
+    await using mesh = await muon.connect({ ...options, broker: failingBroker(muon, options) });
+    const outbox = await openOutbox(muon, mesh, options.settings!.sql);
+    await outbox.add("oversized", order(1), {});
+    await waitFor("the refusal", async () => (await stateOf(muon, mesh)).refused === 1);
+    return {};
+  },
+  async check(muon, options) {
+    await using mesh = await muon.connect({ ...options, broker: failingBroker(muon, options) });
+    await openOutbox(muon, mesh, options.settings!.sql);
+    const { refused, problem } = await stateOf(muon, mesh);
+    assert.equal(refused, 1, problem);
+  },
+};
+
+/** Events for one broker: one that waits, and two for later, of which the reader finds one due. */
+export const FOR_ONE_BROKER: Part = {
+  since: "7c65f33",
+  async write(muon, options) {
+    await using mesh = await muon.connect({ ...options, broker: failingBroker(muon, options) });
+    const outbox = await openOutbox(muon, mesh, options.settings!.sql);
+    const metadata = { tenant: "beta" };
+    await outbox.add("reminded", order(2), { id: "tomorrow", delay: DAY, metadata });
+    await outbox.add("reminded", order(3), { id: "far", delay: LONG });
+    await outbox.add("packed", order(4), { id: "now", key: "ada", metadata });
+    return {};
+  },
+  async check(muon, options) {
+    const received = new Map<unknown, unknown>();
+    const receive = (event: unknown, { eventId, metadata }: Context): void =>
+      void received.set(eventId, [event, metadata.get("tenant")]);
+    await using service = muon.createService({
+      ...options,
+      name: "mailer",
+      broker: namedBroker(muon, options),
+    });
+    for (const topic of ["oversized", "reminded", "packed"]) service.subscribe(topic, receive);
+    await service.start();
+    const outbox = await openOutbox(muon, service, options.settings!.sql);
+    await waitFor("the events in the outbox", () => received.size >= 2);
+    assert.equal(await outbox.cancel("reminded", "far"), true);
+    assert.deepEqual(received, new Map([["tomorrow", [order(2), "beta"]], ["now", [order(4), "beta"]]]));
+  },
+};
