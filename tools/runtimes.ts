@@ -85,15 +85,20 @@ export function runCommand(runtime: Runtime, script: string, args: readonly stri
  *
  * @param script The file's path, absolute or from the project's root.
  * @param options `report`: absolute path of the report. `timeout`: maximum duration of a test in ms, for runtimes with
- * their own limit (Bun's default is 5000). `shared`: the folder of the run.
+ * their own limit (Bun's default is 5000). `shared`: the folder of the run. `bail`: Deno and Bun stop at the first failure.
  */
 export function testCommand(
   runtime: Runtime,
   script: string,
-  options: { readonly report: string; readonly timeout: number; readonly shared?: string },
+  options: {
+    readonly report: string;
+    readonly timeout: number;
+    readonly shared?: string;
+    readonly bail?: boolean;
+  },
 ): Command {
   const path = resolve(ROOT, script);
-  const { report, timeout, shared } = options;
+  const { report, timeout, shared, bail } = options;
   const file = binaryOf(runtime);
   switch (runtime) {
     case "deno":
@@ -107,13 +112,15 @@ export function testCommand(
           "--unstable-kv",
           `--preload=${join(ROOT, "tools", "uncaught.ts")}`,
           `--junit-path=${report}`,
+          ...bail ? ["--fail-fast"] : [],
           path,
         ],
         env: { MUON_TEST_UNCAUGHT: `${report}.uncaught` },
       };
     case "bun": {
       const reporter = ["--reporter=junit", `--reporter-outfile=${report}`];
-      return { file, args: ["test", `--timeout=${timeout}`, ...reporter, path], env: {} };
+      const limits = [`--timeout=${timeout}`, ...bail ? ["--bail"] : []];
+      return { file, args: ["test", ...limits, ...reporter, path], env: {} };
     }
     case "node": {
       const shown = ["--test-reporter=spec", "--test-reporter-destination=stdout"];

@@ -24,6 +24,8 @@ export interface RunOptions {
   readonly timeout: number;
   /** Whether a skipped test counts as failed. One that does not apply never does. */
   readonly strict: boolean;
+  /** Whether the file may stop at its first failure. @default {false} */
+  readonly bail?: boolean;
   /** More environment variables. */
   readonly env: Readonly<Record<string, string>>;
 }
@@ -52,12 +54,12 @@ export function killAll(): void {
 
 /** Runs a file. */
 export async function runFile(file: string, options: RunOptions): Promise<Outcome> {
-  const { runtime, root, shared, timeout, strict } = options;
+  const { runtime, root, shared, timeout, strict, bail } = options;
   const start = performance.now();
   const report = join(shared, `${randomUUID()}.xml`);
   const read = (ending: string) => readFile(report + ending, "utf8").catch(() => undefined);
   // The runtime's own timeout is longer, so that this tool ends a hanging test.
-  const command = testCommand(runtime, join(root, file), { report, timeout: timeout * 2, shared });
+  const command = testCommand(runtime, join(root, file), { report, timeout: timeout * 2, shared, bail });
   const env = {
     MUON_TEST_RUNTIME: runtime,
     MUON_TEST_SHARED: shared,

@@ -1,5 +1,5 @@
 /**
- * Installs servers that Debian does not have, into a cache outside of the tree: `$XDG_CACHE_HOME/muon`.
+ * Installs servers and tools that Debian does not have, into a cache outside of the tree: `$XDG_CACHE_HOME/muon`.
  *
  * @module
  */
@@ -63,6 +63,15 @@ export function fromMaven(artifacts: readonly string[]): string {
       `-DoutputDirectory=${folder}`,
     ]);
   });
+}
+
+/** Installs a package of npm, such as `semver@7.8.6`, without its scripts. Returns the `node_modules` that has it. */
+export function fromNpm(spec: string): string {
+  const prefix = cached(`npm-${spec}`, (folder) => {
+    console.error(`Installing ${spec} into ${folder}.`);
+    run("npm", ["install", `--prefix=${folder}`, "--ignore-scripts", "--no-audit", "--no-fund", spec]);
+  });
+  return join(prefix, "node_modules");
 }
 
 function coordinates(artifact: string): string {
