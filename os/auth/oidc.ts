@@ -61,20 +61,22 @@ export class OidcAuth implements AuthProvider {
     // What is no JWT is refused without the provider.
     if (issuer.known === undefined) await unverifiedClaims(token);
     let published = issuer.known ?? await issuer.refresh();
-    let key: Jwk | undefined;
+    let keyId: string | undefined;
     const claims = await verifyJwt(token, async (kid) => {
-      const find = () => key = published.keys.find((one) => one.kid === kid);
-      if (kid !== undefined && find() === undefined) {
+      keyId = kid;
+      if (kid !== undefined && !published.keys.some((key) => key.kid === kid)) {
         published = await issuer.refresh();
-        find();
       }
       return published.keys;
     }, this.#options.system.clock);
     const { metadata, keys } = published;
+    // A token that names no key may have been signed with any of them.
+    const signers = keys.filter((key) => keyId === undefined || key.kid === keyId);
+    const foreignKey = signers.find((key) => !maySignFor(key, claims));
     const isOwn = this.#options.issuers === undefined
       ? metadata.issuer === undefined || metadata.issuer === claims.iss
-      : maySignFor(key, claims);
-    if (!isOwn) throw this.#otherIssuer(claims.iss, key?.issuer ?? metadata.issuer);
+      : foreignKey === undefined;
+    if (!isOwn) throw this.#otherIssuer(claims.iss, foreignKey?.issuer ?? metadata.issuer);
     const account = this.accountOf(claims);
     if (isIdToken(claims) && !this.#warned) {
       this.#warned = true;
@@ -167,8 +169,8 @@ function namesIssuer(name: string, { iss, tid }: Account["claims"]): boolean {
 }
 
 /** Among Entra's keys for all tenants, some name the one tenant that they belong to. */
-function maySignFor(key: Jwk | undefined, { iss, tid }: Account["claims"]): boolean {
-  const owner = key?.issuer;
+function maySignFor(key: Jwk, { iss, tid }: Account["claims"]): boolean {
+  const owner = key.issuer;
   return typeof owner !== "string" || owner === iss || owner.includes(ANY_TENANT) ||
     owner.includes(`/${tid}/`) && String(iss).includes(`/${tid}/`);
 }
