@@ -1,0 +1,43 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { VirtualClock } from "../../testing.ts";
+import { soFar } from "../../tests/support/elapse.ts";
+import { SILENT } from "../system/log.ts";
+import { Lookups, USABLE } from "./lookups.ts";
+
+/** Looks up a service whose records have an age. The test settles `reading`, the registry's next response. */
+async function lookUpAfter(age: number) {
+  const clock = new VirtualClock();
+  const reading = Promise.withResolvers();
+  const responses = [[{ version: "old" }], reading.promise];
+  const registry = { getService: () => responses.shift() };
+  const lookups = new Lookups({
+    registry,
+    own: [],
+    os: { find: () => Promise.resolve() },
+    clock,
+    log: SILENT,
+  });
+  const find = async () => (await lookups.find("stock", () => {}))[0].version;
+  await find();
+  await clock.advance(age);
+  return { reading, found: find() };
+}
+
+test("records of less than a minute are used while the registry is asked again", async () => {
+  const { found } = await lookUpAfter(USABLE - 1);
+  assert.equal(await soFar(found), "old");
+});
+
+test("with records of a minute or more, a lookup waits for the registry", async () => {
+  const { found, reading } = await lookUpAfter(USABLE);
+  assert.equal(await soFar(found), "waits");
+  reading.resolve([{ version: "new" }]);
+  assert.equal(await found, "new");
+});
+
+test("old records are used once the registry has failed", async () => {
+  const { found, reading } = await lookUpAfter(USABLE);
+  reading.reject(new Error("it is away"));
+  assert.equal(await found, "old");
+});

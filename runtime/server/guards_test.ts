@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { shopWith } from "../../tests/support/shortcuts.ts";
+
+/** Starts a service with a guard at each of the places. Returns the methods that it warns of, and the guards that it has prepared. */
+async function startWithGuardsAt(...places: string[]) {
+  await using world = new AuthWorld();
+  const prepared = [];
+  const at = (name) => {
+    const guard = Object.assign((next) => next, { checksWith: { name, open: () => prepared.push(name) } });
+    return { interceptors: [(next) => next, ...places.includes(name) ? [guard] : []] };
+  };
+  const shop = shopWith({}, {
+    ...at("service"),
+    endpoints: ["buy", "sell", "list"].flatMap((member) =>
+      shopWith(at(member), { members: [member] }).endpoints
+    ),
+    subscriptions: [{ topic: "sold", member: "sold", ...at("sold") }],
+  });
+  await world.serve(
+    (service) => service.handle(shop, { buy() {}, sell() {}, list() {}, sold() {} }),
+    at("process"),
+  );
+  return { prepared, warned: world.logged(/anyone can call/).map((line) => JSON.parse(line).methods) };
+}
+
+test("a service warns of methods without a guard only if other methods have one", async () => {
+  assert.deepEqual((await startWithGuardsAt("buy")).warned, ["sell, list"]);
+  for (const places of [[], ["sold"], ["buy", "sell", "list"], ["buy", "service"], ["buy", "process"]]) {
+    assert.deepEqual((await startWithGuardsAt(...places)).warned, [], places.join());
+  }
+});
+
+test("a service prepares the guards of its process, itself, its methods and its subscriptions at the start", async () => {
+  const places = ["process", "service", "buy", "sold"];
+  assert.deepEqual((await startWithGuardsAt(...places)).prepared, places);
+});
+
+test("interceptors that are no list of functions fail the start with an error that names them", async () => {
+  await using world = new AuthWorld();
+  for (const interceptors of [[undefined], (next) => next]) {
+    const starting = world.serve((service) => service.handle(shopWith({ interceptors }), { run() {} }));
+    await assert.rejects(starting, /interceptor.* must /i);
+  }
+});
