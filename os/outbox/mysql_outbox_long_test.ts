@@ -2,6 +2,5 @@
 import process from "node:process";
 
 process.env.MUON_TEST_MYSQL = "true";
-await import("./outbox_test.ts");
+await import("./mysql_outbox_test.ts");
 await import("./outbox_settings_test.ts");
-await import("./relay_test.ts");

@@ -4,13 +4,13 @@ import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { after, test } from "node:test";
 import { createConnection, createPool } from "mysql2/promise";
-import postgres from "postgres";
 import { z } from "zod";
 import { connect, createService, SILENT } from "../../mod.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { inMemory } from "../../testing.ts";
 import { ENGINE, transaction } from "../../tests/fixtures/mysql_orders.ts";
 import { eventually } from "../../tests/support/command.ts";
+import { relays } from "../../tests/support/outbox/client_settings.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { event, kv, outbox, table } from "../mod.ts";
@@ -20,26 +20,6 @@ const serverOf = (name) => servers[name] ??= startServer(name);
 after(() => Promise.all(Object.values(servers).map(async (server) => (await server)[Symbol.asyncDispose]())));
 
 const options = (log = SILENT) => ({ ...inMemory(), log });
-
-/** Publishes twice by the name of a topic, and waits until the events have arrived and their rows are gone. */
-async function relays(database, { transact, rows }) {
-  const [events, heard, warnings] = [outbox(database), [], []];
-  const log = lineLogger((line) => /warn|error/i.test(line) && /outbox/.test(line) && warnings.push(line));
-  await using service = createService({ ...options(log), name: "shop", uses: [events] })
-    .subscribe("placed", (text) => void heard.push(text));
-  await service.start();
-  for (const more of [{ key: "a" }, { delay: 20 }]) {
-    const count = heard.length;
-    await transact(
-      service.use(database),
-      (open) => service.use(events).publish(open, "placed", "ü:x?", more),
-    );
-    await eventually(() => heard.length > count || warnings.length > 0);
-    assert.deepEqual(warnings, []);
-  }
-  await eventually(async () => await rows() === 0);
-  assert.deepEqual(heard, ["ü:x?", "ü:x?"]);
-}
 
 const POOLS = {
   "nestTables": { nestTables: true },
@@ -117,23 +97,6 @@ test(
     }
   },
 );
-
-const TRANSFORMS = {
-  "other names of columns": postgres.pascal,
-  "undefined for NULL": { value: { from: (value) => value ?? undefined } },
-};
-
-for (const [name, transform] of Object.entries(TRANSFORMS)) {
-  test(`a pool of PostgreSQL with ${name}`, { skip: without("postgres"), timeout: 120_000 }, async () => {
-    const { url } = await serverOf("postgres");
-    const open = () => postgres(url, { transform, onnotice() {} });
-    const plain = postgres(url);
-    await relays({ name: "sql", open, close: (sql) => sql.end() }, {
-      transact: (sql, work) => sql.begin(work),
-      rows: async () => (await plain`SELECT 1 FROM muon_outbox`).length,
-    }).finally(() => plain.end());
-  });
-}
 
 test("a database of SQLite that returns arrays and big integers", async () => {
   const database = new DatabaseSync(":memory:", { returnArrays: true, readBigInts: true });

@@ -1,0 +1,88 @@
+// test: slow, on node
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { createPool } from "mysql2/promise";
+import { connect, SILENT } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
+import { ENGINE, mysql, mysqlEvents, transaction } from "../../tests/fixtures/mysql_orders.ts";
+import { orderPlaced } from "../../tests/fixtures/orders.ts";
+import { keepAlive } from "../../tests/support/keep_alive.ts";
+import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
+import { inSql } from "../../tests/support/outbox/storages.ts";
+import { listener, outboxTests, type Transact } from "../../tests/support/outbox/transaction_suite.ts";
+import { without } from "../../tools/programs.ts";
+import { type Server, startServer } from "../../tools/servers/server.ts";
+import { outbox } from "../mod.ts";
+
+const inMysql: Transact = (caller, work) => {
+  const outbox = caller.use(mysqlEvents);
+  return transaction(caller.use(mysql), async (open) => {
+    await work({
+      insert: (id) => open.query("INSERT INTO orders VALUES (?)", [id]),
+      publish: (id, options) => outbox.publish(open, orderPlaced, { id }, options),
+      first: (eventId) => outbox.first(open, eventId),
+    });
+  });
+};
+
+async function storageIn(pool) {
+  await pool.query("DROP TABLE IF EXISTS muon_outbox, muon_outbox_locks, muon_handled");
+  return inSql({
+    events: outbox({ name: "sql", open: () => pool, close() {} }),
+    transact: (work) => transaction(pool, work),
+    query: async (statement) => (await pool.query(statement))[0],
+    putOld: (...values) =>
+      pool.query("INSERT INTO muon_outbox (id, topic, header, body) VALUES (?, 'a', ?, ?)", values),
+    markFormat: (version) => [`ALTER TABLE muon_outbox COMMENT = 'muon_format_${version}'`],
+    pause: () => pool.query("SELECT 1"),
+    polls: true,
+  });
+}
+
+// The outbox alone does not keep a process alive.
+let alive: Disposable;
+before(() => void (alive = keepAlive()));
+after(() => alive[Symbol.dispose]());
+
+describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
+  let server: Server;
+  const memory = () => ({ ...inMemory(), log: SILENT, settings: { mysql: server.url } });
+  before(async () => {
+    server = await startServer(ENGINE);
+    await using mesh = await connect(memory());
+    await mesh.use(mysql).query("CREATE TABLE orders (id TEXT)");
+  }, { timeout: 120_000 });
+  after(() => server[Symbol.asyncDispose]());
+
+  outboxTests({ transact: inMysql, settings: () => memory().settings, resource: mysqlEvents });
+
+  test("refuses a pool, and a connection without a transaction", async () => {
+    await using mesh = await connect(memory());
+    const publish = async (on) => await mesh.use(mysqlEvents).publish(on, orderPlaced, { id: "1" });
+    await assert.rejects(publish(mesh.use(mysql)), /pass what getConnection/);
+    const connection = await mesh.use(mysql).getConnection();
+    await assert.rejects(publish(connection), /no open transaction.*beginTransaction/);
+    connection.release();
+  });
+
+  test("an open transaction delays no other event, also if both have one for later", async () => {
+    await using mesh = await connect(memory());
+    await using orders = await listener(memory());
+    await inMysql(mesh, async ({ publish }) => {
+      await publish("slow", { key: "a" });
+      await publish("tomorrow", { delay: 86_400_000 });
+      for (const [at, options] of [{ key: "b" }, { delay: 50 }, { key: "b" }].entries()) {
+        await inMysql(mesh, ({ publish }) => publish(`${at}`, options));
+        await orders.until(at + 1);
+      }
+    });
+    assert.deepEqual(await orders.until(4), ["0", "1", "2", "slow"]);
+  });
+
+  describe("its relay", () => {
+    let pool;
+    before(() => void (pool = createPool(server.url)));
+    after(() => pool.end());
+    relayTests(() => storageIn(pool));
+  });
+});

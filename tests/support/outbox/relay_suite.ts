@@ -1,0 +1,163 @@
+/** What every outbox does with bad events, several brokers, frozen processes and events for later. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MuonError } from "../../../mod.ts";
+import { RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { outboxes } from "../../../runtime/events/outboxes.ts";
+import { VirtualClock } from "../../../testing.ts";
+import { type CreateStorage, DAY, down, start } from "./world.ts";
+
+/** Adds the tests for one kind of storage. */
+export function relayTests(create: CreateStorage): void {
+  test("an event that is too large, or cannot be read, harms only itself", async () => {
+    await using world = await start(create);
+    const shop = await world.process(
+      "a",
+      (_, word) => word === "large" ? new RefusedMessage("too large") : undefined,
+    );
+    await world.putOld("no header", "{", '"x"');
+    await world.putOld("no-body", "{}", "{");
+    for (const word of ["1", "large", "2"]) await shop.write("a", word);
+    await world.until(async () => (await shop.state()).refused === 3 && shop.heard.length === 2);
+    assert.deepEqual(shop.heard, ["1", "2"]);
+    assert.match(world.lines.join(), /refuses an event of the outbox.*too large/);
+  });
+
+  test("a topic that keeps failing waits in order, while the others go on", async () => {
+    await using world = await start(create);
+    let denied = true;
+    const shop = await world.process(
+      "a",
+      (name) => denied && name === "secret" ? new MuonError("permission_denied", "no") : undefined,
+    );
+    const secrets = Array.from({ length: 120 }, (_, n) => `secret ${n}`);
+    for (const word of secrets) await shop.write("secret", word);
+    for (const word of ["1", "2"]) await shop.write("open", word);
+    await world.until(() => shop.heard.length === 2);
+    await shop.write("open", "3");
+    await world.until(() =>
+      /events of a topic wait.*"secret"/.test(world.lines.join()) && shop.heard.length === 3
+    );
+    denied = false;
+    await world.until(() => shop.heard.length === 123);
+    assert.deepEqual(shop.heard, ["1", "2", "3", ...secrets]);
+  });
+
+  test("after the broker was away for long, the events of all topics keep their order", async () => {
+    await using world = await start(create);
+    let attempts = 0;
+    let [away, returning] = [true, false];
+    const shop = await world.process("a", (_, word) => {
+      // Within a round, a broker that returns looks like one that refuses a single topic.
+      if (returning && word === "0") away = false;
+      return away ? (attempts++, down()) : undefined;
+    });
+    for (const [at, name] of [..."abab"].entries()) await shop.write(name, `${at}`);
+    await world.until(() => attempts > 14, 250);
+    returning = true;
+    await shop.write("c", "4");
+    await world.until(() => shop.heard.length === 5);
+    assert.deepEqual(shop.heard, ["0", "1", "2", "3", "4"]);
+  });
+
+  test("an event goes only to its writer's broker, until it is reassigned", async () => {
+    await using world = await start(create);
+    const shop = await world.process("redis://ada:secret@old", down);
+    const blog = await world.process("new");
+    const written = world.clock.wall();
+    for (const word of ["1", "2"]) await shop.write("a", word);
+    await shop.write("a", "later", { delay: 400_000 });
+    await shop.mesh[Symbol.asyncDispose]();
+    await blog.write("a", "own");
+    await world.until(() => /wait for another broker.*redis:\/\/old:6379/.test(world.lines.join()), 20_000);
+    await world.until(async () => (await blog.state()).lanes.length < 2);
+    assert.deepEqual([blog.heard, await world.old()], [["own"], []]);
+    assert.deepEqual((await blog.state()).lanes, [
+      { broker: "redis://old:6379", waiting: 2, oldest: written, scheduled: 1, next: written + 400_000 },
+    ]);
+
+    assert.equal(await blog.mesh.use(outboxes).reassign("redis://old:6379", "redis://new:6379"), 3);
+    // While a server was slow, the virtual time may have passed that of the fourth.
+    await world.until(() => blog.heard.length >= 3);
+    await world.until(() => blog.heard.length === 4, 20_000);
+    assert.deepEqual(blog.heard, ["own", "1", "2", "later"]);
+    assert.ok(blog.times[3]! >= written + 400_000);
+  });
+
+  test("events of an earlier release go to any broker, before later ones, and can be left to it", async () => {
+    await using world = await start(create);
+    let away = true;
+    const shop = await world.process("a", () => away ? down() : undefined);
+    await world.putOld("first", "{}", '"old"');
+    await shop.write("a", "new");
+    await world.until(() => /events wait in the outbox/.test(world.lines.join()));
+    away = false;
+    await world.until(() => shop.heard.length === 2);
+    assert.deepEqual(shop.heard, ["old", "new"]);
+
+    away = true;
+    await shop.write("a", "now", { id: "now" });
+    await shop.write("a", "later", { delay: DAY });
+    assert.equal(await shop.mesh.use(outboxes).reassign("redis://a:6379", "any"), 1);
+    await shop.mesh[Symbol.asyncDispose]();
+    assert.deepEqual(await world.old(), ["now"]);
+  });
+
+  test("another process takes over from one that is frozen while it publishes", async () => {
+    await using world = await start(create);
+    const [frozen, thawed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const stopped = new VirtualClock({ start: world.clock.wall() });
+    const first = await world.process("a", () => (frozen.resolve(), thawed.promise), { clock: stopped });
+    await first.write("a", "1");
+    // MySQL announces no commit, so its outbox needs time to find one.
+    for (let isFrozen = false; world.polls && !isFrozen; await stopped.advance(5)) {
+      isFrozen = await Promise.race([frozen.promise.then(() => true), world.pause!().then(() => false)]);
+    }
+    await frozen.promise;
+    const second = await world.process("a");
+    await second.write("a", "2");
+    await world.until(() => second.heard.length === 2);
+    assert.deepEqual(second.heard, ["1", "2"]);
+    thawed.resolve();
+  });
+
+  test("events for later outlast their process, come in the order of their times, and can be canceled", async () => {
+    await using world = await start(create);
+    const shop = await world.process("a");
+    const now = world.clock.wall();
+    await shop.write("a", "third", { delay: 90 * DAY });
+    await shop.write("a", "replaced", { delay: DAY, id: "twice" });
+    await shop.write("b", "first", { at: new Date(now + 2 * DAY), id: "twice" });
+    await shop.write("a", "canceled", { delay: DAY, id: "one" });
+    await shop.write("a", "replaced", { delay: DAY, id: "past" });
+    await shop.write("a", "past", { at: new Date(0), id: "past" });
+    await world.until(() => shop.heard.length === 1, 1);
+    await shop.write("a", "second", { delay: 3 * DAY, id: "twice" });
+    const canceled = [];
+    for (const id of ["one", "one", "past"]) canceled.push(await world.cancel(shop.mesh, "a", id));
+    assert.deepEqual(canceled, [true, false, false]);
+    await shop.mesh[Symbol.asyncDispose]();
+    assert.deepEqual([shop.heard, await world.old()], [["past"], []]);
+
+    await world.retryAll?.();
+    await world.clock.advance(4 * DAY);
+    const next = await world.process("a");
+    await world.until(() => next.heard.length === 2);
+    assert.equal(await world.cancel(next.mesh, "a", "twice"), false);
+    await next.mesh[Symbol.asyncDispose]();
+    await world.clock.advance(now + 90 * DAY - 2_000 - world.clock.wall());
+    const last = await world.process("a");
+    await world.until(() => last.heard.length === 1);
+    assert.deepEqual([next.heard, last.heard], [["first", "second"], ["third"]]);
+    assert.ok(last.times[0]! >= now + 90 * DAY);
+  });
+
+  test("refuses wrong options before anything is written", async () => {
+    await using world = await start(create);
+    const shop = await world.process("a");
+    for (const options of [{ delay: -1 }, { delay: "1s" }, { at: 5 }, { at: new Date(NaN) }, { id: "a b" }]) {
+      await assert.rejects(shop.write("a", "x", options as never), /Option "(delay|at|id)"/);
+    }
+    assert.deepEqual((await shop.state()).lanes, []);
+  });
+}
