@@ -234,7 +234,8 @@ export class SqliteOutbox extends SqlOutbox {
         this.#database.exec("COMMIT");
         return result;
       } catch (error) {
-        this.#database.exec("ROLLBACK");
+        // After some errors, such as a full disk, SQLite has rolled back already.
+        if (this.#database.isTransaction) this.#database.exec("ROLLBACK");
         throw error;
       }
     }
