@@ -7,6 +7,7 @@
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
+import { isPattern } from "../../runtime/model/definition.ts";
 import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
@@ -84,7 +85,7 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
  * Encodes an event that fits its schema.
  *
  * @param how `parent`: the call whose handler writes it. Its trace and the metadata that it forwards belong to the event.
- * @throws {TypeError | RangeError} If an option is invalid.
+ * @throws {TypeError | RangeError} If an option is invalid, or the topic is a pattern.
  */
 export function encodeWaiting(
   { topic, event, options }: EventToPublish,
@@ -94,6 +95,11 @@ export function encodeWaiting(
     readonly parent: Parent | undefined;
   },
 ): WaitingEvent {
+  if (isPattern(topic.name)) {
+    throw new TypeError(
+      `Cannot publish to "${topic.name}": an event has one topic, and this is a pattern for many`,
+    );
+  }
   const { use, brokerName, system: { clock, entropy } } = how.context;
   const now = Math.floor(clock.wall());
   const at = dueTime(options, now);
