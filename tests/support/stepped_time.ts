@@ -1,0 +1,82 @@
+/**
+ * Parts for tests that let time pass in exact steps, and look at the state after each step.
+ *
+ * @module
+ */
+
+import { setImmediate } from "node:timers/promises";
+import { type LogFields, type Logger, SILENT } from "../../runtime/system/log.ts";
+import { VirtualClock } from "../../testing/virtual_clock.ts";
+import type { Timer } from "../../runtime/system/clock.ts";
+
+/** A virtual clock that lets all work without I/O finish before and after each timer. */
+export class SteppedClock extends VirtualClock {
+  readonly #foreground = new Set<Timer>();
+  #blocked = 0;
+
+  constructor() {
+    super({ settle: () => setImmediate() });
+  }
+
+  /** Whether a timer is set that would keep a real process alive. */
+  get keepsAlive(): boolean {
+    return this.#foreground.size > 0;
+  }
+
+  /** Lets time pass without timers, as code that computes does. */
+  block(ms: number): void {
+    this.#blocked += ms;
+  }
+
+  override now(): number {
+    return super.now() + this.#blocked;
+  }
+
+  override after(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer {
+    const timer = super.after(ms, () => {
+      this.#foreground.delete(timer);
+      callback();
+    });
+    if (options?.background === false) this.#foreground.add(timer);
+    return {
+      cancel: () => {
+        this.#foreground.delete(timer);
+        timer.cancel();
+      },
+    };
+  }
+}
+
+/** What has become of a promise so far. */
+export interface Tracked<T> {
+  /** Whether it has settled, and how. */
+  state: "pending" | "resolved" | "rejected";
+  /** Its result, once it has resolved. */
+  value?: T;
+  /** Its error, once it has rejected. */
+  error?: unknown;
+}
+
+/** Follows a promise, so that a test can check it without waiting for it. */
+export function track<T>(promise: PromiseLike<T>): Tracked<T> {
+  const tracked: Tracked<T> = { state: "pending" };
+  promise.then(
+    (value) => Object.assign(tracked, { state: "resolved", value }),
+    (error) => Object.assign(tracked, { state: "rejected", error }),
+  );
+  return tracked;
+}
+
+/** Returns a logger, and the lines that it gets from the level `info` up, each with its `level` and `message`. */
+export function recordedLog(): { readonly log: Logger; readonly lines: LogFields[] } {
+  const lines: LogFields[] = [];
+  const record = (level: string) => (message: string, fields?: LogFields) =>
+    void lines.push({ level, message, ...fields });
+  const log: Logger = {
+    ...SILENT,
+    info: record("info"),
+    warn: record("warn"),
+    error: record("error"),
+  };
+  return { log, lines };
+}
