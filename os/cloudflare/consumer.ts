@@ -82,14 +82,15 @@ export class QueueConsumer {
       const queue = queueOf(service, { ...options, member });
       await broker.subscribe(topic, (delivery) => deliver(delivery, visit), { ...options, queue });
     }
-    const late = Promise.withResolvers<void>();
-    const timer = core.parts.system.clock.after(LONGEST, () => {
-      // Without this, Cloudflare would count them as handled. It does not change those that are acknowledged.
-      for (const message of messages) message.retry();
-      late.resolve();
-    });
-    await visit.during(() => Promise.race([opened.driver.receive(messages), late.promise]));
+    const late = Promise.withResolvers<true>();
+    const timer = core.parts.system.clock.after(LONGEST, () => late.resolve(true));
+    const isLate = await visit.during(() => Promise.race([opened.driver.receive(messages), late.promise]));
     timer.cancel();
+    if (!isLate) return;
+    // Closing sends the interrupted events anew, and acknowledges their messages. After a retry, both would be delivered.
+    await broker[Symbol.asyncDispose]();
+    // Without this, Cloudflare would count the rest as handled. It does not change those that are acknowledged.
+    for (const message of messages) message.retry();
   }
 
   #driver(options: Omit<QueuesOptions, "mailbox">): QueuesDriver {
