@@ -210,6 +210,8 @@ export class VersionedKv implements Kv {
       const now = this.#clock.wall();
       await session.wait(entries.reduce((ms, { expires }) => Math.min(ms, expires - now), SWEEP));
       if (ended) return await listening;
+      // The backend is not listening yet. A report now would say that there are no entries.
+      if (known === undefined && changed.size === 0) continue;
       const due = entries.filter(({ expires }) => expires <= this.#clock.wall()).map(({ key }) => key);
       const everything = changed.delete(undefined);
       const keys = new Set([...everything ? entries.map(({ key }) => key) : due, ...changed as Set<string>]);
