@@ -198,10 +198,10 @@ export class MysqlOutbox extends SqlOutbox {
     return this.#transact((on) => changed(on, [update, ...values]));
   }
 
-  protected adopt(): Promise<unknown> {
+  protected adopt(where: string): Promise<number> {
     return this.updatePage({
       set: `refused = IF(LOCATE($1, header), SUBSTRING_INDEX(SUBSTRING_INDEX(header, $1, -1), '"', 1), $2)`,
-      where: "refused IS NULL",
+      where,
       values: [`"${MARK_HEADER}":"`, markOf(ANY_BROKER)],
     });
   }

@@ -1,5 +1,6 @@
 // test: slow, on node
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import { createPool } from "mysql2/promise";
 import { connect, SILENT } from "../../mod.ts";
@@ -9,7 +10,9 @@ import { orderPlaced } from "../../tests/fixtures/orders.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
 import { inSql } from "../../tests/support/outbox/storages.ts";
+import { tableTests } from "../../tests/support/outbox/table_suite.ts";
 import { listener, outboxTests, type Transact } from "../../tests/support/outbox/transaction_suite.ts";
+import { DAY, numbers, start } from "../../tests/support/outbox/world.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import { outbox } from "../mod.ts";
@@ -79,10 +82,42 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
     assert.deepEqual(await orders.until(4), ["0", "1", "2", "slow"]);
   });
 
-  describe("its relay", () => {
+  describe("its relay and tables", () => {
     let pool;
     before(() => void (pool = createPool(server.url)));
     after(() => pool.end());
     relayTests(() => storageIn(pool));
+    tableTests(() => storageIn(pool));
+
+    test("locks and leases have the names that other releases use", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", ["now"], { key: "ada" });
+      await world.leave("a", ["later"], { id: "1", delay: DAY });
+      const names = [["key", "ada"], ["event", "a", "1"], ["lane", "redis://a:6379"]];
+      const hashes = names.map((name) => createHash("sha256").update(JSON.stringify(name)).digest("hex"));
+      assert.deepEqual(await world.column("SELECT name FROM muon_outbox_locks ORDER BY name"), hashes.sort());
+    });
+
+    test("all old locks and ids of handled events are deleted", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.process("a");
+      const tables = ["muon_handled", "muon_outbox_locks"];
+      const rows = numbers(1_001).map((name) => [name, 1]);
+      for (const table of tables) await pool.query(`INSERT INTO ${table} (name, time) VALUES ?`, [rows]);
+      world.clock.freeze(DAY);
+      const old = tables.map((table) => `SELECT 1 FROM ${table} WHERE time = 1`).join(" UNION ");
+      await world.until(async () => (await world.query(old)).length === 0);
+    });
+
+    test("the outbox rolls back a transaction that the program has left in the pool", async () => {
+      await using world = await start(() => storageIn(pool));
+      const single = createPool({ uri: server.url, connectionLimit: 1 });
+      await single.query("BEGIN");
+      await single.query("INSERT INTO orders VALUES ('left open')");
+      const events = outbox({ name: "sql", open: () => single, close: () => single.end() });
+      const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(events) });
+      assert.equal(await shop.reassign("old", "new"), 0);
+      assert.deepEqual(await world.query("SELECT 1 FROM orders WHERE id = 'left open'"), []);
+    });
   });
 });

@@ -88,10 +88,11 @@ const TAKE =
   RETURNING position`;
 
 /** Earlier releases hold the lock while they publish. */
-const ADOPT =
+const adoption = (where: string): string =>
   `UPDATE muon_outbox SET refused = coalesce(substring(header FROM '"${MARK_HEADER}":"([^"]*)"'), $1)
-  WHERE position IN (SELECT position FROM muon_outbox WHERE refused IS NULL ORDER BY position LIMIT ${PAGE})
-    AND refused IS NULL AND (SELECT pg_try_advisory_xact_lock(${LOCKS.relay}, hashtext(current_schema())))`;
+  WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${PAGE})
+    AND refused IS NULL AND (SELECT pg_try_advisory_xact_lock(${LOCKS.relay}, hashtext(current_schema())))
+  RETURNING position`;
 
 /** A locked row is being canceled. */
 const ADMIT = `WITH due AS (DELETE FROM muon_outbox WHERE position IN (
@@ -213,8 +214,8 @@ export class PostgresOutbox extends SqlOutbox {
   /** Each statement waits for the server. */
   protected pause(): void {}
 
-  protected adopt(): Promise<unknown> {
-    return this.write([ADOPT, markOf(ANY_BROKER)]);
+  protected async adopt(where: string): Promise<number> {
+    return (await this.write([adoption(where), markOf(ANY_BROKER)])).length;
   }
 
   protected admit(

@@ -10,7 +10,9 @@ import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { relays } from "../../tests/support/outbox/client_settings.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
 import { inSql } from "../../tests/support/outbox/storages.ts";
+import { tableTests } from "../../tests/support/outbox/table_suite.ts";
 import { listener, outboxTests, type Transact } from "../../tests/support/outbox/transaction_suite.ts";
+import { start } from "../../tests/support/outbox/world.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import { outbox } from "../mod.ts";
@@ -103,10 +105,82 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     assert.deepEqual(await orders.until(1), ["after the restart"]);
   });
 
-  describe("its relay", () => {
+  describe("its relay and tables", () => {
     let pool;
     before(() => void (pool = postgres(server.url, { onnotice() {} })));
     after(() => pool.end());
     relayTests(() => storageIn(pool));
+    tableTests(() => storageIn(pool));
+
+    test("a commit wakes the relay, which listens until it stops", async () => {
+      const listening = Promise.withResolvers();
+      let listeners = 0;
+      async function listen(channel, notified) {
+        const { unlisten } = await pool.listen(channel, notified);
+        listeners++;
+        listening.resolve();
+        return { unlisten: () => unlisten().then(() => listeners--) };
+      }
+      await using world = await start(() => storageIn(pool));
+      const events = outbox({
+        name: "sql",
+        open: () => ({ begin: pool.begin, unsafe: pool.unsafe, listen }),
+      });
+      const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(events) });
+      await Promise.all([listening.promise, shop.state()]);
+      for (const word of ["1", "2"]) {
+        await pool.begin((open) => shop.mesh.use(events).publish(open, "a", word));
+        await world.until(() => shop.heard.includes(word), 0);
+        await world.until(async () => (await pool`SELECT 1 FROM muon_outbox`).length === 0, 0);
+      }
+      await shop.stop();
+      assert.equal(listeners, 0);
+    });
+
+    test("a transaction waits only for one that has an event with the same key", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = (await world.process("a")).mesh.use(world.events);
+      const impatient = (options) =>
+        pool.begin(async (open) => {
+          await open`SET LOCAL lock_timeout = 50`;
+          await events.publish(open, "a", "second", options);
+        });
+      await pool.begin(async (open) => {
+        for (const options of [{}, { key: "ada" }]) await events.publish(open, "a", "first", options);
+        for (const options of [{}, { key: "bob" }]) {
+          await pool.begin((other) => events.publish(other, "a", "other", options));
+        }
+        await assert.rejects(impatient({ key: "ada" }), /lock timeout/);
+      });
+    });
+
+    test("tables of an earlier release get their indexes", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", []);
+      await pool`DROP INDEX muon_outbox_marks, muon_outbox_scheduled`;
+      await world.leave("a", []);
+      const indexes =
+        "SELECT indexname FROM pg_indexes WHERE schemaname = 'public' AND tablename = 'muon_outbox' ORDER BY 1";
+      assert.deepEqual(await world.column(indexes), [
+        "muon_outbox_marks",
+        "muon_outbox_pkey",
+        "muon_outbox_scheduled",
+      ]);
+    });
+
+    test("rows of an earlier release wait while that release holds its lock, and have the time of their insert", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      await pool.begin(async (earlier) => {
+        await earlier`SELECT pg_advisory_xact_lock(1836412002, hashtext(current_schema()))`;
+        await world.putOld("old", "{}", '"old"');
+        await shop.write("a", "own");
+        await world.until(() => shop.heard.includes("own"));
+        assert.deepEqual(shop.heard, ["own"]);
+        const [{ time }] = await pool`SELECT time FROM muon_outbox WHERE id = 'old'`;
+        assert.equal((await shop.state()).lanes[0].oldest, time.getTime());
+      });
+      await world.until(() => shop.heard.includes("old"));
+    });
   });
 });

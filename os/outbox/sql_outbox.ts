@@ -58,6 +58,11 @@ export const PAGE = 1_000;
 /** Whether a row is not due yet. Statements and their index must have the same text. */
 export const IS_SCHEDULED = "refused LIKE 'waits for % until %'";
 
+/** Whether a row has no mark. */
+const IS_UNMARKED = "refused IS NULL";
+/** Whether a row was written in a namespace. In the header, only the time follows the mark. */
+const HAS_NAMESPACE = `header LIKE '%"${MARK_HEADER}":"%#%'`;
+
 const MARK = /^waits for (\S+)(?: until (\S+))?$/;
 
 /** Returns the mark of an event for a broker, which is due now or at a time. Marks of one broker sort by their time. */
@@ -124,8 +129,12 @@ export abstract class SqlOutbox implements OutboxStore {
   protected abstract write(...statements: readonly Statement[]): Promise<readonly Row[]>;
   /** Lets other work run between two pages. */
   protected abstract pause(): Promise<void> | void;
-  /** Marks a page of the oldest rows that have no mark, unless an earlier release is publishing them. */
-  protected abstract adopt(): Promise<unknown>;
+  /**
+   * Marks a page of the oldest rows that have no mark, unless an earlier release is publishing them. Returns their number.
+   *
+   * @param where A condition that only rows without a mark meet.
+   */
+  protected abstract adopt(where: string): Promise<number>;
   /** Moves a batch of the rows with marks after `lane` and up to `due` to the end of that lane, in the order of the marks. */
   protected abstract admit(
     marks: { readonly lane: string; readonly after: string; readonly due: string },
@@ -134,12 +143,14 @@ export abstract class SqlOutbox implements OutboxStore {
   async look(broker: string): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
     const [mark, lane] = [this.#mark, markOf(broker)];
     const after = `${lane} until `;
+    // A mark hides a row from earlier releases, and a process in a namespace would not publish it in their place.
+    const adoptable = this.namespace === undefined ? IS_UNMARKED : `${IS_UNMARKED} AND ${HAS_NAMESPACE}`;
     // With `=`, PostgreSQL would scan the table for a mark that it expects to be common.
     const from = (parameter: string) =>
       `(SELECT min(${mark}) FROM muon_outbox WHERE ${mark} >= ${parameter})`;
     const look = async () => {
       const [{ unmarked, shared, own, next } = {}] = await this.read([
-        `SELECT (SELECT 1 FROM muon_outbox WHERE refused IS NULL LIMIT 1) AS unmarked,
+        `SELECT (SELECT 1 FROM muon_outbox WHERE ${adoptable} LIMIT 1) AS unmarked,
           ${from("$1")} AS shared, ${from("$2")} AS own, ${from("$3")} AS next`,
         ...[markOf(ANY_BROKER), lane, after],
       ]);
@@ -160,7 +171,7 @@ export abstract class SqlOutbox implements OutboxStore {
     const now = Math.floor(this.#clock.wall());
     if (!found.unmarked && found.next > now) return found;
     this.#adopted ||= found.unmarked;
-    if (found.unmarked) await this.adopt();
+    if (found.unmarked) await this.adopt(adoptable);
     if (found.next <= now) await this.admit({ lane, after, due: markOf(broker, now) });
     return await look();
   }
@@ -212,6 +223,7 @@ export abstract class SqlOutbox implements OutboxStore {
 
   async reassign(from: string, to: string): Promise<number> {
     await this.prepare();
+    while (from === ANY_BROKER && await this.adopt(IS_UNMARKED) === PAGE) await this.pause();
     const [mark, old] = [this.#mark, markOf(from)];
     const inHeader = (lane: string) => `"${MARK_HEADER}":"${lane}`;
     const moved = await this.#inPages({

@@ -58,10 +58,13 @@ const TAKE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
   WHERE owner = $2 OR until < $3 OR until > $3 + ${2 * LEASE} RETURNING lane`;
 
 /** `muon_relay` has the lease of earlier releases. */
-const ADOPT = `UPDATE muon_outbox
+const adoption = (where: string): string =>
+  `UPDATE muon_outbox
   SET refused = coalesce(CASE WHEN json_valid(header) THEN json_extract(header, '$."${MARK_HEADER}"') END, $1)
-  WHERE position IN (SELECT position FROM muon_outbox WHERE refused IS NULL ORDER BY position LIMIT ${PAGE})
-    AND NOT EXISTS (SELECT 1 FROM muon_relay WHERE until BETWEEN $2 AND $2 + ${2 * LEASE})`;
+  WHERE position IN (SELECT position FROM muon_outbox WHERE ${where} ORDER BY position LIMIT ${PAGE})
+    AND NOT EXISTS (SELECT 1 FROM muon_relay WHERE until BETWEEN $2 AND $2 + ${
+    2 * LEASE
+  }) RETURNING position`;
 
 const DUE = `FROM muon_outbox WHERE refused > $1 AND refused <= $2 ORDER BY refused, position LIMIT ${BATCH}`;
 
@@ -190,8 +193,8 @@ export class SqliteOutbox extends SqlOutbox {
     return new Promise((resolve) => this.#platform.endOfTurn(resolve));
   }
 
-  protected adopt(): Promise<unknown> {
-    return this.write([ADOPT, markOf(ANY_BROKER), this.#clock.wall()]);
+  protected async adopt(where: string): Promise<number> {
+    return (await this.write([adoption(where), markOf(ANY_BROKER), this.#clock.wall()])).length;
   }
 
   protected admit(

@@ -121,6 +121,7 @@ export async function start<S extends Storage>(create: CreateStorage<S>) {
   ) {
     const { clock: own = clock, open = storage.open, ...options } = more;
     const { broker, ...records } = recordingBroker(address, { fails, clock });
+    Object.assign(broker, { namespace: options.namespace });
     const system = createVirtualSystem({ clock: own, seed: meshes.length + 1 });
     const log = jsonLogger((line) => lines.push(line));
     const mesh = await connect({ ...inMemory(), ...storage.options, ...options, system, broker, log });

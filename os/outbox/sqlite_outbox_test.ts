@@ -1,0 +1,187 @@
+/** An outbox in SQLite shares its connection with the program, and its file with other processes. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inSqlite } from "../../tests/support/outbox/storages.ts";
+import { tableTests } from "../../tests/support/outbox/table_suite.ts";
+import { DAY, down, numbers, start } from "../../tests/support/outbox/world.ts";
+
+const HOUR = 3_600_000;
+const series = (count) =>
+  `WITH RECURSIVE series(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM series WHERE n < ${count})`;
+
+/** Makes the outbox's own transactions fail at their start, as long as the result has a `message`. */
+function failToBegin({ sql }, message) {
+  const failure = { message, count: 0 };
+  const exec = sql.exec.bind(sql);
+  sql.exec = (statement) => {
+    if (statement !== "BEGIN IMMEDIATE" || failure.message === undefined) return exec(statement);
+    failure.count++;
+    throw new Error(failure.message);
+  };
+  return failure;
+}
+
+/** Passes the rows of all statements through a function. */
+function transformRows({ sql }, transform) {
+  const prepare = sql.prepare.bind(sql);
+  sql.prepare = (text) => {
+    const statement = prepare(text);
+    return { all: (...values) => statement.all(...values).map(transform) };
+  };
+}
+
+tableTests(inSqlite);
+
+test("the outbox neither reads nor writes within a transaction that the program keeps open", async () => {
+  await using world = await start(inSqlite);
+  const response = Promise.withResolvers();
+  const shop = await world.process("a", () => response.promise);
+  await shop.write("a", "committed");
+  await world.clock.advance(0);
+  world.sql.exec("BEGIN");
+  shop.mesh.use(world.events).publish(world.sql, "a", "rolled back");
+  shop.mesh.use(world.events).publish(world.sql, "a", "rolled back", { delay: DAY });
+  response.resolve();
+  const state = shop.state();
+  await world.clock.advance(200);
+  world.sql.exec("ROLLBACK");
+  await world.clock.advance(1_000);
+  assert.deepEqual([shop.heard, world.logged(/events wait/)], [["committed"], 0]);
+  assert.ok((await state).lanes.every(({ scheduled }) => scheduled === 0));
+});
+
+test("an outbox that is opened within a transaction works, also after that is rolled back", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a", undefined, { open() {} });
+  world.sql.exec("BEGIN");
+  shop.mesh.use(world.events).publish(world.sql, "a", "rolled back");
+  world.sql.exec("ROLLBACK");
+  await shop.write("a", "committed");
+  await world.clock.advance(10);
+  assert.deepEqual(shop.heard, ["committed"]);
+});
+
+test("the relay waits 5 s for a locked database before it warns", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const failure = failToBegin(world, "database is locked");
+  await shop.write("a", "1");
+  await world.clock.advance(4_980);
+  assert.equal(world.logged(/events wait/), 0);
+  await world.clock.advance(10);
+  assert.equal(world.logged(/events wait.*database is locked/), 1);
+  failure.message = undefined;
+  await world.until(() => shop.heard.length === 1);
+});
+
+test("the relay reports any other failure of the database at once", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const failure = failToBegin(world, "disk I/O error");
+  await shop.write("a", "1");
+  await world.clock.advance(50);
+  assert.deepEqual([failure.count, world.logged(/events wait.*disk I\/O error/)], [1, 1]);
+});
+
+for (const [action, undone] of [["ABORT", "its statement"], ["ROLLBACK", "the whole transaction"]]) {
+  test(`after an error that undoes ${undone}, the relay logs that error, and a due event comes once`, async () => {
+    await using world = await start(inSqlite);
+    const shop = await world.process("a");
+    await shop.write("a", "1", { delay: 100 });
+    world.sql.exec(
+      `CREATE TRIGGER broken BEFORE DELETE ON muon_outbox BEGIN SELECT RAISE(${action}, 'disk is full'); END`,
+    );
+    await world.clock.advance(500);
+    assert.match(world.lines.join(), /events wait.*disk is full/);
+    assert.equal(world.sql.isTransaction, false);
+    world.sql.exec("DROP TRIGGER broken");
+    await world.clock.advance(1_000);
+    assert.deepEqual(shop.heard, ["1"]);
+  });
+}
+
+test("an idle relay takes no write lock and prepares no statement", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  await shop.write("a", "later", { delay: DAY });
+  await world.leave("b", ["for another broker"]);
+  await world.clock.advance(0);
+  const failure = failToBegin(world, "a write lock");
+  world.sql.prepare = () => assert.fail("a new statement");
+  world.lines.length = 0;
+  await world.clock.advance(5_000);
+  await shop.stop();
+  assert.deepEqual([failure.count, world.lines], [0, []]);
+});
+
+test("rows of an earlier release wait until the lease of that release ends", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  await world.query(`INSERT INTO muon_relay VALUES (1, 'old', ${world.clock.wall() + 2_000})`);
+  await world.putOld("1", "{}", '"old"');
+  await world.clock.advance(2_000);
+  assert.deepEqual((await shop.state()).lanes, [{ broker: "any", waiting: 1, scheduled: 0 }]);
+  await world.clock.advance(1_000);
+  assert.deepEqual(shop.heard, ["old"]);
+});
+
+test("a process that stops gives the rows of an earlier release back to it", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a", down);
+  await world.putOld("old", "{}", '"old"');
+  await shop.write("a", "own", { delay: 500 });
+  await world.clock.advance(1_000);
+  assert.deepEqual(await world.old(), []);
+  await shop.reassign("one", "another");
+  assert.deepEqual(await world.old(), []);
+  await shop.stop();
+  assert.deepEqual(await world.old(), ["old"]);
+});
+
+test("events pass a long backlog of a failing topic, which is read only once for that", async () => {
+  await using world = await start(inSqlite);
+  let read = 0;
+  transformRows(world, (row) => (read += Number(row.topic === "secret"), row));
+  const shop = await world.process("a", (topic) => topic === "secret" ? down() : undefined);
+  const insert = (count, topic, header) =>
+    world.sql.exec(`${series(count)} INSERT INTO muon_outbox (id, topic, header, body, refused)
+      SELECT n, '${topic}', '${header}', CAST('1' AS BLOB), 'waits for redis://a:6379' FROM series`);
+  insert(2_200, "secret", "{}");
+  insert(1, "damaged", "{");
+  await shop.write("open", "0");
+  insert(1_000, "secret", "{}");
+  await world.clock.advance(3_100);
+  assert.deepEqual([shop.heard, (await shop.state()).refused], [["0"], 1]);
+  read = 0;
+  for (const word of ["1", "2"]) {
+    await shop.write("open", word);
+    await world.clock.advance(100);
+  }
+  assert.deepEqual([shop.heard, read], [numbers(3), 0]);
+});
+
+test("once an hour, all old ids of handled events are deleted, and no recent one", async () => {
+  await using world = await start(inSqlite);
+  await world.process("a");
+  const count = async () => (await world.column("SELECT event FROM muon_handled WHERE handler = 'x'")).length;
+  for (const _hour of [1, 2]) {
+    world.sql.exec(`${series(2_100)} INSERT OR IGNORE INTO muon_handled
+      SELECT n, 'x', iif(n % 100 = 0, ${world.clock.wall()}, 0) FROM series`);
+    world.clock.freeze(HOUR - 5_000);
+    await world.clock.advance(1_000);
+    assert.equal(await count(), 2_100);
+    await world.clock.advance(5_000);
+    assert.equal(await count(), 21);
+  }
+});
+
+for (const [column, value] of [["unmarked", undefined], ["own", 1], ["position", "x"]]) {
+  test(`the relay publishes nothing if the client changes the column ${column}`, async () => {
+    await using world = await start(inSqlite);
+    await world.leave("a", numbers(2));
+    transformRows(world, (row, at) => at === 0 && column in row ? { ...row, [column]: value } : row);
+    const shop = await world.process("a");
+    await world.clock.advance(0);
+    assert.deepEqual([shop.heard, world.logged(/rows of another shape/)], [[], 1]);
+  });
+}
