@@ -1,0 +1,140 @@
+/** What `outbox` and its methods accept, and for whom `first` remembers an event. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { createService, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import { outboxes } from "../../runtime/events/outboxes.ts";
+import { createVirtualSystem, inMemory } from "../../testing.ts";
+import { inSqlite } from "../../tests/support/outbox/storages.ts";
+import { start } from "../../tests/support/outbox/world.ts";
+import { outbox } from "../mod.ts";
+
+const outboxIn = (database) => outbox({ name: "sql", open: () => database });
+const away = () => Promise.reject(new Error("the server is away"));
+const misuse = (message) => ({ name: "TypeError", message });
+
+/** Clients whose server is away, with what passes for a transaction and what does not. */
+const CLIENTS = {
+  "PostgreSQL": {
+    pool: { begin: away, unsafe: away, listen: away },
+    transaction: { savepoint: away, unsafe: away },
+    wrong: [undefined, { unsafe: away }],
+    advice: /pass the argument that sql.begin passes/,
+  },
+  "MySQL with callbacks": {
+    pool: { escapeId() {}, promise: () => ({ getConnection: away }) },
+    transaction: { beginTransaction: away, query: away },
+    wrong: [undefined, { query: away }, { beginTransaction: away, promise() {} }],
+    advice: /pass what getConnection of mysql2\/promise returns/,
+  },
+};
+
+function assertNoTransaction(events, given, advice) {
+  assert.throws(() => events.publish(given, "a", "x"), misuse(advice));
+  assert.throws(() => events.cancelEvent(given, "a", "1"), misuse(advice));
+  assert.throws(() => events.first(given, "1"), misuse(advice));
+}
+
+test("a service does not start with an outbox in something that is no known database", async () => {
+  for (const database of [null, {}, { begin: away }, { unsafe: away }, { escapeId() {} }]) {
+    await using service = createService({
+      ...inMemory(),
+      log: SILENT,
+      name: "shop",
+      uses: [outboxIn(database)],
+    });
+    await assert.rejects(
+      service.start(),
+      /"outbox".*outbox needs a database of node:sqlite.*or a pool of mysql2/,
+    );
+  }
+});
+
+for (const [name, { pool, transaction, wrong, advice }] of Object.entries(CLIENTS)) {
+  test(`with ${name}, the transaction and the event are checked before a statement is sent`, async () => {
+    await using world = await start(inSqlite);
+    const events = (await world.process("a")).mesh.use(outboxIn(pool));
+    for (const given of wrong) assertNoTransaction(events, given, advice);
+    const slow = topic("a", z.string().refine((word) => Promise.resolve(word === "good")));
+    await assert.rejects(events.publish(transaction, slow, "bad"), {
+      status: "invalid_argument",
+      message: /event for a/,
+    });
+    await assert.rejects(events.publish(transaction, slow, "good"), /the server is away/);
+  });
+}
+
+test("with SQLite, each method needs an open transaction", async () => {
+  await using world = await start(inSqlite);
+  const events = (await world.process("a")).mesh.use(world.events);
+  for (const given of [undefined, world.sql]) assertNoTransaction(events, given, /no open transaction/);
+});
+
+test("wrong topics and ids, and in SQLite an asynchronous schema, are refused", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const events = shop.mesh.use(world.events);
+  await world.transact((sql) => {
+    for (const wrong of [undefined, "", "a b"]) {
+      assert.throws(() => events.publish(sql, wrong, "x"), misuse(/Topic name must be/));
+      assert.throws(() => events.cancelEvent(sql, wrong, "1"), misuse(/Topic name must be/));
+      assert.throws(() => events.cancelEvent(sql, "a", wrong), misuse(/The id of an event/));
+    }
+    for (const wrong of ["", 1]) assert.throws(() => events.first(sql, wrong), misuse(/pass ctx.eventId/));
+    const slow = topic("a", z.string().refine(() => Promise.resolve(false)));
+    assert.throws(() => events.publish(sql, slow, "x"), misuse(/is asynchronous/));
+  });
+  await world.clock.advance(0);
+  assert.deepEqual(shop.tried, []);
+});
+
+test("a closed outbox is no longer reported", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const open = shop.mesh.use(outboxes);
+  await shop.stop();
+  assert.deepEqual(await open.states(), []);
+});
+
+test("first records an id for each handler, under the names that other releases use", async () => {
+  await using world = await start(inSqlite);
+  const note = async (ctx) => void await world.first(ctx, "order 1");
+  @Service("shop")
+  class Shop {
+    @Method()
+    pay(_, ctx) {
+      return note(ctx);
+    }
+
+    @Subscribe("paid")
+    count(_, ctx) {
+      return note(ctx);
+    }
+
+    @Subscribe("paid", { queue: "mails" })
+    thank(_, ctx) {
+      return note(ctx);
+    }
+
+    @Subscribe("paid", { queue: "mails" })
+    bill(_, ctx) {
+      return note(ctx);
+    }
+  }
+  const system = createVirtualSystem({ clock: world.clock });
+  await using service = createService({ ...inMemory(), system, log: SILENT, uses: [world.events] }).handle(
+    Shop,
+  );
+  await service.start();
+  await note(service);
+  await service.client("shop").pay();
+  await service.publish("paid", 1);
+  await world.clock.advance(10);
+  assert.deepEqual(await world.column("SELECT handler FROM muon_handled ORDER BY handler"), [
+    "",
+    "queue mails",
+    "queue mails bill",
+    "shop.",
+    "shop.count",
+  ]);
+});
