@@ -155,6 +155,7 @@ interface Opened {
 export class Nats implements AsyncDisposable {
   readonly #opened: Opened;
   readonly #shared: Shared;
+  readonly #startingConsumers = new Set<Promise<unknown>>();
   #left = false;
 
   constructor(opened: Opened, shared: Shared) {
@@ -185,6 +186,21 @@ export class Nats implements AsyncDisposable {
   /** Returns empty headers for a message. */
   createHeaders(): MsgHdrs {
     return this.#opened.createHeaders();
+  }
+
+  /**
+   * Starts a push consumer, such as the watch of a bucket, and keeps the connection open until the consumer runs. If the
+   * connection closes just as the server responds, the client leaves an interval behind, and the process never ends.
+   */
+  async startConsumer<T>(start: () => Promise<T>): Promise<T> {
+    if (this.#left) throw new Error("the connection is closed");
+    const starting = start();
+    this.#startingConsumers.add(starting);
+    try {
+      return await starting;
+    } finally {
+      this.#startingConsumers.delete(starting);
+    }
   }
 
   /** Calls back each time that a lost connection is back. Returns a function that ends this. */
@@ -236,14 +252,21 @@ export class Nats implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#left) return;
     this.#left = true;
+    if (this.#startingConsumers.size > 0) {
+      await this.#waitBriefly(() => Promise.allSettled(this.#startingConsumers));
+    }
     if (--this.#shared.users > 0) return;
     this.#shared.opening = undefined;
-    // Sends what is still buffered. Without a server, that would wait for one.
-    if (this.connected) {
-      const late = sleep(this.#opened.clock, LAST_FLUSH, { background: true });
-      await Promise.race([this.connection.flush().catch(() => {}), late]);
-    }
+    // Sends what is still buffered.
+    await this.#waitBriefly(() => this.connection.flush());
     await this.connection.close().finally(this.#opened.closed);
+  }
+
+  /** Waits for work that needs the server, unless the server is gone or silent. */
+  async #waitBriefly(work: () => Promise<unknown>): Promise<void> {
+    if (!this.connected) return;
+    const late = sleep(this.#opened.clock, LAST_FLUSH, { background: true });
+    await Promise.race([work().catch(() => {}), late]);
   }
 }
 

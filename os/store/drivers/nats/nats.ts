@@ -95,7 +95,7 @@ class NatsBackend implements Backend {
       // The client ends a list without an error if its server is lost, and that server may be a replica that lags.
       for (let seen = 0, end = await this.#lastVersion(filter), tries = 0; seen < end; tries++) {
         if (tries === LIST_TRIES) throw new Error("the list stays incomplete");
-        const entries = await bucket.history({ key: filter });
+        const entries = await this.#nats.startConsumer(() => bucket.history({ key: filter }));
         const unlisten = this.#nats.onDisconnect(() => entries.stop(new Error("the connection was lost")));
         try {
           latest.clear();
@@ -171,10 +171,8 @@ class NatsBackend implements Backend {
     const filter = filterOf(prefix);
     // Before the watch, so that it misses nothing even if it reads from a replica that lags.
     let seen = await this.#use("watch", () => this.#lastVersion(">"));
-    const watch = await this.#use(
-      "watch",
-      (bucket) => bucket.watch({ key: filter, resumeFromRevision: seen + 1, headers_only: true }),
-    );
+    const options = { key: filter, resumeFromRevision: seen + 1, headers_only: true };
+    const watch = await this.#use("watch", (bucket) => this.#nats.startConsumer(() => bucket.watch(options)));
     const end = new AbortController();
     const stop = (): void => {
       end.abort();
