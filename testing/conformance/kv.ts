@@ -259,12 +259,16 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       const next = async () => said((await watch.next()).value);
       assert.equal(await next(), "sync w/a=1");
       await here.commit([{ key: "other", value: utf8("0") }]);
-      await here.commit([{ key: "w/b", value: utf8("2"), ttl: ttlOf(here) }]);
+      await here.commit([{ key: "w/b", value: utf8("2"), ttl: 600_000 }]);
       assert.equal(await next(), "set w/b=2");
       await there.commit([{ key: "w/a", value: null }]);
-      const changes = [next(), next()];
+      assert.equal(await next(), "delete w/a");
+      await here.commit([{ key: "w/b", value: utf8("3"), ttl: ttlOf(here) }]);
+      // On a busy machine, the entry may expire before the watch has read the new value.
+      const change = await next();
+      const expiry = change === "set w/b=3" ? next() : change;
       await advance(2 * ttlOf(here));
-      assert.deepEqual((await Promise.all(changes)).toSorted(), ["delete w/a", "delete w/b"]);
+      assert.equal(await expiry, "delete w/b");
       const last = watch.next();
       ending.abort();
       assert.equal((await last).done, true);
