@@ -22,7 +22,7 @@ import process from "node:process";
 import { pathOf } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { type Spawned, spawnProgram } from "../processes.ts";
-import { claim } from "../support/claim.ts";
+import { takeTurn } from "../support/claim.ts";
 
 /**
  * Builds a Go program, unless the cache has it: `$XDG_CACHE_HOME/muon`, by a hash of its sources and of Go's version.
@@ -41,7 +41,8 @@ export function buildGo(folder: string, main = "."): string {
   const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "muon");
   const binary = join(cache, `go-${hash.digest("hex").slice(0, 16)}`);
   if (existsSync(binary)) return binary;
-  using _ = takeTurn();
+  // Builds at the same time would each compile the packages that they share.
+  using _ = takeTurn("go");
   if (existsSync(binary)) return binary;
   mkdirSync(cache, { recursive: true });
   // Two runs may build at once: each in a folder of its own, and the last to be ready wins.
@@ -62,14 +63,6 @@ export function buildGo(folder: string, main = "."): string {
     rmSync(work, { recursive: true, force: true });
   }
   return binary;
-}
-
-/** Blocks until no other test of this run builds. Builds at the same time would each compile the packages they share. */
-function takeTurn(): Disposable | undefined {
-  if (process.env.MUON_TEST_SHARED === undefined) return undefined;
-  const lock = join(process.env.MUON_TEST_SHARED, "go.lock");
-  while (!claim(lock)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
-  return { [Symbol.dispose]: () => rmSync(lock, { recursive: true }) };
 }
 
 /** A program that answers commands, a line of JSON each, and says other things in between. */

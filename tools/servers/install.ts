@@ -10,6 +10,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { buildGo } from "../../tests/interop/go.ts";
+import { takeTurn } from "../../tests/support/claim.ts";
 import { findProgram, pathOf, type ProgramName, PROGRAMS } from "../programs.ts";
 import type { Program } from "./servers.ts";
 
@@ -87,6 +88,9 @@ function cached(name: string, fill: (folder: string) => void): string {
   const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "muon");
   const folder = join(cache, name.replace(/[^\w.+-]/g, "-"));
   const complete = join(folder, ".complete");
+  if (existsSync(complete)) return folder;
+  // On a fresh machine, several test files ask at once. Each would delete what another is still filling.
+  using _ = takeTurn("install");
   if (existsSync(complete)) return folder;
   mkdirSync(cache, { recursive: true });
   rmSync(folder, { recursive: true, force: true });
