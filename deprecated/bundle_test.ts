@@ -1,4 +1,5 @@
 // test: once
+// test: installs
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

@@ -1,5 +1,6 @@
 /** `@muon/muon/browser` as it is built: its size, its types, and its calls from Chromium to `muon api`. */
 // test: once
+// test: installs
 import { build, stop } from "esbuild";
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

@@ -1,5 +1,6 @@
 /** The optional packages that are installed at build time are in one file, and the others fail the start. */
 // test: once
+// test: installs
 import assert from "node:assert/strict";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";

@@ -3,6 +3,7 @@
  * (in Deno's) and `Bun.serve` (in Bun's). They register with `muon.discovery` in this process, are called by this
  * process, and call it; and the bundle for workerd stays small.
  */
+// test: installs
 import { build, stop } from "esbuild";
 import assert from "node:assert/strict";
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

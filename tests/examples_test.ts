@@ -3,6 +3,7 @@
  * this file, the greeter's client on another one, too. They find each other through the default registry, in a
  * directory of the test's own.
  */
+// test: installs
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

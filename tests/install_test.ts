@@ -1,5 +1,6 @@
 /** The ways in of docs/guides/install.md that need no git, and the guides' Dockerfiles. */
 // test: once
+// test: installs
 import { dirname } from "node:path";
 import { test } from "node:test";
 import { RUNTIMES } from "../tools/runtimes.ts";

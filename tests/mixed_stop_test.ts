@@ -3,6 +3,7 @@
  * call fails. The endpoint is not idempotent, so a client may retry only a call that was not processed.
  */
 // test: slow, on bun
+// test: installs
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

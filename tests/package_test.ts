@@ -4,6 +4,7 @@
  * processes over WebSockets, and with `reflect-metadata`. On Node also as what tsc itself makes of the app, in both
  * dialects of decorators.
  */
+// test: installs
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";

@@ -3,6 +3,7 @@
  * source, and its own client, in one file too, calls a service that runs from source. Each runtime's suite makes its
  * own kind.
  */
+// test: installs
 import { build, stop } from "esbuild";
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

@@ -1,5 +1,6 @@
 /** The recipes of docs/guides/testing.md pass in a project that has the built package, each with its own command. */
 // test: once
+// test: installs
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";

@@ -1,4 +1,5 @@
 /** The built package, as somebody who installed it has it: its content, its types, and that it runs. */
+// test: installs
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cp, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";

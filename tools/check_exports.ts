@@ -29,7 +29,15 @@ export interface Manifest {
 const MAY_HAVE_CYCLES = /^(\..*|node_modules|dist|examples)$/;
 
 /** Files that pin a version of Deno in a command. */
-const PINNING = ["package.json", "deno.json", "README.md", "CONTRIBUTING.md", ".ci/run"];
+const PINNING = [
+  "package.json",
+  "deno.json",
+  "README.md",
+  "CONTRIBUTING.md",
+  ".ci/run",
+  ".ci/setup",
+  ".github/workflows/tests.yml",
+];
 
 /**
  * Finds contradictions.

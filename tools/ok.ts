@@ -1,5 +1,5 @@
 /**
- * The checks that a change must pass: format, lint, types and exports, then all tests. Arguments go to the tests.
+ * The checks that a change must pass: format, lint, types and exports, then `test:all`. Arguments go to the tests.
  *
  * ```
  * deno task ok [--ci] [--no-tests]
@@ -22,5 +22,5 @@ const tool = (name: string, ...rest: string[]) =>
 let good = await step("fmt", deno("fmt", "--check"));
 good = await step("lint", deno("lint")) && good;
 good = await step("check", tool("check.ts"), { shown: true }) && good;
-if (tests) good = await step("test", tool("test.ts", ...args), { shown: true }) && good;
+if (tests) good = await step("test", tool("test.ts", "--all", ...args), { shown: true }) && good;
 process.exit(good ? 0 : 1);

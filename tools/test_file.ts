@@ -77,8 +77,10 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
 
   const problems = [...failed];
   if (uncaught !== undefined) problems.push(`an error that nobody caught: ${uncaught.trim()}`);
-  if (ended === "late") problems.push(`it had not ended after ${timeout / 1000} s, and was killed`);
-  else if (failed.length === 0 && ended !== "code 0") problems.push(`it ended with ${ended}`);
+  if (ended === "late") {
+    const last = output.trim().split("\n").at(-1)!.trim();
+    problems.push(`it had not ended after ${timeout / 1000} s, and was killed. Its last line: ${last}`);
+  } else if (failed.length === 0 && ended !== "code 0") problems.push(`it ended with ${ended}`);
   // Bun reports nothing of a skipped `describe`: only `missing` tells that from an empty file.
   else if (passed + problems.length + skipped.length + notApplicable.length + missing.length === 0) {
     problems.push("it ended without a test");

@@ -62,7 +62,10 @@ export class Output {
     this.#showSum("again, with programs hidden:", this.#repeats);
     this.#showSkipped();
     const failed = [...this.#outcomes, ...this.#repeats].filter(({ failed }) => failed.length > 0);
-    for (const { runtime, file } of failed) this.#print(`Failed on ${runtime}: ${file}`);
+    // With the first failure of each file, because a CI service may keep only the end of a long log.
+    for (const { runtime, file, failed: [first] } of failed) {
+      this.#print(`Failed on ${runtime}: ${file}: ${first!.split("\n")[0]}`);
+    }
     const total = this.#total();
     this.#print(`\n${total.passed} passed, ${total.failed} failed`);
     return total.failed === 0;

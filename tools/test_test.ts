@@ -71,6 +71,9 @@ test("passes", () => {});
   "alone/b_test.ts": noting("b"),
   "alone/c_test.ts": `// test: alone\n${noting("c")}`,
   "shared/one_test.ts": `// test: slow, on node\n${GOOD}`,
+  "split/plain_test.ts": GOOD,
+  "split/adapters/host_test.ts": GOOD,
+  "split/kafka/pack_test.ts": `// test: installs\n${GOOD}`,
   "bin/git": "#!/bin/sh\n",
   "programs/declared_test.ts": `${PROGRAMS}
 describe("all", { skip: without("git") }, () => { test("uses git", () => void execFileSync("git")); });
@@ -182,10 +185,39 @@ describe("the test runner", () => {
     assert.deepEqual(await on("one"), RUNTIMES);
   });
 
+  test("test and --rest together run what --all runs", async () => {
+    const last = async (...args) => (await run(`--root=${join(root, "split")}`, ...args)).last;
+    assert.equal(await last(), "12 passed, 0 failed");
+    assert.equal(await last("--all", "--rest"), "15 passed, 0 failed");
+    assert.equal(await last("--all"), "27 passed, 0 failed");
+    assert.equal(await last("--all", "--group=kafka"), "9 passed, 0 failed");
+  });
+
+  test("with --ci, --rest does not hide the programs from a file again", async () => {
+    const flags = [`--root=${join(root, "programs")}`, "--ci"];
+    assert.match((await run(...flags)).stdout, /with programs hidden/);
+    assert.doesNotMatch((await run(...flags, "--rest")).stdout, /with programs hidden/);
+  });
+
+  test("says what is wrong with its command line", async () => {
+    for (
+      const [args, message] of [
+        [["--group=kafk"], /--group=kafk: there are .*kafka/],
+        [["--long", "--rest"], /cannot be combined/],
+        [["--jobs=0"], /--jobs=0: a whole number/],
+      ]
+    ) {
+      const { code, stdout } = await run(...args);
+      assert.match(stdout, message);
+      assert.equal(code, 1);
+    }
+  });
+
   test("ends what hangs, and names it", async () => {
     const { code, stdout, last } = await run("--timeout=1", "hangs/");
     assert.deepEqual([code, last], [1, "0 passed, 3 failed"]);
     assert.match(stdout, /hangs\/hang_test\.ts\nFAILED {2}it had not ended after 1 s, and was killed/);
+    assert.match(stdout, /^Failed on bun: hangs\/hang_test\.ts: it had not ended .* Its last line:/m);
   });
 
   test("passes on what is said to tests, and no settings of services", async () => {

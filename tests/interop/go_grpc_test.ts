@@ -1,4 +1,5 @@
 /** Go Micro's gRPC client, server and transport in both directions, and grpc-go's client while nodes stop. */
+// test: installs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";

@@ -3,6 +3,7 @@
  * from one to the other by hand: finding each other is a registry's test.
  */
 // test: slow, on bun
+// test: installs
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";

@@ -1,4 +1,5 @@
 /** h2spec, the conformance suite of HTTP/2 and HPACK, against the net host. */
+// test: installs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { serveNet } from "../../adapters/node/net_host.ts";

@@ -3,6 +3,7 @@
  * registry, nothing told to either but the name of the registry to muon. All of it in network namespaces of its own.
  */
 // test: slow, on bun
+// test: installs
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { RegistryEvent, ServiceRecord } from "../../plugin.ts";

@@ -2,6 +2,7 @@
  * muon and Go Micro v5.12.0, the real one, find and call each other and exchange events over one NATS server. Go Micro
  * uses its registry and its broker `nats`.
  */
+// test: installs
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";

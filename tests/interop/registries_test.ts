@@ -1,3 +1,4 @@
+// test: installs
 import { testWithGoMicro } from "./registries.ts";
 
 testWithGoMicro("etcd");

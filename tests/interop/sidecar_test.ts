@@ -1,4 +1,5 @@
 /** The Python and Go programs of `examples/sidecar`, each behind `muon sidecar`. */
+// test: installs
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";

@@ -1,0 +1,88 @@
+name: tests
+
+on:
+  push:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  DO_NOT_TRACK: "1"
+  DENO_NO_UPDATE_CHECK: "1"
+
+jobs:
+  ci:
+    if: github.event_name == 'push'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    # The tests use the servers of Debian 12. They create network namespaces, which needs --privileged, and
+    # they wait for killed processes to disappear, which needs --init.
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The tests unpack earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - run: .ci/run
+
+  long:
+    if: github.event_name != 'push'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --shm-size=1g
+    strategy:
+      fail-fast: false
+      matrix:
+        # The groups of tools/test_groups.ts. A test compares the two lists.
+        group:
+          - cassandra
+          - cloudflare
+          - consul
+          - etcd
+          - googlepubsub
+          - gossip
+          - kafka
+          - kubernetes
+          - mysql
+          - nats
+          - nsq
+          - opensearch
+          - postgres
+          - rabbitmq
+          - redis
+          - zookeeper
+          - faults
+          - interop
+          - releases
+          - others
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      # With Go, Maven and micromamba, the tests install the servers that Debian lacks.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends maven procps python3-venv
+      - run: .ci/setup
+      # Few files at a time, because many of them start a cluster.
+      - run: npx -y deno@2.9.6 task test:long --group=${{ matrix.group }} --jobs=2
