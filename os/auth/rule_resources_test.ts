@@ -1,9 +1,13 @@
 /** Which resource each call of muon's services needs a rule for. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MuonError } from "../../mod.ts";
+import { definePlugin } from "../../plugin.ts";
 import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { elapse } from "../../tests/support/elapse.ts";
 import { auth } from "../mod.ts";
 import { serveOs } from "../services.ts";
+import memory from "../store/drivers/memory.ts";
 import { resourcesOf } from "./rule_resources.ts";
 
 /** The call passes the guard. */
@@ -124,6 +128,25 @@ test("a call that uses no resource still needs a rule for its service", async ()
       ["muon.discovery", "Registry.Snapshot", { services: [] }],
     ]
   ) await assert.rejects(mesh.call(...call), { status: "unauthenticated", detail: /no rule grants it\. / });
+});
+
+test("a denial for a resource also applies to a call that arrives before the rules are read", async () => {
+  await using world = new AuthWorld();
+  const mesh = await world.mesh();
+  const rule = { id: "a", scope: "", service: "muon.kv", endpoint: "*", access: "granted", priority: 0 };
+  await mesh.use(auth).setRule(rule);
+  await mesh.use(auth).setRule({ ...rule, id: "b", access: "denied", resource: "payroll" });
+  let open = () => Promise.reject(new MuonError("unavailable", "away"));
+  const create = (context) => open().then(() => memory.create(context));
+  const plugins = [definePlugin({ kind: "kv", name: "slow", create })];
+  await world.serve((os) => serveOs(os, ["kv"]), { plugins, settings: { kv: "slow" } });
+  const back = Promise.withResolvers();
+  open = () => back.promise;
+  await elapse(world.clock, 1_000);
+  const refused = assert.rejects(mesh.call("muon.kv", "KV.Get", { key: "payroll/a" }), /"b" denies it/);
+  await elapse(world.clock);
+  back.resolve();
+  await refused;
 });
 
 test("a ring with a name has the resources of a store, and an unknown method uses all of them", () => {

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { decodeJwt, decodeProtectedHeader } from "jose";
 import { MuonError } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
+import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { text } from "../../runtime/util/bytes.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
@@ -171,6 +172,32 @@ test("a key that the watch has not reported is read from the store, unless its i
   await assert.rejects(tokens.revoke(token), { status: "unavailable", id: "muon.auth" });
   for (const kid of [undefined, "a", "a".repeat(44), "/".repeat(43), ["a".repeat(43)]]) {
     assert.equal(await withKey(kid), "unauthenticated", String(kid));
+  }
+});
+
+test("a token of a known key is verified without a read of the store", async () => {
+  await using world = new AuthWorld();
+  const token = await (await world.mesh()).use(auth).issue(ADA);
+  const mesh = await world.mesh(withStore(() => ({ get: () => Promise.reject(new Error("away")) })));
+  assert.equal((await mesh.use(auth).verify(token)).id, "ada");
+});
+
+test("not even a known token is accepted once keys or revocations have a newer format", async () => {
+  for (const kind of ["keys", "revoked"]) {
+    await using world = new AuthWorld();
+    const token = await (await world.mesh()).use(auth).issue(ADA);
+    const upgrade = new AbortController();
+    const mesh = await world.mesh(withStore((kv) => ({
+      async *watch(prefix, options) {
+        if (prefix !== `muon.auth/${kind}/`) return yield* kv.watch(prefix, options);
+        yield* kv.watch(prefix, upgrade);
+        checkFormat(prefix, 2);
+      },
+    })));
+    await mesh.use(auth).verify(token);
+    upgrade.abort();
+    await elapse(world.clock);
+    assert.equal(await statusOf(mesh.use(auth).verify(token)), "unavailable", kind);
   }
 });
 
