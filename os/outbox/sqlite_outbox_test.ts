@@ -185,3 +185,21 @@ for (const [column, value] of [["unmarked", undefined], ["own", 1], ["position",
     assert.deepEqual([shop.heard, world.logged(/rows of another shape/)], [[], 1]);
   });
 }
+
+test("other work gets a turn after a full batch or page, and only then", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const platform = shop.mesh.use({ name: "platform", open: ({ system }) => system.platform });
+  await world.clock.advance(0);
+  const heardAtTurns = [];
+  platform.endOfTurn = (next) => {
+    heardAtTurns.push(shop.heard.length);
+    queueMicrotask(next);
+  };
+  world.sql.exec(`${series(1_200)} INSERT INTO muon_outbox (id, topic, header, body, refused)
+    SELECT n, 'a', '{}', CAST('1' AS BLOB), iif(n <= 110, 'waits for redis://a:6379', 'too large') FROM series`);
+  await world.clock.advance(1_000);
+  assert.deepEqual(heardAtTurns, [100]);
+  assert.equal((await shop.state()).refused, 1_090);
+  assert.deepEqual(heardAtTurns, [100, 110]);
+});
