@@ -91,6 +91,14 @@ describe("a batch of a Worker's queue", () => {
     assert.deepEqual([batch.state, batch.results, handled], ["resolved", ["ack", "ack"], [1, 2]]);
   });
 
+  test("leaves no timer behind for its time limit", async () => {
+    const { clock, place, consume } = worker({ subscribe: { timeout: 2 * MINUTE } });
+    await place(1);
+    await consume();
+    await clock.advance(13 * MINUTE);
+    assert.equal(clock.pending, 0);
+  });
+
   test("ends after 14 minutes, and leaves the events that have not begun in the queue", async () => {
     const { clock, place, consume } = worker({ subscribe: { concurrency: 1 } });
     for (const minutes of [10, 5, 1]) await place(minutes);

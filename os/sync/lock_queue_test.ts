@@ -241,6 +241,20 @@ describe("a process that waits", () => {
     assert.deepEqual(waiters(), []);
   });
 
+  test("stays out of the queue at whichever moment it gives up after its first try", async () => {
+    const { store, clock, wait, waiters } = await contested();
+    const process = await store.process();
+    for (let microtasks = 0; microtasks < 30; microtasks++) {
+      const response = Promise.withResolvers();
+      process.afterCommit = () => response.promise;
+      const waiting = await wait(process);
+      response.resolve();
+      for (let n = 0; n < microtasks; n++) await undefined;
+      await waiting.giveUp();
+      assert.deepEqual([waiting.state, waiters(), clock.keepsAlive], ["rejected", [], false]);
+    }
+  });
+
   test("releases a lock that the store grants after it has given up", async () => {
     const { store, clock, wait, release } = await contested();
     const waiting = await wait();

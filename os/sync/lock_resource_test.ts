@@ -47,6 +47,18 @@ describe("a declared lock", () => {
     assert.deepEqual(await nightly.report(opened), [...ten, { name: "more holders", value: "not shown" }]);
   });
 
+  test("appears in the trace of a call without its key, which may be a secret", async () => {
+    const { mesh } = await new PlayedStore().process();
+    const spans = [];
+    function child({ endpoint }) {
+      spans.push(endpoint);
+      return { end() {} };
+    }
+    const call = { metadata: new Map(), remaining: () => 1_000, span: { child } };
+    await nightly.bind(mesh.use(nightly), call).for("ann@example.com").try();
+    assert.deepEqual(spans, ["lock nightly"]);
+  });
+
   test("asks nothing of the store after its mesh has closed", async () => {
     const { mesh, commits } = await new PlayedStore().process();
     const opened = mesh.use(nightly);

@@ -33,6 +33,7 @@ export class SteppedClock extends VirtualClock {
   }
 
   override after(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer {
+    if (ms >= 2 ** 31) throw new RangeError(`A real clock has no timer of ${ms} ms`);
     const timer = super.after(ms, () => {
       this.#foreground.delete(timer);
       callback();
