@@ -158,3 +158,15 @@ test("a call whose claim has failed leaves the key alone, whether it is free or 
   assert.equal(await w.shop.run(1, K), 1);
   assert.deepEqual(w.world.logged(/may stay claimed/), []);
 });
+
+test("a call that has freed its key leaves no timer behind", async () => {
+  await using w = await start(() =>
+    Promise.reject(new MuonError("not_found", "none", { notProcessed: true }))
+  );
+  const timersAfterCall = async () => {
+    assert.equal(await statusOf(w.shop.run(1, K)), "not_found");
+    await elapse(w.clock);
+    return w.clock.pending;
+  };
+  assert.equal(await timersAfterCall(), await timersAfterCall());
+});

@@ -77,6 +77,16 @@ test("an idempotent method runs again only if its response could not be kept", a
   assert.deepEqual(w.runs, ["small", "large", "large"]);
 });
 
+test("the error for a response that was not kept has none of its headers or trailers", async () => {
+  await using w = await twoNodes({ interceptors: [once({ maxBytes: 1 })] }, (_, ctx) => {
+    ctx.setHeader({ location: "/1" });
+    ctx.setTrailer({ cost: "3" });
+  });
+  assert.deepEqual(await twice(w, "tea"), ["ok", "already_exists"]);
+  const { header, trailer } = await w.shop.run("tea", { idempotencyKey: "tea" }).catch((error) => error);
+  assert.deepEqual([header.toJSON(), trailer.toJSON()], [{ "idempotent-replayed": "true" }, {}]);
+});
+
 test("a failure is kept, however small maxBytes is", async () => {
   await using w = await twoNodes(
     { interceptors: [once({ maxBytes: 1 })] },
