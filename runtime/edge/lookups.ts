@@ -18,6 +18,8 @@ import type { WaitUntil } from "./visit.ts";
 export const FRESH = 5_000;
 /** How long they are used while they are read again, in ms. Older ones are used only if the registry is away. */
 export const USABLE = 60_000;
+/** How long after its start a read holds up other requests whose records are too old, in ms. */
+const SHARED_WAIT = 1_000;
 /** Most services whose records are kept. */
 const MOST = 1_000;
 
@@ -43,6 +45,8 @@ interface Known {
   readonly at: number;
   /** When a read was last begun. */
   asked: number;
+  /** The result of that read, or these records if it has failed. */
+  reading?: Promise<ServiceRecord[]>;
 }
 
 /** Caches the records of services. */
@@ -82,13 +86,24 @@ export class Lookups {
     const known = this.#known.get(name);
     if (known === undefined || known.records.length === 0) return await this.#read(name, waitUntil);
     const now = clock.now();
-    if (now - known.asked < FRESH) return known.records;
+    const isUsable = now - known.at < USABLE;
+    if (now - known.asked < FRESH) return isUsable ? known.records : await this.#joinRead(known);
     known.asked = now;
-    const reading = this.#read(name, waitUntil).catch((error) => {
+    known.reading = this.#read(name, waitUntil).catch((error) => {
       log.warn("registry is unreachable; known nodes are kept", { service: name, error });
       return known.records;
     });
-    return now - known.at < USABLE ? known.records : await reading;
+    return isUsable ? known.records : await known.reading;
+  }
+
+  /** Waits for the read that another request has begun. The wait is short, or a silent registry would stall every request. */
+  async #joinRead({ records, asked, reading }: Known): Promise<ServiceRecord[]> {
+    const { clock } = this.#options;
+    const left = asked + SHARED_WAIT - clock.now();
+    if (left <= 0) return records;
+    const late = Promise.withResolvers<ServiceRecord[]>();
+    const timer = clock.after(left, () => late.resolve(records));
+    return await Promise.race([reading!, late.promise]).finally(() => timer.cancel());
   }
 
   async *#watch(

@@ -9,8 +9,8 @@ import { Lookups, USABLE } from "./lookups.ts";
 async function lookUpAfter(age: number) {
   const clock = new VirtualClock();
   const reading = Promise.withResolvers();
-  const responses = [[{ version: "old" }], reading.promise];
-  const registry = { getService: () => responses.shift() };
+  const responses = [[{ version: "old" }]];
+  const registry = { getService: () => responses.shift() ?? reading.promise };
   const lookups = new Lookups({
     registry,
     own: [],
@@ -21,11 +21,12 @@ async function lookUpAfter(age: number) {
   const find = async () => (await lookups.find("stock", () => {}))[0].version;
   await find();
   await clock.advance(age);
-  return { reading, found: find() };
+  return { clock, reading, find, found: find() };
 }
 
 test("records of less than a minute are used while the registry is asked again", async () => {
-  const { found } = await lookUpAfter(USABLE - 1);
+  const { found, find } = await lookUpAfter(USABLE - 1);
+  assert.equal(await soFar(find()), "old");
   assert.equal(await soFar(found), "old");
 });
 
@@ -40,4 +41,30 @@ test("old records are used once the registry has failed", async () => {
   const { found, reading } = await lookUpAfter(USABLE);
   reading.reject(new Error("it is away"));
   assert.equal(await found, "old");
+});
+
+test("requests that arrive together after a pause all get the new records", async () => {
+  const { found, find, reading } = await lookUpAfter(USABLE);
+  const second = find();
+  assert.equal(await soFar(second), "waits");
+  reading.resolve([{ version: "new" }]);
+  assert.deepEqual([await found, await second], ["new", "new"]);
+});
+
+test("a silent registry delays the further requests only in the first second", async () => {
+  const { clock, find } = await lookUpAfter(USABLE);
+  await clock.advance(400);
+  const second = find();
+  await clock.advance(599);
+  assert.equal(await soFar(second), "waits");
+  await clock.advance(1);
+  assert.deepEqual([await soFar(second), await soFar(find())], ["old", "old"]);
+});
+
+test("no request waits for a read that has failed", async () => {
+  const { found, find, reading } = await lookUpAfter(USABLE);
+  const second = find();
+  reading.reject(new Error("it is away"));
+  await found;
+  assert.deepEqual([await soFar(second), await soFar(find())], ["old", "old"]);
 });
