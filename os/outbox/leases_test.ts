@@ -108,6 +108,19 @@ test("a lease from before the clock was set back does not hold up events", async
   assert.deepEqual(other.heard, ["1"]);
 });
 
+test("a batch ends in the millisecond in which another process can take its lease", async () => {
+  await using world = await start(inKv);
+  await world.leave("a", numbers(2));
+  const shop = await world.process("a", async () => {
+    const [lease] = world.keys(LEASES);
+    world.clock.freeze(2_000);
+    assert.deepEqual(world.keys(LEASES), []);
+    await world.put(lease, "other");
+  });
+  await world.clock.advance(0);
+  assert.deepEqual(shop.heard, ["0"]);
+});
+
 test("a batch ends when one of its two leases is lost", async () => {
   await using world = await start(inKv);
   await world.leave("a", ["own"]);

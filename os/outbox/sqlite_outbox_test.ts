@@ -183,6 +183,7 @@ for (const [column, value] of [["unmarked", undefined], ["own", 1], ["position",
     const shop = await world.process("a");
     await world.clock.advance(0);
     assert.deepEqual([shop.heard, world.logged(/rows of another shape/)], [[], 1]);
+    assert.equal(world.logged(/"muon\.outbox"/), 1);
   });
 }
 

@@ -102,6 +102,16 @@ export function tableTests(create: CreateStorage<SqlStorage>): void {
     assert.equal(blog.messages[0]!.key, "ada");
   });
 
+  test("an event passes those of many failing topics", async () => {
+    await using world = await start(create);
+    const shop = await world.process("a", (topic) => topic === "open" ? undefined : down());
+    for (const topic of [...numbers(8), "open"]) await shop.write(topic, topic);
+    await world.until(() => shop.heard.length === 1, 500);
+    await shop.write("open", "next");
+    await world.until(() => shop.heard.length === 2);
+    assert.deepEqual(shop.heard, ["open", "next"]);
+  });
+
   test("a long backlog is counted and reassigned whole, apart from a broker with a similar name", async () => {
     await using world = await start(create);
     const shop = await world.process("a");
