@@ -121,6 +121,19 @@ describe("a write", () => {
     });
   }
 
+  test("appears in the trace of a call without its key, which may be a secret", async () => {
+    const spans = [];
+    function child({ endpoint }) {
+      spans.push(endpoint);
+      return { end() {} };
+    }
+    const call = { metadata: new Map(), remaining: () => 1_000, span: { child } };
+    const bucket = notes.bind((await open()).bucket, call);
+    await bucket.set("ann@example.com", "x");
+    await bucket.delete("ann@example.com");
+    assert.deepEqual(spans, ["set notes", "delete notes"]);
+  });
+
   test("has its event published at once", async () => {
     const store = new PlayedStore();
     const received = [];
