@@ -118,7 +118,7 @@ test("a batch ends in the millisecond in which another process can take its leas
     await world.put(lease, "other");
   });
   await world.clock.advance(0);
-  assert.deepEqual(shop.heard, ["0"]);
+  assert.deepEqual([shop.heard, shop.tried.length], [["0"], 1]);
 });
 
 test("a batch ends when one of its two leases is lost", async () => {

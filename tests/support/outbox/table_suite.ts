@@ -105,11 +105,16 @@ export function tableTests(create: CreateStorage<SqlStorage>): void {
   test("an event passes those of many failing topics", async () => {
     await using world = await start(create);
     const shop = await world.process("a", (topic) => topic === "open" ? undefined : down());
-    for (const topic of [...numbers(8), "open"]) await shop.write(topic, topic);
-    await world.until(() => shop.heard.length === 1, 500);
-    await shop.write("open", "next");
-    await world.until(() => shop.heard.length === 2);
-    assert.deepEqual(shop.heard, ["open", "next"]);
+    // The last topic alone fills a batch.
+    for (const topic of numbers(8)) await shop.write(topic, topic);
+    const columns = "id, topic, header, body, refused";
+    const copies = numbers(100).map((n) => `SELECT ${n}`).join(" UNION ");
+    await world.query(
+      `INSERT INTO muon_outbox (${columns}) SELECT ${columns} FROM muon_outbox, (${copies}) AS copies WHERE topic = '7'`,
+    );
+    await shop.write("open", "open");
+    await world.until(() => shop.heard.length === 1);
+    assert.deepEqual(shop.heard, ["open"]);
   });
 
   test("a long backlog is counted and reassigned whole, apart from a broker with a similar name", async () => {
