@@ -19,6 +19,7 @@ import { createSelector } from "../selector/registry_selector.ts";
 import { placeName } from "../events/broker_name.ts";
 import { createPart } from "../mesh/create_plugin.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
+import { OWN_PARTS } from "../mesh/own_parts.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import { fetchOf } from "../system/fetch.ts";
 import type { Logger } from "../system/log.ts";
@@ -113,6 +114,7 @@ export class Meshes {
         registry,
         tls: undefined,
         caller,
+        [OWN_PARTS]: { os: this.os },
       };
       const created = await createPart(await chosen.load(), context);
       this.#can = created.part.can;

@@ -17,10 +17,9 @@ import { HttpPublisher } from "../broker/http/publisher.ts";
 import type { Caller } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
 import { BROKER_SERVICE } from "../model/record.ts";
-import type { Resource } from "../model/resource.ts";
 import { definePlugin, type PluginContext } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
-import { partsOf } from "../mesh/own_parts.ts";
+import { OWN_PARTS } from "../mesh/own_parts.ts";
 import { FRESH } from "./lookups.ts";
 import { EVENT_SERVICE, type OsBroker, type OsLink } from "./os_link.ts";
 
@@ -30,18 +29,14 @@ export type Published = Receipt | { readonly refused: string };
 /** Most services that are asked for their broker. */
 const SAMPLE = 16;
 
-const osLink: Resource<OsLink> = { name: "muon os", open: (context) => partsOf(context).os as OsLink };
+/** For each isolate: whether the registry had subscribers of the `http` broker, and until when that result is used. */
+const HTTP_USERS = new WeakMap<OsLink, { exist: boolean; until: number }>();
 
-/** Whether the registry had subscribers of the `http` broker, and until when that is believed. */
-const httpUsers: Resource<{ exist: boolean; until: number }> = {
-  name: "subscribers of the http broker",
-  lasting: true,
-  open: () => ({ exist: false, until: -Infinity }),
-};
-
+/** The broker uses no resource, because an outbox publishes its last events while the resources close. */
 type Context = Pick<PluginContext, "system" | "log" | "limits"> & {
   readonly registry: Registry;
   readonly caller: Caller;
+  readonly [OWN_PARTS]: { readonly os: OsLink };
 };
 
 class SystemBroker implements Broker {
@@ -112,8 +107,8 @@ class SystemBroker implements Broker {
   }
 
   #call<T>(endpoint: string, input: object, signal?: AbortSignal): Promise<T> {
-    const { caller } = this.#context;
-    return caller.use(osLink).call<T>(caller, [EVENT_SERVICE, endpoint], input, signal && { signal });
+    const { caller, [OWN_PARTS]: { os } } = this.#context;
+    return os.call<T>(caller, [EVENT_SERVICE, endpoint], input, signal && { signal });
   }
 
   #overHttp(topic: string, message: Message, options: PublishMessageOptions): Promise<Receipt> {
@@ -126,8 +121,9 @@ class SystemBroker implements Broker {
   }
 
   async #hasHttpSubscribers(): Promise<boolean> {
-    const { caller, registry, log, system: { clock } } = this.#context;
-    const users = caller.use(httpUsers);
+    const { registry, log, system: { clock }, [OWN_PARTS]: { os } } = this.#context;
+    const users = HTTP_USERS.get(os) ?? { exist: false, until: -Infinity };
+    HTTP_USERS.set(os, users);
     if (clock.now() < users.until) return users.exist;
     try {
       users.exist = (await registry.getService(BROKER_SERVICE)).length > 0;
@@ -160,12 +156,12 @@ export default definePlugin({
   async create(given): Promise<Broker> {
     // The edge gives a broker the caller of its request.
     const context = given as unknown as Context;
-    const { caller, registry } = context;
+    const { caller, registry, [OWN_PARTS]: { os } } = context;
     if (registry.name === "none") {
       const text =
         "An event would reach nobody: set MICRO_REGISTRY to the address of muon os, or MICRO_BROKER";
       throw new MuonError("failed_precondition", text, { id: "muon.broker", notProcessed: true });
     }
-    return new SystemBroker(context, await caller.use(osLink).broker(caller, registry));
+    return new SystemBroker(context, await os.broker(caller, registry));
   },
 });
