@@ -7,7 +7,7 @@
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
-import { isPattern } from "../../runtime/model/definition.ts";
+import { checkSingleTopic } from "../../runtime/model/definition.ts";
 import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
@@ -95,11 +95,7 @@ export function encodeWaiting(
     readonly parent: Parent | undefined;
   },
 ): WaitingEvent {
-  if (isPattern(topic.name)) {
-    throw new TypeError(
-      `Cannot publish to "${topic.name}": an event has one topic, and this is a pattern for many`,
-    );
-  }
+  checkSingleTopic(topic.name);
   const { use, brokerName, system: { clock, entropy } } = how.context;
   const now = Math.floor(clock.wall());
   const at = dueTime(options, now);

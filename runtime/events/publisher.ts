@@ -10,7 +10,7 @@ import { CallStats } from "../model/call_stats.ts";
 import { canceled } from "../client/pending_call.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { type Topic, Values } from "../model/context.ts";
-import { checkTopicName, isPattern } from "../model/definition.ts";
+import { checkSingleTopic, checkTopicName } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
 import { checkEventId, dueTime, fromProblem, type ReadOptions, type StoredEvent } from "../model/event.ts";
 import { brokersThat } from "../broker/abilities.ts";
@@ -123,11 +123,7 @@ export class Publisher {
     checkTopicName(name);
     const problem = typeof topic === "string" ? undefined : schemaProblem(topic, "schema");
     if (problem !== undefined) throw new TypeError(`publish on "${name}": ${problem}`);
-    if (isPattern(name)) {
-      throw new TypeError(
-        `Cannot publish to "${name}": an event has one topic, and this is a pattern for many`,
-      );
-    }
+    checkSingleTopic(name);
     if ((options as { readonly durable?: unknown }).durable === true) {
       throw new TypeError(
         `Cannot publish to "${name}" with durable: true: it is an option of subscriptions, which say whether events are ` +

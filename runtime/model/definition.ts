@@ -219,6 +219,19 @@ export function isPattern(topic: string): boolean {
   return /\*|(?:^|[./])[>+#](?:$|[./])/.test(topic);
 }
 
+/**
+ * Checks that an event can be published to a name.
+ *
+ * @throws {TypeError} If the name is a pattern.
+ */
+export function checkSingleTopic(name: string): void {
+  if (isPattern(name)) {
+    throw new TypeError(
+      `Cannot publish to "${name}": an event has one topic, and this is a pattern for many`,
+    );
+  }
+}
+
 /** Returns the error text for a subscription to a pattern, if the broker does not support patterns. */
 export function patternRefusal(topic: string, broker: string): string {
   return `"${topic}" is a pattern, and the ${broker} broker has none: it would never deliver an event. Subscribe to ` +
