@@ -16,7 +16,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, rmSync } from "node:fs";
-import { mkdtemp, realpath } from "node:fs/promises";
+import { chmod, mkdtemp, realpath } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -25,7 +25,7 @@ import { asCount, asRuntime } from "../flag_values.ts";
 import { binaryOf, ROOT } from "../runtimes.ts";
 import { fromNpm } from "../servers/install.ts";
 import { copyTree } from "./copy.ts";
-import { PLUGIN_NAME, type Settings, writeSettings } from "./settings.ts";
+import { PASSABLE, PLUGIN_NAME, type Settings, writeSettings } from "./settings.ts";
 import { sourceOf, testsFor } from "./targets.ts";
 
 const STRYKER = "@stryker-mutator/core@10.1.1";
@@ -64,6 +64,7 @@ async function main(): Promise<number> {
 
   const folder = await realpath(await mkdtemp(join(tmpdir(), "muon-mutate-")));
   process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
+  await chmod(folder, PASSABLE);
   const settings: Settings = { ...chosen, original: flags.root, copy: join(folder, "tree"), folder };
   await copyTree(settings, sources);
   const options = JSON.stringify(strykerOptions(settings, { targets, jobs }));

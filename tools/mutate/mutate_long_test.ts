@@ -79,6 +79,7 @@ test("the seed picks the sample", async () => {
 test("a mutant that hangs counts as killed, and the command passes if none is left", async () => {
   const { code, output } = await mutate("loop/count.ts:3-3");
   assert.match(output, /1 of 1 mutants killed \(100 %\), 1 of them by a timeout/);
+  assert.match(output, /Timeout: loop\/count\.ts:3:5\n- n--\n\+ n\+\+/);
   assert.equal(code, 0);
 });
 

@@ -63,11 +63,11 @@ export class SampleReporter {
     console.log(`\nTrying ${this.#sample.size} of ${mutants.length} mutants.`);
   }
 
-  /** Prints a mutant of the sample, unless a test has noticed it. */
+  /** Prints a mutant of the sample, unless a test has failed. A timeout is printed, because a busy machine also causes one. */
   onMutantTested(mutant: Mutant): void {
     if (!this.#sample.has(mutant.id)) return;
     this.#results.push(mutant);
-    if (isKilled(mutant)) return;
+    if (mutant.status === "Killed") return;
     const { start, end } = mutant.location;
     const file = this.#fileOf(mutant);
     const lines = this.#lines.get(file)!.slice(start.line - 1, end.line);

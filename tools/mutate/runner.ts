@@ -4,11 +4,11 @@
  * @module
  */
 
-import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { killAll, type Outcome, runFile } from "../test_file.ts";
 import { readSample } from "./sample.ts";
-import type { Settings } from "./settings.ts";
+import { PASSABLE, type Settings } from "./settings.ts";
 
 /** The time limit of a file without a mutant, in ms. */
 const FIRST_TIMEOUT = 1_800_000;
@@ -93,6 +93,7 @@ export class FileRunner {
     const { runtime, copy, folder } = this.#settings;
     // A test that is killed leaves its temporary files behind. Here they are deleted at the end of the run.
     const shared = mkdtempSync(join(folder, "t"));
+    chmodSync(shared, PASSABLE);
     const options = { runtime, root: copy, shared, timeout, strict: false, bail: true };
     return runFile(file, { ...options, env: { ...env, TMPDIR: shared } });
   }

@@ -10,6 +10,9 @@ import type { Runtime } from "../runtimes.ts";
 /** The name of the test runner, the reporter and the ignorer in Stryker's options. */
 export const PLUGIN_NAME = "muon";
 
+/** The mode of the folders above a test's temporary files. For root, PostgreSQL runs as another user, who must pass them. */
+export const PASSABLE = 0o711;
+
 /** The settings of one run. */
 export interface Settings {
   /** The tree that was copied. */
