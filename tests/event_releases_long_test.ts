@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
-import { test } from "node:test";
+import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { connect, SILENT } from "../mod.ts";
@@ -15,6 +15,10 @@ const old = release("d510b07");
 
 testChaos({ events: 10_000, rounds: 1, pause: 100, old });
 testChaos({ events: 10_000, rounds: 0, pause: 0, old });
+
+// The files in tests/releases/ do this on the brokers that 7c65f33 has added.
+const latest = release("7c65f33");
+describe("7c65f33", () => testChaos({ events: 10_000, rounds: 1, pause: 100, old: latest }));
 
 for (const { broker, server: name } of DURABLE) {
   const skip = old.skip || (name !== undefined && without(name));

@@ -7,10 +7,12 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { currentRuntime, ROOT } from "../tools/runtimes.ts";
 import { spawnOn } from "./processes.ts";
+import { testPartners } from "./releases/partners.ts";
+import { release } from "./support/releases.ts";
 
 const PEER = "tests/fixtures/releases/peer.ts";
 const SIZES = [10, 70_000, 1_000_000, 1_400_000, 4_000_000, 10];
-const RELEASES = ["216e56d", "d510b07"];
+const RELEASES = ["216e56d", "d510b07", "7c65f33"];
 
 const skip =
   RELEASES.some((commit) => spawnSync("git", ["cat-file", "-e", commit], { cwd: ROOT }).status !== 0) &&
@@ -37,6 +39,12 @@ const PAIRS: [string, string, Record<string, string>][] = [
   ["d510b07", "current", {}],
   ["current", "d510b07", { MUON_REGISTRY: "denokv" }],
   ["d510b07", "current", { MUON_REGISTRY: "denokv" }],
+  ["current", "7c65f33", {}],
+  ["7c65f33", "current", {}],
+  ["current", "7c65f33", { MUON_BROKER: "http" }],
+  ["7c65f33", "current", { MUON_BROKER: "http" }],
+  ["current", "7c65f33", { MUON_REGISTRY: "denokv" }],
+  ["7c65f33", "current", { MUON_REGISTRY: "denokv" }],
 ];
 
 for (const [caller, callee, variables] of PAIRS) {
@@ -55,8 +63,8 @@ for (const [caller, callee, variables] of PAIRS) {
           MUON_TRANSPORT: transport,
           ...variables,
         };
-        const start = (release: string, role: string) => {
-          const cwd = release === "current" ? ROOT : join(scratch, release);
+        const start = (commit: string, role: string) => {
+          const cwd = commit === "current" ? ROOT : join(scratch, commit);
           return spawnOn(currentRuntime(), join(cwd, PEER), { args: [role], env, cwd });
         };
         await using service = start(callee, "serve");
@@ -77,3 +85,6 @@ for (const [caller, callee, variables] of PAIRS) {
     );
   }
 }
+
+// The files in tests/releases/ do the same on each server.
+testPartners("the default store and broker", { old: release("7c65f33") });

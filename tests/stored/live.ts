@@ -34,7 +34,9 @@ export function testLive(name: string, { old, sample, url, skip = false }: LiveO
       const { write, check } = joined(sample.parts, old.commit);
       const options = { ...sample.options(url), namespace };
       const kept = await write(released, await optionsOf(released, options));
-      await check(current, await optionsOf(current, options, Date.now()), kept);
+      // Kafka refuses records from the future, and no part of a broker needs a later clock.
+      const written = options.broker === undefined ? Date.now() : undefined;
+      await check(current, await optionsOf(current, options, written), kept);
     });
   }
 }

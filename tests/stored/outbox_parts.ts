@@ -137,15 +137,17 @@ export const REFUSED: Part = {
   async write(muon, options) {
     await using mesh = await muon.connect({ ...options, broker: failingBroker(muon, options) });
     const outbox = await openOutbox(muon, mesh, options.settings!.sql);
+    // In a database, this number includes the events of other namespaces.
+    const before = (await stateOf(muon, mesh)).refused;
     await outbox.add("oversized", order(1), {});
-    await waitFor("the refusal", async () => (await stateOf(muon, mesh)).refused === 1);
-    return {};
+    await waitFor("the refusal", async () => (await stateOf(muon, mesh)).refused > before);
+    return { refusedBefore: String(before) };
   },
-  async check(muon, options) {
+  async check(muon, options, { refusedBefore = "0" }) {
     await using mesh = await muon.connect({ ...options, broker: failingBroker(muon, options) });
     await openOutbox(muon, mesh, options.settings!.sql);
     const { refused, problem } = await stateOf(muon, mesh);
-    assert.equal(refused, 1, problem);
+    assert.equal(refused, Number(refusedBefore) + 1, problem);
   },
 };
 

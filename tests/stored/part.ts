@@ -18,7 +18,7 @@ export interface Part {
   /** The first release that has written it. */
   readonly since: ReleaseName;
   write(muon: Release, options: MeshOptions): Promise<Kept>;
-  /** Uses all that was written. It needs the options of two days later. */
+  /** Uses all that was written. In a store or an outbox, it needs the options of two days later. */
   check(muon: Release, options: MeshOptions, kept: Kept): Promise<void>;
 }
 

@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import { z } from "zod";
 import type { Query } from "../../os/mod.ts";
+import { recovered } from "../support/faulty_store.ts";
 import type { Part } from "./part.ts";
 import { checkExpiry, connectAsTool } from "./store_parts.ts";
 
@@ -53,6 +54,8 @@ export function indexedRows(table: string, ttl: number): Part {
     async write(muon, options) {
       await using mesh = await connectAsTool(muon, options);
       const sales = mesh.use(muon.table(table, Sale, { index }));
+      // A new Cassandra may need longer to create a table and its indexes than an operation waits.
+      await recovered(() => sales.count({ where: { paid: true } }));
       for (const [key, sale] of Object.entries(SALES)) {
         await sales.set(key, sale, key === "brief" ? { ttl } : {});
       }

@@ -1,0 +1,115 @@
+/** A Worker of 7c65f33 and a current one, on workerd. */
+// test: once
+import assert from "node:assert/strict";
+import { cpSync, mkdtempSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { build } from "esbuild";
+import { ROOT } from "../../tools/runtimes.ts";
+import { waitFor } from "../stored/part.ts";
+import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
+import { release } from "../support/releases.ts";
+
+const WORKER = "tests/fixtures/releases/worker.ts";
+const TOKEN = "a token of the operator";
+/** When the events for later are due, in ms. The old Worker must have stopped by then. */
+const DELAY = 10_000;
+
+const old = release("7c65f33");
+const { skip } = old;
+const modules = skip ? [] : [{ type: "ESModule", path: "worker.js", contents: await bundleOfRelease() }];
+
+async function bundleOfRelease() {
+  cpSync(join(ROOT, WORKER), join(old.folder, WORKER));
+  const { forEdge } = await import(pathToFileURL(join(old.folder, "tools/edge_build.ts")).href);
+  const { outputFiles } = await build({
+    entryPoints: [join(old.folder, WORKER)],
+    bundle: true,
+    format: "esm",
+    target: "es2022",
+    conditions: ["workerd", "worker"],
+    external: ["node:crypto"],
+    plugins: [forEdge(old.folder)],
+    write: false,
+    logLevel: "error",
+  });
+  return outputFiles[0].text;
+}
+
+function worker(age: "old" | "new", variables = {}) {
+  return {
+    name: "shop",
+    main: WORKER,
+    ...(age === "old" && { modules }),
+    compatibilityFlags: ["nodejs_compat"],
+    bindings: { RELEASE: age, MUON_OPERATOR_TOKEN: TOKEN, ...variables },
+    ...OBJECTS,
+    ...queues("events"),
+  };
+}
+
+async function call({ url }, method: string, input: unknown = {}) {
+  const headers = { "content-type": "application/json", "idempotency-key": "key" };
+  const response = await fetch(`${url}/shop.Shop/${method}`, {
+    method: "POST",
+    headers,
+    body: JSON.stringify(input),
+  });
+  const output = await response.json();
+  assert.equal(response.status, 200, JSON.stringify(output));
+  return output;
+}
+
+async function letters({ url }, method = "GET") {
+  const request = { method, headers: { authorization: `Bearer ${TOKEN}` } };
+  return await (await fetch(`${url}/.muon/dead-letters?id=all`, request)).json();
+}
+
+for (const variables of [{}, { MUON_NAMESPACE: "shop-eu" }]) {
+  test(`opens the Durable Objects of 7c65f33, with ${JSON.stringify(variables)}`, { skip }, async () => {
+    const state = mkdtempSync(join(old.folder, "state-"));
+    let written;
+    {
+      await using released = await startWorkers([worker("old", variables)], state);
+      await call(released, "Write");
+      await call(released, "Pay");
+      await waitFor("the dead letter", async () => (written = await letters(released)).latest.length > 0);
+      await call(released, "Schedule", DELAY);
+    }
+    await using current = await startWorkers([worker("new", variables)], state);
+    assert.equal(await call(current, "Pay"), "old");
+    assert.deepEqual(await letters(current), written);
+    assert.deepEqual(await letters(current, "POST"), { again: 1 });
+    for (const id of ["letter", "outbox", "broker"]) await current.printed(new RegExp(`new got ${id} 7`));
+    assert.deepEqual(await call(current, "Read"), {
+      notes: [["a/ü", "stays"]],
+      orders: ["row3", "row2"],
+      prices: { rate: 2 },
+      canceled: [true, true],
+    });
+    assert.doesNotMatch(current.output(), /got far/);
+  });
+}
+
+for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
+  test(
+    `the ${from} Worker sends to the queue of the ${to} one, and uses its Durable Objects`,
+    { skip },
+    async () => {
+      const SHARED = { ...OBJECTS.durableObjects.MUON, scriptName: "other" };
+      await using workers = await startWorkers([
+        {
+          ...worker(from, { MUON_KV: "cloudflare:SHARED" }),
+          ...queues("events", { MUON_QUEUE_OTHER: "other" }),
+          durableObjects: { ...OBJECTS.durableObjects, SHARED },
+        },
+        { ...worker(to), name: "other", ...queues("other") },
+      ]);
+      await call(workers, "Publish", "news");
+      await workers.printed(new RegExp(`${to} got news 7`));
+      await call(workers, "Write");
+      assert.deepEqual((await call(workers, "Read")).orders, ["row3", "row2"]);
+    },
+  );
+}
