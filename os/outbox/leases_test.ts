@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { sleep } from "../../runtime/system/clock.ts";
 import { inKv, inSqlite } from "../../tests/support/outbox/storages.ts";
-import { DAY, FreezingClock, numbers, start } from "../../tests/support/outbox/world.ts";
+import { DAY, numbers, start } from "../../tests/support/outbox/world.ts";
+import { SteppedClock } from "../../tests/support/stepped_time.ts";
 
 const LEASES = "muon.outbox.relay";
 
 /** Starts a process that freezes while it publishes its first event. */
 async function frozenProcess(world) {
-  const clock = new FreezingClock(world.clock.wall());
+  const clock = new SteppedClock(world.clock.wall());
   const response = Promise.withResolvers();
   const process = await world.process("a", () => response.promise, { clock });
   await world.until(() => process.tried.length === 1, 0);
@@ -17,7 +18,7 @@ async function frozenProcess(world) {
     ...process,
     /** Its overdue timers fire, and then the broker's response arrives. */
     async thaw() {
-      clock.freeze(world.clock.wall() - clock.wall());
+      clock.block(world.clock.wall() - clock.wall());
       await clock.advance(500);
       response.resolve();
       await clock.advance(0);
@@ -113,7 +114,7 @@ test("a batch ends in the millisecond in which another process can take its leas
   await world.leave("a", numbers(2));
   const shop = await world.process("a", async () => {
     const [lease] = world.keys(LEASES);
-    world.clock.freeze(2_000);
+    world.clock.block(2_000);
     assert.deepEqual(world.keys(LEASES), []);
     await world.put(lease, "other");
   });

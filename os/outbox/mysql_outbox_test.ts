@@ -104,7 +104,7 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       const tables = ["muon_handled", "muon_outbox_locks"];
       const rows = numbers(1_001).map((name) => [name, 1]);
       for (const table of tables) await pool.query(`INSERT INTO ${table} (name, time) VALUES ?`, [rows]);
-      world.clock.freeze(DAY);
+      world.clock.block(DAY);
       const old = tables.map((table) => `SELECT 1 FROM ${table} WHERE time = 1`).join(" UNION ");
       await world.until(async () => (await world.query(old)).length === 0);
     });

@@ -177,7 +177,7 @@ test("a process that stops begins no batch after 2 s, and leaves the rest to the
   await using world = await start(inSqlite);
   await world.leave("a", numbers(210));
   let away = true;
-  const shop = await world.process("a", () => away ? down() : world.clock.freeze(15));
+  const shop = await world.process("a", () => away ? down() : world.clock.block(15));
   await world.clock.advance(0);
   away = false;
   await shop.stop();

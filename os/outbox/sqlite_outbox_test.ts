@@ -167,7 +167,7 @@ test("once an hour, all old ids of handled events are deleted, and no recent one
   for (const _hour of [1, 2]) {
     world.sql.exec(`${series(2_100)} INSERT OR IGNORE INTO muon_handled
       SELECT n, 'x', iif(n % 100 = 0, ${world.clock.wall()}, 0) FROM series`);
-    world.clock.freeze(HOUR - 5_000);
+    world.clock.block(HOUR - 5_000);
     await world.clock.advance(1_000);
     assert.equal(await count(), 2_100);
     await world.clock.advance(5_000);

@@ -14,8 +14,9 @@ export class SteppedClock extends VirtualClock {
   readonly #foreground = new Set<Timer>();
   #blocked = 0;
 
-  constructor() {
-    super({ settle: () => setImmediate() });
+  /** @param start The wall time at which it begins, in ms since 1970. */
+  constructor(start?: number) {
+    super({ start, settle: () => setImmediate() });
   }
 
   /** Whether a timer is set that would keep a real process alive. */
@@ -23,13 +24,17 @@ export class SteppedClock extends VirtualClock {
     return this.#foreground.size > 0;
   }
 
-  /** Lets time pass without timers, as code that computes does. */
+  /** Lets time pass without timers, as in a process that computes or is frozen. */
   block(ms: number): void {
     this.#blocked += ms;
   }
 
   override now(): number {
     return super.now() + this.#blocked;
+  }
+
+  override wall(): number {
+    return super.wall() + this.#blocked;
   }
 
   override after(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer {

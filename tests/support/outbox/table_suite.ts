@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import type { SqlStorage } from "./storages.ts";
-import { type CreateStorage, DAY, down, FreezingClock, numbers, start } from "./world.ts";
+import { type CreateStorage, DAY, down, numbers, start } from "./world.ts";
+import { SteppedClock } from "../stepped_time.ts";
 
 /** More rows than one statement of the outbox changes or counts. */
 const MANY = 1_001;
@@ -76,7 +77,7 @@ export function tableTests(create: CreateStorage<SqlStorage>): void {
     await shop.write("a", "timer", { id: "timer", delay: 90 * DAY });
     const results = [await world.first(shop.mesh, "paid")];
     for (const days of [29, 2]) {
-      world.clock.freeze(days * DAY);
+      world.clock.block(days * DAY);
       // The relay has begun a new round by the time it publishes the second event.
       for (const word of [`${days} a`, `${days} b`]) {
         await shop.write("a", word);
@@ -133,7 +134,7 @@ export function tableTests(create: CreateStorage<SqlStorage>): void {
     const response = Promise.withResolvers<void>();
     using _responds = { [Symbol.dispose]: () => response.resolve() };
     await world.leave("a", ["taken"]);
-    const clock = new FreezingClock(world.clock.wall());
+    const clock = new SteppedClock(world.clock.wall());
     const shop = await world.process("a", () => response.promise, { clock });
     await world.until(() => shop.tried.length === 1, 1, clock);
     // A server ends a lease by its own clock, so virtual time keeps up, and the lease is renewed.

@@ -5,13 +5,13 @@
  */
 
 import assert from "node:assert/strict";
-import { setImmediate as turn } from "node:timers/promises";
 import { connect, jsonLogger, type Mesh, type MeshOptions, MuonError } from "../../../mod.ts";
 import type { OutboxPublishOptions } from "../../../os/outbox/outbox.ts";
 import type { Broker, Message } from "../../../runtime/broker/broker.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { createVirtualSystem, inMemory, VirtualClock } from "../../../testing.ts";
+import { createVirtualSystem, inMemory, type VirtualClock } from "../../../testing.ts";
+import { SteppedClock } from "../stepped_time.ts";
 
 /** A day in ms. */
 export const DAY = 86_400_000;
@@ -39,28 +39,6 @@ export interface Storage {
 
 /** Creates an empty storage. */
 export type CreateStorage<S extends Storage = Storage> = (clock: VirtualClock) => S | Promise<S>;
-
-/** A virtual clock that lets all work without I/O end before the next timer fires. */
-export class FreezingClock extends VirtualClock {
-  #frozen = 0;
-
-  constructor(start: number) {
-    super({ start, settle: () => turn() });
-  }
-
-  /** Lets time pass in which no timer fires, as in a frozen process. */
-  freeze(ms: number): void {
-    this.#frozen += ms;
-  }
-
-  override now(): number {
-    return super.now() + this.#frozen;
-  }
-
-  override wall(): number {
-    return super.wall() + this.#frozen;
-  }
-}
 
 /** Returns the error of a broker that is away. */
 export const down = (): MuonError => new MuonError("unavailable", "the broker is down");
@@ -98,7 +76,7 @@ function recordingBroker(address: string, { fails, clock }: { fails: Fails; cloc
 
 /** Creates a storage without processes. */
 export async function start<S extends Storage>(create: CreateStorage<S>) {
-  const clock = new FreezingClock(Date.now());
+  const clock = new SteppedClock(Date.now());
   const storage = await create(clock);
   const meshes: Mesh[] = [];
   const lines: string[] = [];
