@@ -9,6 +9,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { concat, text, utf8 } from "../../runtime/util/bytes.ts";
+import { cannot, refused } from "./abilities.ts";
 import {
   byUtf8,
   type Kv,
@@ -116,6 +117,9 @@ export class VersionedKv implements Kv {
         { id: "muon.kv" },
       );
     }
+    if (this.can.conditional === false && steps.some(({ revision }) => revision !== undefined)) {
+      throw cannot(this.name, "conditional");
+    }
     for (;;) {
       const swaps = await untilAborted(Promise.all(steps.map((step) => this.#plan(step))), signal);
       if (!swaps.every((swap) => swap !== undefined)) return undefined;
@@ -125,6 +129,7 @@ export class VersionedKv implements Kv {
   }
 
   async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    if (this.can.list === false) throw cannot(this.name, "list");
     const now = this.#clock.wall();
     const all = await untilAborted(this.#scan(prefix), signal);
     yield* all.filter(({ key, expires }) => expires > now && byUtf8(key, after) > 0).map(entryOf);
@@ -138,6 +143,7 @@ export class VersionedKv implements Kv {
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    if (this.can.watch === false) return refused(this.name, "watch");
     return this.#watches.run((session) => this.#follow(prefix, session), options);
   }
 

@@ -230,3 +230,18 @@ describe("the stored form", () => {
     assert.deepEqual([escapeKey(plain), unescapeKey(escaped)], [escaped, plain]);
   });
 });
+
+test("what the abilities of a backend rule out is refused before the backend is asked", async () => {
+  const backend = new PlayedBackend();
+  Object.assign(backend.can, { list: false, watch: false, conditional: false });
+  const kv = new VersionedKv(backend, new SteppedClock());
+  await assert.rejects(kv.list("a/").next(), { status: "unimplemented", message: /cannot list/ });
+  await assert.rejects(Array.fromAsync(kv.watch("a/")), { status: "unimplemented", message: /cannot watch/ });
+  const step = { key, value: utf8("x") };
+  await assert.rejects(kv.commit([step, { key, revision: 0 }]), {
+    status: "unimplemented",
+    message: /revision/,
+  });
+  await kv.commit([step]);
+  assert.deepEqual(backend.requests, ["swap a/1"]);
+});

@@ -21,7 +21,12 @@ import {
 import { notApplicable } from "../not_applicable.ts";
 
 /** Defines the tests of this file. */
-export function testRedelivery(run: Run): void {
+export function testRedelivery(runAlways: Run): void {
+  const run: Run = (title, body, settings) =>
+    runAlways(title, (harness) => {
+      if (!harness.there.can.ack) notApplicable("the broker does not know whether a handler failed");
+      return body(harness);
+    }, settings);
   const queue = "mail";
   const fails = () => Promise.reject(new Error("no disk"));
 
@@ -174,8 +179,10 @@ export function testRedelivery(run: Run): void {
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => failed === 1);
     const got = await collect(harness.other, TOPIC, queue);
-    await draining.drain();
-    await until(harness, () => got.length === 1);
+    let drained = false;
+    // A member that waits for its retry would take an hour to drain.
+    void draining.drain().then(() => drained = true);
+    await until(harness, () => drained && got.length === 1);
     assert.deepEqual([failed, got[0]!.attempt], [1, 2]);
   });
 
