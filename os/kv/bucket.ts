@@ -226,14 +226,20 @@ export class BucketCore implements Bucket<unknown> {
     const only = typeof which === "string" ? this.#key(which) : undefined;
     const prefix = typeof which === "string" ? only! : this.#prefix(which?.prefix);
     const signals = [own, this.#call?.signal].filter((signal) => signal !== undefined);
-    const kv = await store.use((kv) => Promise.resolve(kv), this.#call);
     // Other keys may begin with the whole key.
     const fits = (key: string) => only === undefined || key === only;
-    for await (
-      const change of kv.watch(prefix, signals.length === 0 ? {} : { signal: AbortSignal.any(signals) })
-    ) {
-      const read = await this.#change(change, fits, onInvalid);
-      if (read !== undefined) yield read;
+    const wasClosed = store.closed;
+    try {
+      const kv = await store.use((kv) => Promise.resolve(kv), this.#call);
+      for await (
+        const change of kv.watch(prefix, signals.length === 0 ? {} : { signal: AbortSignal.any(signals) })
+      ) {
+        const read = await this.#change(change, fits, onInvalid);
+        if (read !== undefined) yield read;
+      }
+    } catch (error) {
+      // Closing ends a running watch without an error, and so it ends a watch that is still beginning.
+      if (wasClosed || !store.closed) throw error;
     }
   }
 

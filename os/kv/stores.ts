@@ -150,6 +150,11 @@ export class Store {
     this.#outbox.leavesEvents = true;
   }
 
+  /** Whether {@link Store.close} was called. */
+  get closed(): boolean {
+    return this.#closing.signal.aborted;
+  }
+
   /** Returns the step that adds an event to a commit. Call {@link Store.committed} after it. */
   publication(event: EventToPublish, parent: Parent | undefined): KvStep {
     return this.#outbox.step(event, parent);
