@@ -4,6 +4,7 @@
  * @module
  */
 
+import { relative, resolve, sep } from "node:path";
 import { type Runtime, RUNTIMES } from "./runtimes.ts";
 
 /**
@@ -28,4 +29,10 @@ export function asCount(flag: string, text: string): number {
     throw new RangeError(`--${flag}=${text}: a whole number above 0`);
   }
   return count;
+}
+
+/** Returns a path that begins with `./` or with the root as a path from the root. Any other text stays as it is. */
+export function fromRoot(text: string, root: string): string {
+  if (!text.startsWith("./") && !text.startsWith(root + sep)) return text;
+  return relative(root, resolve(root, text)).split(sep).join("/");
 }

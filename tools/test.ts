@@ -80,19 +80,24 @@ await Promise.all(Array.from({ length: flags.jobs }, async () => {
 for (const file of files.filter(({ alone }) => alone)) await runEverywhere(file);
 process.exitCode = output.finish() ? 0 : 1;
 
-/** Returns the files of this run. Throws if there are none. */
+/** Returns the files of this run. Throws if there are none, or if a part of a path names none. */
 async function findFiles(): Promise<TestFile[]> {
   const { root, parts, group, scope, runtimes } = flags;
-  const found = (await pathsIn(root))
+  const named = (await pathsIn(root))
     .filter((path) => path.endsWith("_test.ts"))
-    .filter((path) => parts.length === 0 || parts.some((part) => path.includes(part)))
-    .filter((path) => group === undefined || groupOf(path) === group)
+    .filter((path) => parts.length === 0 || parts.some((part) => path.includes(part)));
+  const found = named.filter((path) => group === undefined || groupOf(path) === group)
     .map((path) => readTestFile(path, textOf(path)))
     .filter((file) => runtimesOf(file, scope, runtimes).length > 0);
-  if (found.length > 0) return found;
-  if (parts.length === 0) throw new Error("This command has no test file to run.");
-  const wanted = parts.map((part) => `"${part}"`).join(" or ");
-  throw new Error(`No test file of this command has ${wanted} in its path.`);
+  const unused = parts.find((part) => !found.some(({ path }) => path.includes(part)));
+  if (unused !== undefined) {
+    const leftOut = named.find((path) => path.includes(unused));
+    if (leftOut === undefined) throw new Error(`No test file has "${unused}" in its path.`);
+    const task = leftOut.endsWith("_long_test.ts") ? "test:long" : "test";
+    throw new Error(`This command leaves out ${leftOut}. To run that file: deno task ${task} ${leftOut}`);
+  }
+  if (found.length === 0) throw new Error("This command has no test file to run.");
+  return found;
 }
 
 /** Runs a file on one runtime after the other, so that it never competes with itself for a port or a folder. */

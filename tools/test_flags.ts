@@ -7,7 +7,7 @@
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { asCount, asRuntime } from "./flag_values.ts";
+import { asCount, asRuntime, fromRoot } from "./flag_values.ts";
 import { ROOT, type Runtime, RUNTIMES } from "./runtimes.ts";
 import { GROUPS } from "./test_groups.ts";
 import type { Scope } from "./test_plan.ts";
@@ -56,7 +56,7 @@ export function readTestFlags(): TestFlags {
   }
   return {
     scope: scopeOf(values, parts),
-    parts,
+    parts: parts.map((part) => fromRoot(part, root)),
     group,
     runtimes: values.runtime.split(",").map(asRuntime),
     jobs: asCount("jobs", values.jobs),

@@ -49,7 +49,7 @@ const SHARES: readonly Runtime[] = ["deno", "deno", "bun", "bun", "node"];
  * @throws {TypeError} If a line is unknown.
  */
 export function readTestFile(path: string, text: string): TestFile {
-  const marks: readonly string[] = text.match(/(?<=^\/\/ test: ).*\S/gm) ?? [];
+  const marks: readonly string[] = text.match(/(?<=^\/\/ *test: *)\S.*\S/gm) ?? [];
   const unknown = marks.find((mark) => !MARKS.includes(mark));
   if (unknown !== undefined) {
     throw new TypeError(`${path}: "// test: ${unknown}" is unknown. There are: ${MARKS.join("; ")}`);

@@ -49,12 +49,12 @@ test("a file moves to another runtime if its own is left out", () => {
   }
 });
 
-test("a mistyped line is an error, and a line may end with CRLF", () => {
+test("a mistyped line is an error, and a line may have other spaces or CRLF", () => {
   assert.throws(
     () => readTestFile("a_test.ts", "// test: slow, on nod\n"),
     /a_test\.ts: .*on nod" is unknown/,
   );
-  assert.equal(readTestFile("a_test.ts", "// test: slow, on node\r\n").slowOn, "node");
+  assert.equal(readTestFile("a_test.ts", "//test:  slow, on node\r\n").slowOn, "node");
 });
 
 test("the workflow runs each group of test:long, and no group is empty", () => {

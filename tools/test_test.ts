@@ -204,6 +204,9 @@ describe("the test runner", () => {
       const [args, message] of [
         [["--group=kafk"], /--group=kafk: there are .*kafka/],
         [["--long", "--rest"], /cannot be combined/],
+        [["good", "nosuch"], /No test file has "nosuch"/],
+        [["./lasting/two"], /leaves out .* deno task test:long lasting\/two_long_test\.ts/],
+        [["--long", join(root, "once")], /leaves out .* deno task test once\/one_test\.ts/],
         [["--jobs=0"], /--jobs=0: a whole number/],
       ]
     ) {

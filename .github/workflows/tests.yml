@@ -33,6 +33,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache: false
       - run: .ci/run
 
@@ -77,6 +78,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache: false
       # With Go, Maven and micromamba, the tests install the servers that Debian lacks.
       - uses: mamba-org/setup-micromamba@v2

@@ -28,6 +28,8 @@ import { copyTree } from "./copy.ts";
 import { PASSABLE, PLUGIN_NAME, type Settings, writeSettings } from "./settings.ts";
 import { sourceOf, testsFor } from "./targets.ts";
 
+const USAGE =
+  "deno task mutate PATH[:FIRST-LAST]… [--tests=PART,…] [--sample=150] [--seed=1] [--runtime=bun] [--jobs=2]";
 const STRYKER = "@stryker-mutator/core@10.1.1";
 /** Stryker's own time limits are out of the way, because the runner gives each test file a limit. */
 const DAY = 86_400_000;
@@ -43,6 +45,7 @@ async function main(): Promise<number> {
   const { values: flags, positionals: targets } = parseArgs({
     allowPositionals: true,
     options: {
+      help: { type: "boolean" },
       tests: { type: "string" },
       sample: { type: "string" },
       seed: { type: "string", default: "1" },
@@ -51,7 +54,11 @@ async function main(): Promise<number> {
       root: { type: "string", default: ROOT },
     },
   });
-  if (targets.length === 0) throw new TypeError("Name a source file: deno task mutate PATH[:FIRST-LAST]…");
+  if (flags.help) {
+    console.log(USAGE);
+    return 0;
+  }
+  if (targets.length === 0) throw new TypeError(`Name a source file: ${USAGE}`);
   const sources = [...new Set(targets.map((target) => sourceOf(target, flags.root)))];
   const chosen = {
     tests: await testsFor(sources, { root: flags.root, parts: flags.tests?.split(",") }),
@@ -69,7 +76,10 @@ async function main(): Promise<number> {
   await copyTree(settings, sources);
   const options = JSON.stringify(strykerOptions(settings, { targets, jobs }));
 
-  console.log(`Running ${settings.tests.length} test files, to see which mutants they reach.`);
+  console.log(
+    `Running ${settings.tests.length} test files in a copy of the tree, to see which mutants they reach.`,
+  );
+  if (flags.tests === undefined) console.log("That may take minutes. --tests=PART names fewer files.");
   const child = spawn(binaryOf("node"), [join(ROOT, "tools", "mutate", "stryker.ts"), stryker, options], {
     cwd: settings.copy,
     env: { ...process.env, ...writeSettings(settings) },

@@ -96,6 +96,7 @@ test("says what is wrong with its command line", async () => {
     const [args, message] of [
       [[], /Name a source file/],
       [["bank/nothing.ts"], /bank\/nothing\.ts: name a source file/],
+      ...["0-2", "5-3", "90-99"].map((range) => [[`bank/account.ts:${range}`], /has the lines 1-11/]),
       [["bank/account_test.ts"], /name a source file/],
       [["bank/account.ts", "--tests=nowhere"], /no \*_test\.ts has "nowhere"/],
       [["bank/account.ts", "--sample=0"], /--sample=0: a whole number above 0/],

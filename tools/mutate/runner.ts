@@ -60,7 +60,12 @@ export class FileRunner {
       tests.push({ id, name: file, status: STATUS.passed, timeSpentMs: covering.duration });
       perTest[id] = Object.fromEntries([...reached].map((mutant) => [mutant, 1]));
     }
-    if (tests.length === 0) return failedStart("No test reaches a mutant", "Name other tests: --tests=PART");
+    if (tests.length === 0) {
+      return failedStart(
+        "No test reaches a mutant",
+        "Either these lines have no code to change, or other tests cover them: --tests=PART",
+      );
+    }
     return { status: "complete", tests, mutantCoverage: { static: {}, perTest } };
   }
 

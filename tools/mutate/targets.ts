@@ -12,6 +12,7 @@ import { pathsIn } from "../files.ts";
  * Returns the file of a target such as `os/kv/bucket.ts:10-20`.
  *
  * @throws {TypeError} If it is no source file of the tree.
+ * @throws {RangeError} If the range has no line of the file.
  */
 export function sourceOf(target: string, root: string): string {
   const file = posix.normalize(target.replace(/:\d+-\d+$/, ""));
@@ -19,6 +20,13 @@ export function sourceOf(target: string, root: string): string {
   if (!exists || file.startsWith("..") || !file.endsWith(".ts") || file.endsWith("_test.ts")) {
     throw new TypeError(
       `${target}: name a source file from the project's root, such as os/kv/bucket.ts or os/kv/bucket.ts:10-20`,
+    );
+  }
+  const [first = 1, last = 1] = /:(\d+)-(\d+)$/.exec(target)?.slice(1).map(Number) ?? [];
+  const lines = readFileSync(join(root, file), "utf8").trimEnd().split("\n").length;
+  if (first < 1 || first > Math.min(last, lines)) {
+    throw new RangeError(
+      `${target}: name the first line and then the last. The file has the lines 1-${lines}`,
     );
   }
   return file;

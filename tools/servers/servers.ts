@@ -105,6 +105,8 @@ export const SERVERS = {
       asPostgres([
         ...[program, "-D", join(folder, "data"), "-h", "127.0.0.1", "-p", `${port}`, "-k", folder],
         ...["-c", "fsync=off"],
+        // In the server's folder, because a server that is killed would leave its files in /dev/shm.
+        ...["-c", "dynamic_shared_memory_type=mmap"],
       ]),
     ready: ({ program, ports: [port] }) => {
       const { status } = spawnSync(join(program, "..", "pg_isready"), ["-h", "127.0.0.1", "-p", `${port}`]);
