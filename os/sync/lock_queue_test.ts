@@ -113,7 +113,7 @@ describe("the queue of a lock", () => {
 
 describe("dead processes in the queue", () => {
   for (const [dead, grace] of [[["a"], 1_000], [["a", "b", "c"], 1_200]]) {
-    test(`keep a free lock for ${grace} ms if their number is ${dead.length}, whoever enters meanwhile`, async () => {
+    test(`keep a free lock for ${grace} ms if their number is ${dead.length}, even if another process enters`, async () => {
       const { clock, wait, waiters, setWaiters, release } = await contested();
       await release();
       setWaiters(dead);

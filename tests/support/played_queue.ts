@@ -30,7 +30,7 @@ export class PlayedQueue {
   readonly started: string[] = [];
   /** The last handler of each event. It runs until the test settles it. */
   readonly handlers = new Map<string, Delivery & PromiseWithResolvers<DeliveryResult>>();
-  /** What the server was told, such as `done a#1` for the first delivery of `a`. */
+  /** The reports that the server has received, such as `done a#1` for the first delivery of `a`. */
   readonly told: string[] = [];
   /** How many events each `take` has asked for. */
   readonly asked: number[] = [];
