@@ -5,6 +5,7 @@
  */
 
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
+import { OCCURRENCE_HEADER } from "../../runtime/broker/event_identity.ts";
 import { PROTOBUF } from "../../runtime/codec/codec.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { MuonError, type Status } from "../../runtime/model/errors.ts";
@@ -242,7 +243,13 @@ export class Relay implements AsyncDisposable {
         ),
     );
     const metadata = metadataOf(header);
-    const vouched = { [VOUCHED]: { account: header[ACCOUNT_HEADER], keep: hasCredentials(metadata) } };
+    const vouched = {
+      [VOUCHED]: {
+        account: header[ACCOUNT_HEADER],
+        keep: hasCredentials(metadata),
+        occurrence: header[OCCURRENCE_HEADER],
+      },
+    };
     try {
       await caller.publish(topic, event, {
         id,

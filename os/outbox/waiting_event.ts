@@ -4,6 +4,7 @@
  * @module
  */
 
+import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/event_identity.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
@@ -107,16 +108,21 @@ export function encodeWaiting(
     ? use(eventCredentials).sealNow(given, how.parent?.invocation)
     : { metadata: given, account: inheritedAccount(how.parent?.invocation) };
   const { header, body } = encodeEvent(event, how.codecs, topic);
-  return {
+  const waiting: WaitingEvent = {
     id,
     topic: topic.name,
     key: options.key,
-    header: { ...metadata.toJSON(), ...header, ...account !== undefined && { [ACCOUNT_HEADER]: account } },
+    header: {
+      ...metadata.without(OCCURRENCE_HEADER).toJSON(),
+      ...header,
+      ...account !== undefined && { [ACCOUNT_HEADER]: account },
+    },
     body,
     broker: brokerName(),
     time: at ?? now,
     at,
   };
+  return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
 }
 
 /** Checks what was read from an outbox. Returns `undefined` if it is no event. */
@@ -127,7 +133,7 @@ export function eventFrom(fields: Readonly<Record<string, unknown>>): WaitingEve
     Number.isSafeInteger(value) && Number(value) > 0 ? Number(value) : undefined;
   if (!isText(id) || !isText(topic) || !isBytes(body)) return undefined;
   if (typeof header !== "object" || header === null || !Object.values(header).every(isText)) return undefined;
-  return {
+  return withOccurrenceOfOldTimer({
     id,
     topic,
     key: key === null || key === undefined ? undefined : String(key),
@@ -135,5 +141,16 @@ export function eventFrom(fields: Readonly<Record<string, unknown>>): WaitingEve
     body,
     time: timeOf(time),
     at: timeOf(at),
-  };
+  });
+}
+
+/**
+ * Earlier releases stored timers without an occurrence, so their due time tells them apart. A key-value store has that
+ * time as `at`, and a SQL database at the end of the mark that the row was written with.
+ */
+function withOccurrenceOfOldTimer(event: WaitingEvent): WaitingEvent {
+  if (event.header[OCCURRENCE_HEADER] !== undefined) return event;
+  const until = event.header["Micro-Outbox"]?.split(" until ")[1];
+  const due = event.at ?? Date.parse(until ?? "");
+  return Number.isNaN(due) ? event : withOccurrence(event, occurrenceOf(due));
 }

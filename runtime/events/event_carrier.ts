@@ -5,9 +5,10 @@
  */
 
 import type { Delivery } from "../broker/broker.ts";
+import { notBeforeOf, uniqueIdOf } from "../broker/event_identity.ts";
 import type { Clock } from "../system/clock.ts";
 import { MuonError } from "../model/errors.ts";
-import type { Carrier } from "../server/server_call.ts";
+import type { Carrier, EventIdentity } from "../server/server_call.ts";
 import { TimerWheel, WheelTimer } from "../util/timer_wheel.ts";
 import { eventTraceparent } from "../model/trace.ts";
 
@@ -67,7 +68,7 @@ export class RunningEvents {
 }
 
 /** What a handler's context knows about a delivery. The signal is created when it is first read. */
-export class EventCarrier extends WheelTimer implements Carrier {
+export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
   readonly peer = BROKER;
   readonly deadline: number | undefined;
   readonly delivery: Delivery;
@@ -75,6 +76,7 @@ export class EventCarrier extends WheelTimer implements Carrier {
   #controller: AbortController | undefined = undefined;
   #aborted: { readonly reason: unknown } | undefined = undefined;
   #ended = false;
+  #uniqueId: string | undefined = undefined;
   /** The error of the delivery, once its timeout has expired. */
   #failure: MuonError | undefined = undefined;
   #fail: ((error: MuonError) => void) | undefined = undefined;
@@ -87,12 +89,24 @@ export class EventCarrier extends WheelTimer implements Carrier {
     this.#events = events;
   }
 
-  get eventId(): string {
+  get event(): EventIdentity {
+    return this;
+  }
+
+  get id(): string {
     return this.delivery.message.id;
   }
 
+  get uniqueId(): string | undefined {
+    return this.#uniqueId ??= uniqueIdOf(this.delivery.topic, this.delivery.message);
+  }
+
+  get notBefore(): number | undefined {
+    return notBeforeOf(this.delivery.message);
+  }
+
   get traceparent(): string | undefined {
-    return eventTraceparent(this.eventId);
+    return eventTraceparent(this.id);
   }
 
   get signal(): AbortSignal {

@@ -5,6 +5,7 @@
  */
 
 import type { Message } from "../broker/broker.ts";
+import { OCCURRENCE_HEADER } from "../broker/event_identity.ts";
 import { PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Topic } from "../model/context.ts";
@@ -116,7 +117,8 @@ function contentTypeOf(header: Readonly<Record<string, string>>): string | undef
 /** Whether a header belongs to the protocol and not to the metadata. Its name must be in lower case. */
 export function isReservedHeader(name: string): boolean {
   return name === "content-type" || name.startsWith("micro-") || name.startsWith("x-micro-") ||
-    name === "muon-attempt" || name === "muon-tried" || name === "muon-event" || name === "muon-event-format";
+    name === "muon-attempt" || name === "muon-tried" || name === "muon-event" ||
+    name === "muon-event-format" || name === OCCURRENCE_HEADER;
 }
 
 /** Returns the publisher's metadata: all headers that are not reserved and are valid as metadata. */

@@ -47,6 +47,8 @@ export interface Vouched {
   readonly account: string | undefined;
   /** Whether its credentials stay, because an outbox has stored it with them. @default {false} */
   readonly keep?: boolean;
+  /** The occurrence with which an outbox has stored it. @default {only an event for later gets an occurrence} */
+  readonly occurrence?: string | undefined;
 }
 
 /** The metadata of an event, and its {@link ACCOUNT_HEADER}. */

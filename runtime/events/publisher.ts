@@ -14,6 +14,7 @@ import { checkSingleTopic, checkTopicName } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
 import { checkEventId, dueTime, fromProblem, type ReadOptions, type StoredEvent } from "../model/event.ts";
 import { brokersThat } from "../broker/abilities.ts";
+import { OCCURRENCE_HEADER, occurrenceOf, uniqueIdOf } from "../broker/event_identity.ts";
 import { uuid } from "../system/entropy.ts";
 import { endedContext } from "../model/ended_context.ts";
 import { MuonError, ofCall, valueText } from "../model/errors.ts";
@@ -170,9 +171,10 @@ export class Publisher {
     };
     const id = options.id ?? uuid(system.entropy);
     const vouched = (given as { readonly [VOUCHED]?: Vouched } | undefined)?.[VOUCHED];
+    const occurrence = at === undefined ? vouched?.occurrence : occurrenceOf(at, uuid(system.entropy));
     const handle = intercept(
       interceptors,
-      (final) => this.#send(final, { id, topic, options, signal, vouched, at }),
+      (final) => this.#send(final, { id, topic, options, signal, vouched, at, occurrence }),
     );
     // Schemas, interceptors and brokers may ignore the signal, so `untilAborted` ends the wait for them.
     try {
@@ -311,19 +313,21 @@ export class Publisher {
         );
       }
       const { id, key, header } = message;
-      yield { position, time, id, key, metadata: metadataOf(header), event: event as never };
+      const uniqueId = uniqueIdOf(name, message);
+      yield { position, time, id, uniqueId, key, metadata: metadataOf(header), event: event as never };
     }
   }
 
   async #send(
     invocation: Invocation,
-    { id, topic, options, signal, vouched, at }: {
+    { id, topic, options, signal, vouched, at, occurrence }: {
       readonly id: string;
       readonly topic: string | Topic;
       readonly options: PublishOptions;
       readonly signal: AbortSignal | undefined;
       readonly vouched: Vouched | undefined;
       readonly at: number | undefined;
+      readonly occurrence: string | undefined;
     },
   ): Promise<Receipt> {
     const { broker, codecs } = this.#options;
@@ -344,6 +348,7 @@ export class Publisher {
     const message: Message = { id, header: Object.assign(metadata, header), body, key: options.key };
     metadata["Micro-Topic"] = name;
     metadata["Micro-Id"] = id;
+    if (occurrence !== undefined) metadata[OCCURRENCE_HEADER] = occurrence;
     if (account !== undefined) metadata[ACCOUNT_HEADER] = account;
     if (schema !== undefined && !isJsonValue(invocation.input, LIMITS.maxDepth)) {
       // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,

@@ -5,6 +5,7 @@
  */
 
 import type { Delivery, DeliveryResult, SubscribeOptions } from "../broker/broker.ts";
+import { uniqueIdOf } from "../broker/event_identity.ts";
 import type { SubscriptionDefinition } from "../model/definition.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Handled } from "../server/served.ts";
@@ -14,6 +15,9 @@ export type HandleDelivery = (delivery: Delivery) => Promise<DeliveryResult>;
 
 /** A method that handles events. */
 export type Method = Handled & { readonly subscription: SubscriptionDefinition };
+
+/** What each method has made of one delivery. */
+type Results = readonly PromiseSettledResult<DeliveryResult>[];
 
 /** Most events for which a process remembers the methods that are done. */
 const REMEMBERED = 10_000;
@@ -27,12 +31,18 @@ export const FURTHER_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
  */
 export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
   if (handlers.length === 1) return handlers[0]!;
-  /** The results of unfinished events, by id. */
-  const earlier = new Map<string, readonly PromiseSettledResult<DeliveryResult>[]>();
-  return async (delivery) => {
-    const { message: { id }, attempt } = delivery;
-    const before = attempt > 1 ? earlier.get(id) : undefined;
+  /** The results of unfinished events, by unique id. */
+  const earlier = new Map<string, Results>();
+  const takeEarlier = ({ topic, message }: Delivery): Results | undefined => {
+    const id = earlier.size === 0 ? undefined : uniqueIdOf(topic, message);
+    if (id === undefined) return undefined;
+    const results = earlier.get(id);
     earlier.delete(id);
+    return results;
+  };
+  return async (delivery) => {
+    const remembered = takeEarlier(delivery);
+    const before = delivery.attempt > 1 ? remembered : undefined;
     const results = await Promise.allSettled(handlers.map((handle, at) => {
       const last = before?.[at];
       return last?.status === "fulfilled" && retryOf(last) === undefined ? last.value : handle(delivery);
@@ -42,7 +52,8 @@ export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
     if (failure === undefined && delays.length === 0) {
       return results.map((result) => (result as PromiseFulfilledResult<DeliveryResult>).value).find(Boolean);
     }
-    earlier.set(id, results);
+    const id = uniqueIdOf(delivery.topic, delivery.message);
+    if (id !== undefined) earlier.set(id, results);
     if (earlier.size > REMEMBERED) earlier.delete(earlier.keys().next().value!);
     if (delays.length > 0) return { retry: Math.max(...delays) };
     throw failure!.reason;

@@ -182,7 +182,8 @@ export interface UntypedCall<T = unknown> extends UnaryCall<T>, AsyncIterable<T>
 export interface PublishOptions {
   /**
    * Id of the event. Publish it again with the same id if you do not know whether it was published: subscribers see the
-   * same `ctx.eventId`, and can ignore the second one.
+   * same `ctx.uniqueEventId`, and can ignore the second one. With `delay` or `at`, the id is the name of a timer, and each
+   * publish is a new event.
    *
    * @default {a new UUID}
    */

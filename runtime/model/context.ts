@@ -131,8 +131,16 @@ export interface Context extends Caller {
   readonly service: string;
   /** Endpoint that is called; the topic of an event. */
   readonly endpoint: string;
-  /** Id of the event; `undefined` in a call. It is the same for each delivery, so that duplicates can be detected. */
+  /**
+   * Id that the event was published with; `undefined` in a call. It is the same for each delivery, but other events may
+   * have it too, such as a timer that is set again. To detect duplicates, use {@link Context.uniqueEventId}.
+   */
   readonly eventId: string | undefined;
+  /**
+   * 32 hexadecimal digits that only this event has; `undefined` in a call. They are the same for each delivery, and for a
+   * publish that is repeated with its `id` on the same topic. Each publish with `delay` or `at` is a new event.
+   */
+  readonly uniqueEventId?: string | undefined;
   /**
    * Aborted when the caller cancels or disconnects, or when the deadline has passed. For an event: when its
    * subscription is closed, or its `timeout` has passed.

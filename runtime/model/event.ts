@@ -42,6 +42,8 @@ export interface StoredEvent<T = unknown> {
   readonly time: number;
   /** Id of the event; subscribers have it as `ctx.eventId`. */
   readonly id: string;
+  /** An id that no other event has; subscribers have it as `ctx.uniqueEventId`. */
+  readonly uniqueId?: string | undefined;
   /** Key of the event; `undefined`: it has none. */
   readonly key: string | undefined;
   /** Metadata that the publisher sent. */

@@ -101,6 +101,16 @@ export interface ServerCallHost {
   readonly stopping: AbortSignal;
 }
 
+/** What identifies the event that a handler gets. */
+export interface EventIdentity {
+  /** As {@link Context.eventId}. */
+  readonly id: string;
+  /** As {@link Context.uniqueEventId}. */
+  readonly uniqueId: string | undefined;
+  /** As {@link ServerCall.eventNotBefore}. */
+  readonly notBefore: number | undefined;
+}
+
 /** What the transport or broker knows about a call or event. */
 export interface Carrier {
   /** Who sent it. */
@@ -111,8 +121,8 @@ export interface Carrier {
   readonly signal: AbortSignal;
   /** When it arrived, in ms on the steady clock. */
   readonly arrived?: number;
-  /** Id of the event; `undefined` for a call. */
-  readonly eventId?: string | undefined;
+  /** What identifies the event; `undefined` for a call. */
+  readonly event?: EventIdentity | undefined;
   /** Its `traceparent`, if its metadata has none and the sender derives the same. */
   readonly traceparent?: string | undefined;
   /** Writes that trace in binary, as {@link Traced.writeTrace}. */
@@ -246,7 +256,19 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   }
 
   get eventId(): string | undefined {
-    return this.#carrier.eventId;
+    return this.#carrier.event?.id;
+  }
+
+  get uniqueEventId(): string | undefined {
+    return this.#carrier.event?.uniqueId;
+  }
+
+  /**
+   * A time before which the event cannot have been handled, in ms since the epoch: when a timer was due, or when another
+   * program's record was written. `undefined`: none is known.
+   */
+  get eventNotBefore(): number | undefined {
+    return this.#carrier.event?.notBefore;
   }
 
   get deadline(): number | undefined {
@@ -282,9 +304,9 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   }
 
   #detached(timeout: number | undefined): Context {
-    const { peer, eventId, definition, subscription, endpoint, kind, input, metadata } = this;
+    const { peer, definition, subscription, endpoint, kind, input, metadata } = this;
     const life = this.#host.outgoing.detachment({ timeout, waitUntil: (work) => this.waitUntil(work) }, this);
-    const carrier = { peer, eventId, deadline: life.deadline, signal: life.signal };
+    const carrier = { peer, event: this.#carrier.event, deadline: life.deadline, signal: life.signal };
     const what = {
       service: this.#service,
       definition,
