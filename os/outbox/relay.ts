@@ -28,7 +28,7 @@ const BUSY = 20;
 const RETRY = { first: 100, longest: 5_000 };
 /** How long a broker may take for one event, in ms. */
 const PUBLISH_TIMEOUT = 5_000;
-/** How long the last events may take when the outbox closes, in ms. */
+/** How long a relay goes on to further events when the outbox closes, in ms. */
 const LAST_EVENTS = 2_000;
 /** How long ids of handled events are kept, in ms: 30 days, as long as the broker `sqlite` keeps dead letters. */
 const KEEP_HANDLED = 30 * 86_400_000;
@@ -67,6 +67,8 @@ export class Relay implements AsyncDisposable {
   #wake: (() => void) | undefined;
   #woken = false;
   #cleaned: number;
+  /** When a relay that closes must stop, on the steady clock. */
+  #end = Infinity;
   /** The last failure of a topic. */
   #failure: MuonError | undefined;
   /** The skipped topics that were logged. */
@@ -90,8 +92,9 @@ export class Relay implements AsyncDisposable {
     this.#wake?.();
   }
 
-  /** Publishes what is left, for 2 seconds at most, and stops. */
+  /** Publishes what is left, and stops. After 2 seconds, it finishes only the current event. */
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#end = Math.min(this.#end, this.#context.system.clock.now() + LAST_EVENTS);
     this.#ending.abort();
     this.wake();
     await this.#running;
@@ -100,19 +103,24 @@ export class Relay implements AsyncDisposable {
   async #run(): Promise<void> {
     const { system: { clock }, log } = this.#context;
     const { signal } = this.#ending;
-    let [retry, busy, end] = [RETRY.first, BUSY, Infinity];
-    while (clock.now() <= end) {
+    let retry = RETRY.first;
+    let busy = BUSY;
+    while (clock.now() <= this.#end) {
       const closing = signal.aborted;
-      if (closing) end = Math.min(end, clock.now() + LAST_EVENTS);
       this.#woken = false;
       const round = await this.#round().catch((error): Round => ({ state: "failed", error }));
+      if (round.state === "failed" && signal.aborted) {
+        log.warn("the outbox closes after a failure; events that are left wait for the next process", {
+          error: round.error,
+        });
+        return;
+      }
       if (round.state !== "more") {
         // Another process may reach the broker, or have written an event just now.
         await this.#leases.hold([]);
         if (closing) return;
       }
       if (round.state === "failed") {
-        if (signal.aborted) return;
         if (retry === RETRY.first) {
           log.warn("events wait in the outbox until they can be published", { error: round.error });
         }
@@ -135,6 +143,7 @@ export class Relay implements AsyncDisposable {
       }
       this.#failing.retry();
     }
+    log.info("the outbox has no more time to close; events that are left wait for the next process");
   }
 
   async #round(): Promise<Round> {
@@ -159,8 +168,9 @@ export class Relay implements AsyncDisposable {
     let mustWait = false;
     for (const entry of entries) {
       mustWait = !await this.#relay(entry, relayed);
+      if (mustWait || clock.now() > this.#end) break;
       // After a freeze, another process has published the rest.
-      if (mustWait || !held.every((lane) => this.#leases.holds(lane))) break;
+      if (!held.every((lane) => this.#leases.holds(lane))) break;
     }
     await store.settle(relayed);
     if (mustWait) return { state: "failed", error: this.#failure };

@@ -173,7 +173,7 @@ for (const [name, storage] of Object.entries({ "a store": inKv, SQLite: inSqlite
   });
 }
 
-test("a process that stops begins no batch after 2 s, and leaves the rest to the next one", async () => {
+test("a process that stops begins no event after 2 s, and leaves the rest to the next one", async () => {
   await using world = await start(inSqlite);
   await world.leave("a", numbers(210));
   let away = true;
@@ -181,7 +181,8 @@ test("a process that stops begins no batch after 2 s, and leaves the rest to the
   await world.clock.advance(0);
   away = false;
   await shop.stop();
-  assert.ok(shop.heard.length > 100 && shop.heard.length <= 200, `${shop.heard.length} were published`);
+  assert.equal(shop.heard.length, Math.ceil(2_000 / 15));
+  assert.equal(world.logged(/no more time to close/), 1);
   const next = await world.process("a");
   await world.clock.advance(0);
   assert.deepEqual([...shop.heard, ...next.heard], numbers(210));
@@ -194,4 +195,14 @@ test("a process that stops does not repeat a publication that fails meanwhile", 
   await world.clock.advance(100);
   await Promise.all([shop.stop(), world.clock.advance(2_000)]);
   assert.equal(shop.tried.length, 1);
+  assert.equal(world.logged(/closes after a failure.*the broker is down/), 1);
+});
+
+test("the 2 s of a stop also hold for a batch that has begun before", async () => {
+  await using world = await start(inSqlite);
+  await world.leave("a", numbers(20));
+  const shop = await world.process("a", () => sleep(world.clock, 600));
+  await world.clock.advance(100);
+  await Promise.all([shop.stop(), world.clock.advance(20_000)]);
+  assert.deepEqual(shop.heard, numbers(4));
 });
