@@ -95,7 +95,7 @@ export class BrokerHistory implements EventHistory {
   ): Promise<EventRecord | undefined> {
     const { id, ...filter } = checked(EVENT_KEY, key, "key");
     for await (const record of this.#scan(filter, { follow: false, signal })) {
-      if (record.id === id) return record;
+      if (record.id === id || record.uniqueId === id) return record;
     }
     signal?.throwIfAborted();
     return undefined;

@@ -24,6 +24,8 @@ export interface NewEvent {
 export interface EventRecord {
   /** Its id. */
   readonly id: string;
+  /** An id that no other event has, as `ctx.uniqueEventId`. Missing if an earlier release serves the history. */
+  readonly uniqueId?: string | undefined;
   /** Its topic. @default {the query named one `topic`} */
   readonly topic?: string;
   /** Its position in the topic, or in the set of `topics`. Pass it as `after` to continue. */
@@ -92,6 +94,6 @@ export interface EventHistory {
 
 /** Names one event. */
 export interface EventKey extends Pick<EventFilter, "topic" | "since"> {
-  /** Its id. */
+  /** Its `uniqueId`, or its `id`. If several events have that `id`, the oldest is meant. */
   readonly id: string;
 }

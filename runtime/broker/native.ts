@@ -9,6 +9,7 @@ import { fromBase64, hasAt, text, utf8 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
 import { type Message, RefusedMessage } from "./broker.ts";
 import { decodeMessage, encodeMessage } from "./envelope.ts";
+import { OCCURRENCE_HEADER } from "./event_identity.ts";
 
 /** How messages are written. `micro`: as Go Micro's `{"Header":…,"Body":…}`. Both are always read. */
 export type MessageFormat = "native" | "micro";
@@ -43,6 +44,8 @@ export interface Received extends NativeMessage {
    * @default {a hash of the topic, the key and the body}
    */
   readonly id?: string | undefined;
+  /** Tells messages without `Micro-Id` apart, if the server may give them the same `id`. @default {none} */
+  readonly occurrence?: string | undefined;
 }
 
 /** Options of {@link writeNative}. */
@@ -81,6 +84,7 @@ export function readNative(topic: string, received: Received): Message {
   }
   if (!typed) header["Content-Type"] = "application/json";
   header["Micro-Topic"] ??= topic;
+  if (id === "" && received.occurrence !== undefined) header[OCCURRENCE_HEADER] = received.occurrence;
   id ||= received.id || fnv1a64(utf8(JSON.stringify([topic, key, body.length]))) + fnv1a64(body);
   return key === undefined ? { id, header, body } : { id, header, body, key };
 }

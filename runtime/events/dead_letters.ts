@@ -5,6 +5,7 @@
  */
 
 import type { DeadLetter, DeadLetters } from "../broker/broker.ts";
+import { uniqueIdOf } from "../broker/event_identity.ts";
 import { MuonError } from "../model/errors.ts";
 import type { LetterList, ListedLetter, Redriven } from "../model/event.ts";
 import { redact } from "../system/redact.ts";
@@ -24,10 +25,20 @@ export async function listLetters(deadLetters: DeadLetters | undefined, most = 1
   const latest: ListedLetter[] = [];
   const counts = new Map<string, number>();
   for await (
-    const { message: { id, body }, topic, queue = "", reason, attempts, time } of deadLetters ?? []
+    const { message, topic, queue = "", reason, attempts, time } of deadLetters ?? []
   ) {
     counts.set(topic, (counts.get(topic) ?? 0) + 1);
-    latest.push({ id, topic, queue, reason: shortened(reason), attempts, time, event: textOf(body) });
+    const { id, body } = message;
+    latest.push({
+      id,
+      uniqueId: uniqueIdOf(topic, message),
+      topic,
+      queue,
+      reason: shortened(reason),
+      attempts,
+      time,
+      event: textOf(body),
+    });
     if (latest.length > most) latest.shift();
   }
   return { latest, topics: [...counts].map(([topic, count]) => ({ topic, count })) };
@@ -36,7 +47,7 @@ export async function listLetters(deadLetters: DeadLetters | undefined, most = 1
 /**
  * Delivers dead letters again. One that cannot be delivered stays, and the others go on.
  *
- * @param id Id of the event, or `all`.
+ * @param id The unique id of an event, an id that several events may have, or `all`.
  * @throws {MuonError} If the broker cannot be reached.
  */
 export async function redriveLetters(deadLetters: DeadLetters | undefined, id: string): Promise<Redriven> {
@@ -59,7 +70,7 @@ export async function redriveLetters(deadLetters: DeadLetters | undefined, id: s
 /**
  * Deletes dead letters, and returns their number.
  *
- * @param id Id of the event, or `all`.
+ * @param id The unique id of an event, an id that several events may have, or `all`.
  */
 export async function removeLetters(deadLetters: DeadLetters | undefined, id: string): Promise<number> {
   let removed = 0;
@@ -71,7 +82,9 @@ export async function removeLetters(deadLetters: DeadLetters | undefined, id: st
 async function chosen(deadLetters: DeadLetters | undefined, id: string): Promise<readonly DeadLetter[]> {
   const letters: DeadLetter[] = [];
   for await (const letter of deadLetters ?? []) {
-    if (id === "all" || letter.message.id === id) letters.push(letter);
+    if (id === "all" || letter.message.id === id || uniqueIdOf(letter.topic, letter.message) === id) {
+      letters.push(letter);
+    }
   }
   return letters;
 }

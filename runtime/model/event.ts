@@ -69,6 +69,8 @@ export function fromProblem(from: unknown): string | undefined {
 export interface ListedLetter {
   /** Id of the event. */
   readonly id: string;
+  /** An id that no other event has. Missing if an earlier release lists the letter. */
+  readonly uniqueId?: string | undefined;
   /** Its topic. */
   readonly topic: string;
   /** The queue; empty if there is none. */

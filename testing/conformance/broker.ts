@@ -11,6 +11,7 @@ import { testDelivery } from "./broker/delivery.ts";
 import { testBacklog, testDurable } from "./broker/durable.ts";
 import { testFaults, testOutages } from "./broker/faults.ts";
 import type { BrokerHarness, BrokerSettings, Run } from "./broker/harness.ts";
+import { testIdentity } from "./broker/identity.ts";
 import { testLater } from "./broker/later.ts";
 import { testQueues } from "./broker/queues.ts";
 import { testRedelivery } from "./broker/redelivery.ts";
@@ -82,6 +83,7 @@ export function testBroker(suite: BrokerSuite): void {
     testDurable(run);
     testFaults(run);
     testLater(run);
+    testIdentity(run);
     testQueues(run);
     testCapacity(suite.bounded ?? true ? run : lacking("no limit of waiting messages can be set"), SETTINGS);
     testRefusals(run);

@@ -29,6 +29,7 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     assert.deepEqual(await got.promise, [event, "e1"]);
     const record = (await part.read({ topic, id: "e1" }))!;
     assert.deepEqual([record.event, record.key, record.metadata.tenant], [event, "ann", "beta"]);
+    assert.deepEqual(await part.read({ topic, id: record.uniqueId ?? record.id }), record);
     assert.equal(await part.read({ topic, id: "e2" }), undefined);
   });
 

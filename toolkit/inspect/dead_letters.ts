@@ -133,8 +133,8 @@ export async function askNodes<R, T>(
 function asList({ latest, topics }: LetterList): LetterList {
   return {
     topics: topics.map(({ topic, count }) => ({ topic: String(topic), count: Number(count) || 0 })),
-    latest: latest.filter(({ id, topic, queue, reason, event, time }) =>
-      [id, topic, queue, reason, event].every((text) => typeof text === "string") &&
+    latest: latest.filter(({ id, uniqueId = "", topic, queue, reason, event, time }) =>
+      [id, uniqueId, topic, queue, reason, event].every((text) => typeof text === "string") &&
       new Date(time).getTime() >= 0
     ),
   };

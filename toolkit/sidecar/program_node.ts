@@ -19,6 +19,7 @@ import {
 } from "../process/command_line.ts";
 import { type Context, MuonError, type ServiceDefinition } from "../../mod.ts";
 import { type DeliveryResult, type ServiceRecord, sleep } from "../../plugin.ts";
+import { UNREADY } from "../../runtime/model/readiness.ts";
 import { encodeValue, isTransport, JSON_CODEC } from "../serving/rest.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
 import { networkReason } from "../process/network_error.ts";
@@ -47,6 +48,8 @@ export class ProgramNode implements AsyncDisposable {
   readonly #deliveries = new Set<Promise<void>>();
   #record: ServiceRecord | undefined;
   #registration: AsyncDisposable | undefined;
+  /** Whether the program has failed its health check. Other nodes then get its stored events. */
+  #isUnhealthy = false;
   /** Resolved while the program is registered. */
   #ready = Promise.withResolvers<void>();
 
@@ -59,7 +62,10 @@ export class ProgramNode implements AsyncDisposable {
   async service(options: ServiceOverrides): Promise<CommandService> {
     const { name, url, endpoints, subscriptions } = this.#program;
     const registry = withoutOwnRecord(await this.#line.registry(), (record) => this.#record = record);
-    const service = await this.#line.service({ ...options, name, registry });
+    const checks: ServiceOverrides["checks"] = Object.keys(subscriptions).length === 0
+      ? {}
+      : { program: () => !this.#isUnhealthy };
+    const service = await this.#line.service({ ...options, name, registry, checks });
     if (endpoints.length > 0) {
       const methods = endpoints.map(({ name: endpoint, member }) => [
         member,
@@ -90,12 +96,18 @@ export class ProgramNode implements AsyncDisposable {
    * @throws {MuonError} If the registry does not accept the record.
    */
   async register(): Promise<void> {
+    this.#isUnhealthy = false;
     this.#registration ??= await this.#line.keepRegistered(withProgram(this.#record!, this.#program.address));
     this.#ready.resolve();
   }
 
-  /** Deregisters the program. Events wait until it is registered again. */
-  async deregister(): Promise<void> {
+  /** Deregisters a program that is unhealthy. Events go to a ready node, or wait until it is registered again. */
+  deregister(): Promise<void> {
+    this.#isUnhealthy = true;
+    return this.#leave();
+  }
+
+  async #leave(): Promise<void> {
     const registration = this.#registration;
     if (registration === undefined) return;
     this.#registration = undefined;
@@ -106,7 +118,7 @@ export class ProgramNode implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#registration === undefined) return;
     const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#line;
-    await this.deregister();
+    await this.#leave();
     const finished = Promise.allSettled([sleep(clock, HANDOVER), ...this.#deliveries]);
     await untilAborted(finished, AbortSignal.timeout(stopTimeout)).catch(() => {});
   }
@@ -132,10 +144,11 @@ interface Delivery {
 /** @throws {MuonError} Unless the program responds with 2xx. */
 async function post(
   url: URL,
-  { event, context: { metadata, eventId = "", endpoint, signal, values } }: Delivery,
+  { event, context: { metadata, eventId = "", uniqueEventId = "", endpoint, signal, values } }: Delivery,
 ): Promise<void> {
   const headers = new Headers({ "content-type": "application/json" });
-  for (const [key, value] of metadata.with({ "muon-topic": endpoint, "muon-event-id": eventId })) {
+  const about = { "muon-topic": endpoint, "muon-event-id": eventId, "muon-unique-event-id": uniqueEventId };
+  for (const [key, value] of metadata.with(about)) {
     if (!isTransport(key)) headers.set(key, encodeValue(value));
   }
   const carried = values.get(CARRIED);
@@ -155,7 +168,7 @@ async function post(
 /** Replaces the sidecar's own node by the program's. */
 function withProgram(record: ServiceRecord, address: string): ServiceRecord {
   const own = record.nodes[0]!;
-  const { muon = "", secure, protocol: _, ...labels } = own.metadata;
+  const { muon = "", secure, protocol: _, [UNREADY]: _unready, ...labels } = own.metadata;
   const sidecar = `${secure === "true" ? "wss" : "ws"}://${own.address}`;
   const metadata = {
     ...labels,

@@ -210,6 +210,7 @@ describe("a program", () => {
     app.statuses["/jobs"] = 200;
     const { headers } = await eventually(() => app.requests[1]);
     assert.deepEqual([headers["muon-event-id"], headers["muon-topic"], headers.tenant], [id, "job", "a"]);
+    assert.match(headers["muon-unique-event-id"], /^[0-9a-f]{32}$/);
     assert.equal(await isListed("py.flaky"), true);
   });
 

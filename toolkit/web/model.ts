@@ -83,6 +83,8 @@ export interface NodeView {
   readonly state: "ok" | "down" | "plain" | "unknown";
   /** Why it is down. */
   readonly error?: string;
+  /** Its failing checks, with their reasons if it was asked. @default {it is ready} */
+  readonly unready?: string;
   /** When it started, in s since the epoch. */
   readonly started?: number;
   /** Calls that run now. */
@@ -118,6 +120,7 @@ export interface TopicView {
 /** An event that no handler could process. */
 export interface LetterView {
   readonly id: string;
+  readonly uniqueId?: string | undefined;
   readonly topic: string;
   readonly queue: string;
   readonly reason: string;

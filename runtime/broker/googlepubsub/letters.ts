@@ -7,6 +7,7 @@
 
 import { looseText, plainBytes, utf8 } from "../../util/bytes.ts";
 import type { DeadLetter, Message } from "../broker.ts";
+import { occurrenceOf } from "../event_identity.ts";
 import { readNative, writeNative } from "../native.ts";
 import type { LetterStore, StoredLetter } from "../stored_letters.ts";
 import type { Names } from "./address.ts";
@@ -19,9 +20,11 @@ const [MOST, MOST_BYTES] = [10_000, 64 * 1_048_576];
 const ADDED = /^(Muon-Letter-|CloudPubSubDeadLetter)/;
 
 /** Returns the message that a delivery has. */
-export function messageOf(topic: string, { message }: Pulled, header = message.attributes): Message {
-  const { data, orderingKey, messageId: id } = message;
-  return readNative(topic, { header, body: plainBytes(data), key: orderingKey || undefined, id });
+export function messageOf(topic: string, pulled: Pulled, header = pulled.message.attributes): Message {
+  const { data, orderingKey, messageId: id } = pulled.message;
+  // An id is unique only within a topic, which may be created again.
+  const occurrence = occurrenceOf(timeOf(pulled));
+  return readNative(topic, { header, body: plainBytes(data), key: orderingKey || undefined, id, occurrence });
 }
 
 /** The dead letters of all processes. */

@@ -236,7 +236,7 @@ function jetStreamDriver(
         yield {
           position,
           time: timeOf(stored),
-          message: readStored(stored, `${stream}:${position}`).message,
+          message: readStored(stored, `${stream}:${position}`, stored.timestampNanos).message,
         };
       }
     },

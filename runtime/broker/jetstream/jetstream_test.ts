@@ -12,6 +12,7 @@ import { lineLogger, SILENT } from "../../system/log.ts";
 import { text } from "../../util/bytes.ts";
 import { connectNats, type Nats } from "../../engine/nats.ts";
 import { type Delivery, RefusedMessage } from "../broker.ts";
+import { uniqueIdOf } from "../event_identity.ts";
 import { createJetStreamBroker, type JetStreamBroker } from "./jetstream.ts";
 import { type JetStream, nameOf, openJetStream, textOfName } from "./streams.ts";
 
@@ -65,6 +66,24 @@ describe("jetstream broker", () => {
       "application/json",
       '{"id":"42"}',
     ]);
+  });
+
+  run("another client's events differ in a stream that is created again", async ({ broker, jetstream }) => {
+    const got: Delivery[] = [];
+    for (const count of [1, 2]) {
+      await jetstream.manager.streams.add({ name: "plain", subjects: ["plain"] });
+      await jetstream.client.publish("plain", "{}");
+      const [stored] = await Array.fromAsync(broker.read("plain", {}));
+      const subscription = await broker.subscribe("plain", (delivery) => void got.push(delivery), {
+        from: "first",
+      });
+      await until(() => got.length === count);
+      assert.equal(uniqueIdOf("plain", got.at(-1).message), uniqueIdOf("plain", stored.message));
+      await subscription.drain();
+      await jetstream.manager.streams.delete("plain");
+    }
+    assert.deepEqual(got.map(({ message }) => message.id), ["plain:1", "plain:1"]);
+    assert.notEqual(uniqueIdOf("plain", got[0].message), uniqueIdOf("plain", got[1].message));
   });
 
   run(

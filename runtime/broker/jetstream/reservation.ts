@@ -76,7 +76,7 @@ export class Reservation implements Reserved {
     this.sequence = parts[at] === source.streams.layout.redelivery.name ? undefined : Number(parts[at + 3]);
     const id = `${source.stream}:${parts[at + 3]}`;
     try {
-      const { message, before } = readStored(raw, id);
+      const { message, before } = readStored(raw, id, parts[at + 5]);
       this.message = message;
       this.attempt += before;
     } catch (error) {

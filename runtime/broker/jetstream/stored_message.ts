@@ -7,6 +7,7 @@
 import type { Msg } from "@nats-io/transport-node";
 import type { Message } from "../broker.ts";
 import { encodeMessage } from "../envelope.ts";
+import { OCCURRENCE_HEADER, occurrenceOf } from "../event_identity.ts";
 import { readMessage } from "../nats/message.ts";
 
 /** Header with the event's key. */
@@ -34,13 +35,21 @@ export function encodeStored(topic: string, { message, before }: StoredContent):
  * Reads a stored event.
  *
  * @param id Id of the event if its publisher gave it none.
+ * @param nanos When the server stored it, in ns since the epoch. A stream that is created again repeats `id`.
  * @throws {MuonError} `invalid_argument`, if it cannot be read.
  */
-export function readStored(stored: Pick<Msg, "subject" | "data" | "headers">, id: string): StoredContent {
+export function readStored(
+  stored: Pick<Msg, "subject" | "data" | "headers">,
+  id: string,
+  nanos?: bigint | string,
+): StoredContent {
   const { message, history } = readMessage(stored);
   // Most events are complete as they are, and need no copy.
   if (message.id !== "" && message.header[KEY] === undefined) return { message, before: history.attempt - 1 };
   const { [KEY]: key, ...header } = message.header;
+  if (message.id === "" && nanos !== undefined) {
+    header[OCCURRENCE_HEADER] = occurrenceOf(Number(BigInt(nanos) / 1_000_000n), String(nanos));
+  }
   return {
     message: { id: message.id || id, header, body: message.body, ...(key === undefined ? {} : { key }) },
     before: history.attempt - 1,

@@ -290,7 +290,8 @@ describe("records of Kafka", () => {
   });
 
   test("a foreign record is JSON with an id, unless it plainly is not", () => {
-    const read = (value) => messageFrom("t", 2, { ...record(7), value });
+    const read = (value) =>
+      messageFrom("t", { topic: { name: "t", id: "1" }, index: 2 }, { ...record(7), value });
     const { message, unreadable } = read(utf8("{}"));
     assert.deepEqual([message.id, message.header["Content-Type"], unreadable], [
       "2-7",

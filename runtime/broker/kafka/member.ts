@@ -168,7 +168,7 @@ export class KafkaMember implements Member {
     const { clock } = this.#cluster;
     const owner = this.#owner;
     const { record, attempts: before, interrupted: suspect } = entry;
-    const { message, unreadable } = messageFrom(topic, partition.index, record);
+    const { message, unreadable } = messageFrom(topic, partition, record);
     const attempt = before + 1;
     const position = `${partition.topic.id}/${partition.index}/${record.offset}`;
     const count = (): void => {

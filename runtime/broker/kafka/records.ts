@@ -8,6 +8,7 @@ import type { RecordsBatch } from "@platformatic/kafka";
 import { isError } from "../../model/errors.ts";
 import { EMPTY, plainBytes } from "../../util/bytes.ts";
 import type { Message } from "../broker.ts";
+import { occurrenceOf } from "../event_identity.ts";
 import { readNative } from "../native.ts";
 import { type Cluster, READ_COMMITTED, type Topic } from "./cluster.ts";
 import { type Connections, kindOf, type Node } from "./connections.ts";
@@ -160,12 +161,19 @@ export function headerOf({ headers }: KafkaRecord): Record<string, string> {
 /** Returns a record of a partition as a message, and why no codec can read it if that is plain to see. */
 export function messageFrom(
   topic: string,
-  index: number,
+  partition: Pick<Cursor, "topic" | "index">,
   record: KafkaRecord,
 ): { readonly message: Message; readonly unreadable: string | undefined } {
-  const { key, value, offset } = record;
+  const { key, value, offset, time } = record;
   const header = headerOf(record);
-  const message = readNative(topic, { header, body: value ?? EMPTY, key, id: `${index}-${offset}` });
+  const message = readNative(topic, {
+    header,
+    body: value ?? EMPTY,
+    key,
+    id: `${partition.index}-${offset}`,
+    // Offsets begin again in a topic that is created again, but that topic has another id.
+    occurrence: occurrenceOf(time, partition.topic.id),
+  });
   if (value?.[0] || Object.keys(header).some((name) => /^(content-type|micro-id)$/i.test(name))) {
     return { message, unreadable: undefined };
   }

@@ -8,6 +8,7 @@ import type { Msg } from "@nats-io/transport-node";
 import { connectNats, type Nats } from "../../engine/nats.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { sleep } from "../../system/clock.ts";
+import { uuid } from "../../system/entropy.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
@@ -17,6 +18,7 @@ import type { MemoryDeadLetters } from "../dead_letters.ts";
 import type { DeliveryPolicy } from "../delivery_policy.ts";
 import type { ListenDriver } from "../driver.ts";
 import { encodeMessage } from "../envelope.ts";
+import { occurrenceOf, withOccurrence } from "../event_identity.ts";
 import { checkSize, checkSubject, NAMESPACES, prefixOf, readMessage } from "./message.ts";
 
 /** How long a subscription that ends waits for a server that does not respond, in ms. */
@@ -59,7 +61,7 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
 }
 
 function natsDriver(options: NatsBrokerOptions): ListenDriver {
-  const { nats, system: { clock, platform }, log = SILENT } = options;
+  const { nats, system: { clock, entropy, platform }, log = SILENT } = options;
   const prefix = prefixOf(options.namespace);
   const { connection } = nats;
   let flushing: Promise<void> | undefined;
@@ -95,7 +97,12 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
         // A pattern may match the subjects of namespaces, too.
         if (prefix === "" && received.subject.startsWith(NAMESPACES)) return;
         try {
-          deliver(received.subject.slice(prefix.length), readMessage(received).message);
+          const { message } = readMessage(received);
+          // The server delivers nothing twice, so each message without an id is a new event.
+          const distinct = message.id === ""
+            ? withOccurrence(message, occurrenceOf(undefined, uuid(entropy)))
+            : message;
+          deliver(received.subject.slice(prefix.length), distinct);
         } catch (error) {
           log.error("event dropped: it cannot be read", { topic: received.subject, error });
         }

@@ -1,3 +1,5 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
 import { system as machine } from "../../../mod.ts";
 import type { BrokerHarness } from "../../../testing/conformance/broker.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
@@ -5,6 +7,7 @@ import { serverOrSkip } from "../../../tests/support/server.ts";
 import { sleep } from "../../system/clock.ts";
 import { SILENT } from "../../system/log.ts";
 import { connectNats } from "../../engine/nats.ts";
+import { uniqueIdOf } from "../event_identity.ts";
 import { createNatsBroker } from "./nats.ts";
 
 const system = await machine();
@@ -37,4 +40,15 @@ testBuiltInBroker({
       },
     };
   },
+});
+
+test("equal messages of another client are different events", { skip }, async () => {
+  const nats = await connectNats({ address, clock: system.clock, log: SILENT });
+  await using broker = createNatsBroker({ nats, system });
+  const ids: (string | undefined)[] = [];
+  await broker.subscribe("plain", ({ topic, message }) => void ids.push(uniqueIdOf(topic, message)));
+  nats.connection.publish("plain", "{}");
+  nats.connection.publish("plain", "{}");
+  while (ids.length < 2) await sleep(system.clock, 5);
+  assert.notEqual(ids[0], ids[1]);
 });

@@ -7,6 +7,7 @@
 
 import type { Message as AmqpMessage } from "amqplib";
 import { type Message, RefusedMessage } from "../broker.ts";
+import { uniqueIdOf } from "../event_identity.ts";
 import type { Reserved } from "../member.ts";
 import type { Feed } from "./feed.ts";
 import type { RabbitLetters } from "./letters.ts";
@@ -64,7 +65,8 @@ export class Delivered implements Reserved {
   /** Adds the interrupted deliveries to `attempt`. */
   async recount(): Promise<void> {
     const { site, feed } = this.#origin;
-    const tally = this.#tally = await tallyOf(site, `${feed.queue} ${this.attempt} ${this.message.id}`);
+    const event = uniqueIdOf(this.topic, this.message);
+    const tally = this.#tally = await tallyOf(site, `${feed.queue} ${this.attempt} ${event}`);
     this.attempt += tally === undefined ? countIn(this.#raw, "x-delivery-count") ?? 1 : 1 + tally.count;
     this.begin = tally?.add;
   }

@@ -6,7 +6,9 @@
 
 import type { Message as AmqpMessage, Options } from "amqplib";
 import { looseText, plainBytes, utf8 } from "../../util/bytes.ts";
+import { fnv1a64 } from "../../util/fnv.ts";
 import { type Message, RefusedMessage } from "../broker.ts";
+import { occurrenceOf } from "../event_identity.ts";
 import { type MessageFormat, readNative, writeNative } from "../native.ts";
 
 /** amqplib encodes 64 KiB of headers. The rest is for the reason of a dead letter, and for the server's own. */
@@ -22,11 +24,13 @@ export const NOTES = {
   attempt: "Muon-Attempt",
   /** What else a dead letter has. */
   letter: "Muon-Letter",
+  /** The occurrence of the original, as the server may give a copy a new time. */
+  occurrence: "Muon-Original",
 } as const;
 
 /** Headers that are no part of the event. The server would send a copy to the queues in `CC` and `BCC` again. */
 const NOT_OF_EVENT =
-  /^(Muon-(Routing-Key|Attempt|Letter)|x-(death|(first|last)-death-.*|(delivery|acquired)-count)|B?CC)$/;
+  /^(Muon-(Routing-Key|Attempt|Letter|Original)|x-(death|(first|last)-death-.*|(delivery|acquired)-count)|B?CC)$/;
 
 /** A message to send. */
 export interface Outgoing {
@@ -81,7 +85,27 @@ export function decodeEvent(topic: string, { content, properties }: AmqpMessage)
     else if (ArrayBuffer.isView(value)) header[name] = looseText(value as Uint8Array);
   }
   if (contentType && header["Content-Type"] === undefined) header["Content-Type"] = contentType;
-  return readNative(topic, { header, body: plainBytes(content), id: messageId });
+  return readNative(topic, {
+    header,
+    body: plainBytes(content),
+    id: messageId,
+    occurrence: occurrenceIn(properties),
+  });
+}
+
+/**
+ * The id of a message without `message_id` is a hash of its body. Only its time, its correlation id and its headers can
+ * tell it from another message with that body.
+ */
+function occurrenceIn(
+  { messageId, timestamp, correlationId, headers = {} }: AmqpMessage["properties"],
+): string | undefined {
+  if (messageId || headers["Micro-Id"]) return undefined;
+  const noted: unknown = headers[NOTES.occurrence];
+  if (typeof noted === "string") return noted;
+  const names = Object.keys(headers).filter((name) => !NOT_OF_EVENT.test(name)).sort();
+  const described = JSON.stringify([timestamp, correlationId, names.map((name) => [name, headers[name]])]);
+  return occurrenceOf(undefined, fnv1a64(utf8(described)));
 }
 
 /** Returns a header that counts, or `undefined`. */
@@ -98,6 +122,8 @@ export function copyOf(
   // The server would check the user against this account, and delete the copy when it expires.
   const { userId: _user, expiration: _expiration, headers = {}, ...rest } = properties;
   const kept = Object.fromEntries(Object.entries(headers).filter(([name]) => !NOT_OF_EVENT.test(name)));
+  const occurrence = occurrenceIn(properties);
+  if (occurrence !== undefined) kept[NOTES.occurrence] = occurrence;
   return {
     body: content,
     properties: { ...rest, headers: { ...kept, ...notes }, persistent: true, mandatory: true },

@@ -184,7 +184,11 @@ function show(io: Io, { letters, handlers, publishers, backlog, now }: {
     title: "REASON",
     flexible: true,
   }];
-  const rows = letters.latest.map(({ id, topic, queue, reason }) => [id, topic, queue, reason]);
+  const rows = letters.latest.map(({ id, uniqueId, topic, queue, reason }) => {
+    // With an id that different events share, --again and --discard would take them all.
+    const isShared = letters.latest.some((other) => other.id === id && other.uniqueId !== uniqueId);
+    return [isShared ? uniqueId ?? id : id, topic, queue, reason];
+  });
   io.out(`\n${table(columns, rows, { io })}`);
   if (total > SHOWN) io.out(`The latest ${SHOWN} of ${total}; --json has more.\n`);
   io.out("\nTo deliver them again:  muon events --again all\n");

@@ -63,15 +63,18 @@ export function Events({ state }) {
   `;
 }
 
+/** Several events may share an id. Nodes of earlier releases know no unique id. */
+const idOf = (/** @type {{ id: string, uniqueId?: string }} */ { id, uniqueId }) => uniqueId ?? id;
+
 /** An event that fails again is a new dead letter with the same id. */
-const keyOf = (/** @type {{ id: string, time: number }} */ { id, time }) => `${id} ${time}`;
+const keyOf = (/** @type {{ id: string, time: number }} */ letter) => `${idOf(letter)} ${letter.time}`;
 
 /** @param {{ state: State }} props */
 function Letters({ state: { letters } }) {
   const [error, setError] = useState("");
   const [sent, setSent] = useState(/** @type {ReadonlySet<string>} */ (new Set()));
   const again = async (/** @type {string} */ id) => {
-    const keys = (letters ?? []).filter((letter) => id === "all" || letter.id === id).map(keyOf);
+    const keys = (letters ?? []).filter((letter) => id === "all" || idOf(letter) === id).map(keyOf);
     setSent((before) => new Set([...before, ...keys]));
     const headers = { "content-type": "application/json" };
     const response = await fetch("/-/redrive", { method: "POST", headers, body: JSON.stringify({ id }) })
@@ -114,15 +117,15 @@ function Letters({ state: { letters } }) {
               </tr>
             </thead>
             <tbody>
-              ${left.map(({ id, time, topic, queue, reason, event }) =>
+              ${left.map(({ time, topic, queue, reason, event, ...ids }) =>
                 html`
-                  <tr key=${`${id} ${queue} ${time}`}>
+                  <tr key=${`${idOf(ids)} ${queue} ${time}`}>
                     <td class="time">${clock(time)}</td>
                     <td>${topic}</td>
                     <td class="wide">${queue}</td>
                     <td class="broken">${reason}</td>
                     <td class="wide signature">${event}</td>
-                    <td><button type="button" onClick=${() => again(id)}>Deliver again</button></td>
+                    <td><button type="button" onClick=${() => again(idOf(ids))}>Deliver again</button></td>
                   </tr>
                 `
               )}

@@ -1,0 +1,46 @@
+/** Which events of an outbox have the same `ctx.uniqueEventId`. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { notBeforeOf, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
+import { inKv, inSqlite } from "../../tests/support/outbox/storages.ts";
+import { start } from "../../tests/support/outbox/world.ts";
+
+const countEvents = (messages) => new Set(messages.map((message) => uniqueIdOf("a", message))).size;
+
+for (const [name, storage] of Object.entries({ "a store": inKv, SQLite: inSqlite })) {
+  test(`in ${name}, each setting of a timer is a new event`, async () => {
+    await using world = await start(storage);
+    const shop = await world.process("a");
+    const due = world.clock.wall() + 300;
+    for (const [before, delay] of [300, 0, 0].entries()) {
+      await shop.write("a", "renew", { id: "7", delay });
+      await world.until(() => shop.heard.length > before);
+    }
+    assert.equal(countEvents(shop.messages), 3);
+    assert.equal(notBeforeOf(shop.messages[0]), due);
+  });
+
+  test(`in ${name}, an event that is repeated with its id is the same event`, async () => {
+    await using world = await start(storage);
+    const shop = await world.process("a");
+    for (const count of [1, 2]) {
+      await shop.write("a", "paid", { id: "7", metadata: { "muon-occurrence": `${count}/` } });
+      await world.until(() => shop.heard.length === count);
+    }
+    await shop.mesh.publish("a", "paid", { id: "7" });
+    assert.equal(countEvents(shop.messages), 1);
+  });
+}
+
+test("a timer that is relayed twice is one event", async () => {
+  await using world = await start(inKv);
+  const shop = await world.process("a");
+  await shop.write("a", "renew", { id: "7", delay: 300 });
+  world.hooks.commit = ([{ key, value }]) => {
+    if (shop.heard.length === 1 && key.includes("/now/") && value === null) {
+      throw new Error("the disk is gone");
+    }
+  };
+  await world.until(() => shop.heard.length === 2);
+  assert.equal(countEvents(shop.messages), 1);
+});

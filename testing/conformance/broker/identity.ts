@@ -1,0 +1,56 @@
+/**
+ * Tests that a broker keeps what `ctx.uniqueEventId` is made of.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import type { DeliveryResult, Message } from "../../../runtime/broker/broker.ts";
+import { occurrenceOf, uniqueIdOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
+import { notApplicable } from "../not_applicable.ts";
+import { collect, messageOf, type Run, TOPIC, until } from "./harness.ts";
+
+/** Returns one setting of a timer that always has the same id. */
+function timer(setting: string): Message {
+  return withOccurrence(messageOf("renewal"), occurrenceOf(1, setting));
+}
+
+/** Defines the tests of this file. */
+export function testIdentity(run: Run): void {
+  run("events that share an id are all delivered, each with its own unique id", async (harness) => {
+    const { here, there, wall = Date.now } = harness;
+    const got = await collect(there, TOPIC, "mail");
+    const sent = [timer("first"), timer("second")];
+    for (const [before, message] of sent.entries()) {
+      await here.publish(TOPIC, message, here.can.schedule ? { at: wall() + 20 } : {});
+      await until(harness, () => got.length > before);
+    }
+    assert.deepEqual(
+      got.map(({ topic, message }) => uniqueIdOf(topic, message)),
+      sent.map((message) => uniqueIdOf(TOPIC, message)),
+    );
+  });
+
+  run(
+    "an event keeps its unique id in a retry, and as a dead letter that is delivered again",
+    async (harness) => {
+      const { here, there } = harness;
+      const { deadLetters } = there;
+      if (deadLetters === undefined) notApplicable("the broker does not list its dead letters");
+      const results: DeliveryResult[] = [{ retry: 1 }, { deadLetter: "it is broken" }];
+      const seen: (string | undefined)[] = [];
+      await there.subscribe(TOPIC, ({ topic, message }): DeliveryResult => {
+        seen.push(uniqueIdOf(topic, message));
+        return results.shift();
+      }, { queue: "mail" });
+      await here.publish(TOPIC, timer("first"));
+      await until(harness, () => deadLetters.size === 1);
+      const [letter] = await Array.fromAsync(deadLetters);
+      await deadLetters.redrive(letter!);
+      await until(harness, () => seen.length === 3);
+      const expected = uniqueIdOf(TOPIC, timer("first"));
+      assert.deepEqual(seen, [expected, expected, expected]);
+      assert.equal(uniqueIdOf(letter!.topic, letter!.message), expected);
+    },
+  );
+}
