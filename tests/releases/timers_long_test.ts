@@ -5,6 +5,7 @@ import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { z } from "zod";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -40,11 +41,10 @@ async function open(code: string, data: string) {
     },
     /** Waits for the first events of a topic, and returns their unique ids. */
     async read(name: string, count: number): Promise<string[]> {
-      const ids: string[] = [];
-      for await (const { uniqueId } of mesh.read(name, { follow: true })) {
-        if (ids.push(uniqueId) === count) break;
+      for (;; await sleep(100)) {
+        const ids = await Array.fromAsync(mesh.read(name), ({ uniqueId }) => uniqueId);
+        if (ids.length >= count) return ids;
       }
-      return ids;
     },
     [Symbol.asyncDispose]: () => mesh[Symbol.asyncDispose](),
   };

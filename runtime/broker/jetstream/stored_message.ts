@@ -7,7 +7,7 @@
 import type { Msg } from "@nats-io/transport-node";
 import type { Message } from "../broker.ts";
 import { encodeMessage } from "../envelope.ts";
-import { OCCURRENCE_HEADER, occurrenceOf } from "../event_identity.ts";
+import { occurrenceOf, withOccurrence } from "../event_identity.ts";
 import { readMessage } from "../nats/message.ts";
 
 /** Header with the event's key. */
@@ -47,11 +47,9 @@ export function readStored(
   // Most events are complete as they are, and need no copy.
   if (message.id !== "" && message.header[KEY] === undefined) return { message, before: history.attempt - 1 };
   const { [KEY]: key, ...header } = message.header;
-  if (message.id === "" && nanos !== undefined) {
-    header[OCCURRENCE_HEADER] = occurrenceOf(Number(BigInt(nanos) / 1_000_000n), String(nanos));
-  }
-  return {
-    message: { id: message.id || id, header, body: message.body, ...(key === undefined ? {} : { key }) },
-    before: history.attempt - 1,
-  };
+  const before = history.attempt - 1;
+  const named = { id: message.id || id, header, body: message.body, ...(key === undefined ? {} : { key }) };
+  if (message.id !== "" || nanos === undefined) return { message: named, before };
+  const time = Number(BigInt(nanos) / 1_000_000n);
+  return { message: withOccurrence(named, occurrenceOf(time, String(nanos))), before };
 }

@@ -8,7 +8,6 @@ import type { Msg } from "@nats-io/transport-node";
 import { connectNats, type Nats } from "../../engine/nats.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { sleep } from "../../system/clock.ts";
-import { uuid } from "../../system/entropy.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
@@ -61,7 +60,7 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
 }
 
 function natsDriver(options: NatsBrokerOptions): ListenDriver {
-  const { nats, system: { clock, entropy, platform }, log = SILENT } = options;
+  const { nats, system: { clock, platform }, log = SILENT } = options;
   const prefix = prefixOf(options.namespace);
   const { connection } = nats;
   let flushing: Promise<void> | undefined;
@@ -98,9 +97,9 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
         if (prefix === "" && received.subject.startsWith(NAMESPACES)) return;
         try {
           const { message } = readMessage(received);
-          // The server delivers nothing twice, so each message without an id is a new event.
+          // The server delivers nothing twice, so each message without an id is a new event. An inbox is a unique name.
           const distinct = message.id === ""
-            ? withOccurrence(message, occurrenceOf(undefined, uuid(entropy)))
+            ? withOccurrence(message, occurrenceOf(undefined, nats.createInbox()))
             : message;
           deliver(received.subject.slice(prefix.length), distinct);
         } catch (error) {
