@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { edge } from "../edge.ts";
 import { createService, Method, Service, SILENT, Subscribe, valueKey } from "../mod.ts";
-import { kv } from "../os/mod.ts";
+import { kv, once } from "../os/mod.ts";
 import { inMemory } from "../testing.ts";
 
 const notes = kv("detach.notes", z.string());
@@ -36,6 +36,11 @@ class Front {
 
   @Method()
   run(_, ctx) {
+    return this.handle(ctx);
+  }
+
+  @Method({ interceptors: [once()] })
+  runOnce(_, ctx) {
     return this.handle(ctx);
   }
 }
@@ -141,4 +146,19 @@ test("it works apart from its context, and refuses wrong options", async () => {
     return detach({ timeout: 1 }).remaining() <= 1;
   });
   assert.equal(await w.run(), true);
+});
+
+test("under once and detach, a handler gets the user's own object, and no lazy query starts", async () => {
+  let started = 0;
+  const client = Object.freeze({ delete: () => ({ then: () => started++ }) });
+  const database = { name: "database", open: () => ({}), bind: () => client };
+  await using w = await world((ctx) =>
+    [ctx, ctx.detach({ timeout: 1 })].map((context) => {
+      context.use(database).delete();
+      return context.use(database) === client;
+    })
+  );
+  const metadata = { "idempotency-key": crypto.randomUUID() };
+  assert.deepEqual(await w.service.call("front", "Front.RunOnce", undefined, { metadata }), [true, true]);
+  assert.equal(started, 0);
 });

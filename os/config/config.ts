@@ -4,6 +4,7 @@
  * @module
  */
 
+import { counted } from "../../runtime/client/detachment.ts";
 import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema.ts";
 import { checkName } from "../store/names.ts";
@@ -62,12 +63,13 @@ export function config<S extends StandardSchemaV1>(
     open: (context) => new LiveConfig(context, { name, schema, secrets }),
     ready: (live: LiveConfig) => live.get(),
     report: (live: LiveConfig) => live.report(),
-    bind: (live: LiveConfig, call): Config<unknown> => ({
-      get: () => live.get(),
-      sources: () => live.sources(),
-      watch: ({ signal = call.signal } = {}) =>
-        live.watch({ signal: AbortSignal.any([signal, call.signal, call.stopping]) }),
-    }),
+    bind: (live: LiveConfig, call): Config<unknown> =>
+      counted({
+        get: () => live.get(),
+        sources: () => live.sources(),
+        watch: ({ signal = call.signal } = {}) =>
+          live.watch({ signal: AbortSignal.any([signal, call.signal, call.stopping]) }),
+      }, call),
   };
   return resource;
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { counted } from "../../runtime/client/detachment.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
@@ -99,7 +100,7 @@ export function table<T extends object>(
       return new TableCore({ name, schema, index, context, store, locks });
     },
     ready: (table) => table.ready(),
-    bind: (table, call) => table.within(call),
+    bind: (table, call) => counted(table.within(call), call),
     report: (table) => table.report(),
   };
   return resource as AnyResource;
@@ -140,6 +141,7 @@ export class TableCore extends BucketCore {
       for (const field of index) await db.index(name, field).catch((error) => this.#refused(db, error));
     });
     this.#shared.indexed = true;
+    this.#shared.store.throwIfEmptied();
   }
 
   /** An account that may not create an index can still use the table. The error says what its owner must do. */

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { counted } from "../../runtime/client/detachment.ts";
 import type { OsBroker } from "../../runtime/edge/os_link.ts";
 import type { Published } from "../../runtime/edge/system_broker.ts";
 import type { Client, Receipt } from "../../runtime/model/call.ts";
@@ -130,6 +131,6 @@ export const eventHistory: Resource<EventHistory> = {
   // A handler's events belong to its trace.
   bind: (opened, ctx) =>
     opened instanceof BrokerHistory
-      ? historyOf(ctx)
+      ? counted(historyOf(ctx), ctx)
       : remote(ctx.client(eventDefinition, { credentials: ctx.use(osCredentials) })),
 };

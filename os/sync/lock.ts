@@ -4,6 +4,7 @@
  * @module
  */
 
+import { counted } from "../../runtime/client/detachment.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
@@ -59,7 +60,7 @@ export function lock(name: string, { ttl = TTL.default }: LockOptions = {}): Res
       return new LockCore(shared, { lock: name, ttl, node: `${hostname}:${pid}` });
     },
     ready: (lock) => lock.ready(),
-    bind: (lock, call) => lock.within(call),
+    bind: (lock, call) => counted(lock.within(call), call),
     report: (lock) => lock.report(),
     close: (lock) => lock.close(),
   };

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Context } from "../model/context.ts";
 import { MuonError, valueText } from "../model/errors.ts";
 import type { Timer } from "../system/clock.ts";
 import type { System } from "../system/platform.ts";
@@ -78,18 +79,6 @@ export class Detachment extends SignalCalls {
     return work;
   }
 
-  /** Returns a resource whose methods count. */
-  counting<T>(resource: T): T {
-    if (typeof resource !== "object" || resource === null) return resource;
-    return new Proxy(resource, {
-      get: (target, key) => {
-        const member = Reflect.get(target, key);
-        if (typeof member !== "function" || key === "constructor") return member;
-        return (...parameters: unknown[]) => this.during(member.apply(target, parameters));
-      },
-    });
-  }
-
   /** Says that no more work is to come. Unless some still runs, nothing waits for the deadline any more. */
   finish(): void {
     if (this.#running.size > 0) return;
@@ -111,4 +100,20 @@ export class Detachment extends SignalCalls {
     this.#idle?.();
     this.#idle = undefined;
   }
+}
+
+/**
+ * Makes a stop wait for the methods of a resource that is bound to a detached context. Use it only in the `bind` of muon's
+ * own resources: it calls `then` of whatever a method returns, which would start a user's lazy query.
+ */
+export function counted<T extends object>(bound: T, context: Context): T {
+  const { calls } = context as Context & { readonly calls?: SignalCalls };
+  if (!(calls instanceof Detachment)) return bound;
+  return new Proxy(bound, {
+    get(target, key) {
+      const member = Reflect.get(target, key);
+      if (typeof member !== "function" || key === "constructor") return member;
+      return (...parameters: unknown[]) => calls.during(member.apply(target, parameters));
+    },
+  });
 }

@@ -315,7 +315,8 @@ export interface Resource<T> {
   /** Closes it. @default {calls its `[Symbol.asyncDispose]` or `[Symbol.dispose]`, if it has one} */
   close?(opened: Awaited<T>): unknown;
   /**
-   * Returns what one handler gets, for example with the deadline of its call.
+   * Returns what one handler gets, for example with the deadline of its call. It runs at each `ctx.use`, and the handler
+   * gets its result unchanged.
    *
    * @default {what `open` returned}
    */

@@ -320,7 +320,7 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
     const detached = new ServerCall(this.#host, what);
     detached.#values = this.values;
     detached.#retraced = this.#retraced;
-    const { publish, cancelEvent, use } = ServerCall.prototype;
+    const { publish, cancelEvent } = ServerCall.prototype;
     return Object.assign(
       detached,
       {
@@ -330,10 +330,6 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
         setTrailer: (trailer) => this.setTrailer(trailer),
         publish: (topic, event, options) => life.during(publish.call(detached, topic, event, options)),
         cancelEvent: (topic, id) => life.during(cancelEvent.call(detached, topic, id)),
-        use<T>(resource: Resource<T>): T {
-          const opened = use.call(detached, resource) as T;
-          return resource.bind === undefined ? opened : life.counting(opened);
-        },
       } satisfies Partial<ServerCall>,
     );
   }
