@@ -36,16 +36,19 @@ export type {
 } from "./store/kv.ts";
 export { type Backend, type Swap, type Versioned, VersionedKv } from "./store/versioned.ts";
 export { event, type EventToPublish } from "./outbox/waiting_event.ts";
-export {
-  type MysqlPool,
-  type MysqlTransaction,
-  type Outbox,
-  outbox,
-  type OutboxPublishOptions,
-  type PostgresPool,
-  type PostgresTransaction,
-  type SqliteDatabase,
-} from "./outbox/outbox.ts";
+export { type Outbox, outbox, type OutboxPublishOptions } from "./outbox/outbox.ts";
+export type {
+  EmbeddedDatabase,
+  MysqlPool,
+  MysqlTransaction,
+  OrmTransaction,
+  PostgresLayer,
+  PostgresPool,
+  PostgresTransaction,
+  ServerDatabase,
+  ServerTransaction,
+  SqliteDatabase,
+} from "./outbox/layer_types.ts";
 export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
 export type {
   Account,

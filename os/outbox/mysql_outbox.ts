@@ -1,5 +1,5 @@
 /**
- * An outbox in MySQL or MariaDB, for the package `mysql2`.
+ * An outbox in MySQL or MariaDB, as its relay uses it.
  *
  * A named lock would outlast a transaction, so the rows of `muon_outbox_locks` serve as locks and as leases.
  *
@@ -10,128 +10,109 @@ import { literal, NOW } from "../../runtime/engine/mysql_literal.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { checkFormat, markerIn } from "../../runtime/model/stored_format.ts";
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
-import { isBytes, looseText } from "../../runtime/util/bytes.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
+import { CommitPolls } from "./commit_polls.ts";
+import type { MysqlPool } from "./layer_types.ts";
+import { clientOf } from "./layers.ts";
+import { BY_POSITION, type MysqlConnection, onClient, onTransaction } from "./mysql_query.ts";
+import { lockNameOf, MysqlWriter, type MysqlWriterHost } from "./mysql_writer.ts";
+import type { EventName } from "./outbox_entries.ts";
 import { BATCH, LEASE, type Relayed } from "./outbox_store.ts";
 import {
-  cancellation,
-  insertion,
+  dueOf,
+  type Expressions,
   MARK_HEADER,
   markOf,
   PAGE,
+  refusalOf,
   type Row,
   SqlOutbox,
+  type SqlOutboxOptions,
   type Statement,
   type Update,
 } from "./sql_outbox.ts";
-import type { WaitingEvent } from "./waiting_event.ts";
+import { IS_SCHEDULED, mayNotCreate, outboxTables, tableNames } from "./tables.ts";
+import type { Writer } from "./writer.ts";
 
-/** What a query of `mysql2/promise` runs on. */
-interface Queries {
-  query(options: { sql: string; rowsAsArray: boolean }): Promise<unknown>;
-}
-
-/** A connection of `mysql2/promise` with an open transaction. */
-export interface MysqlTransaction extends Queries {
-  /** Begins a transaction. */
-  beginTransaction(): Promise<void>;
-}
-
-/** A connection pool of the package `mysql2`: what `createPool` of `mysql2/promise` returns. */
-export interface MysqlPool extends Queries {
-  /** Takes a connection. */
-  getConnection(): Promise<Queries & { release(): void; destroy(): void }>;
-}
-
-/** What a statement without rows returns. */
-interface Done {
-  readonly affectedRows: number;
-  readonly serverStatus: number;
-}
-
-/** The pool is the program's. These undo its settings that change statements or rows. */
-const PLAIN = {
-  rowsAsArray: false,
-  nestTables: false,
-  namedPlaceholders: false,
-  // Only a function overrides a function.
-  typeCast: (_: unknown, usual: () => unknown): unknown => usual(),
-} as const;
 /** Ends a transaction, whatever the session's `completion_type`. */
 const ONLY = "AND NO CHAIN NO RELEASE";
-/** A bit of `serverStatus`. */
-const IN_TRANSACTION = 1;
 /** How long a transaction waits for tables that another connection must create, in ms. */
 const PATIENCE = 5_000;
-/** MySQL announces no commit. These are the pauses between the looks for an event that was just added, in ms. */
-const LOOKS = [5, 10, 20, 40, 80, 160, 320] as const;
 /** The longest reason of a refusal, in characters. It must fit into an index. */
 const REASON = 900;
 
-const OPTIONS = "ENGINE = InnoDB ROW_FORMAT = DYNAMIC";
-/** `muon_outbox` comes last, so that all exist if it does. */
-const TABLES = [
-  `muon_handled (name BINARY(64) PRIMARY KEY, time BIGINT NOT NULL, INDEX (time)) ${OPTIONS}`,
-  `muon_outbox_locks (name BINARY(64) PRIMARY KEY, time BIGINT NOT NULL, owner VARBINARY(64), INDEX (time)) ${OPTIONS}`,
-  `muon_outbox (position BIGINT AUTO_INCREMENT PRIMARY KEY, id BLOB NOT NULL, topic BLOB NOT NULL, \`key\` BLOB,
-    header LONGBLOB NOT NULL, body LONGBLOB NOT NULL, refused VARBINARY(3000),
-    INDEX marks (refused, position), INDEX ids (id(255))) ${OPTIONS} COMMENT = 'muon_format_1'`,
-];
 const COLUMNS = "id, topic, `key`, header, body";
-/** A scan of a small table would wait for the rows of open transactions. */
-const BY_POSITION = "muon_outbox FORCE INDEX (PRIMARY)";
+const EXPRESSIONS: Expressions = {
+  mark: "refused",
+  body: "body",
+  inserted: "NULL",
+  handledKey: "name",
+  handledTime: "$1 * 1000",
+};
 
 /** Keeps the events of an outbox in MySQL or MariaDB. */
-export class MysqlOutbox extends SqlOutbox {
+export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
+  hasChecked = false;
   readonly #pool: MysqlPool;
   readonly #clock: Clock;
   readonly #owner: string;
-  #prepared = false;
-  #changed: () => void = () => {};
-  #looking: { readonly timer: Timer; readonly step: number } | undefined;
+  readonly #polls: CommitPolls;
+  #tokens = 0;
 
-  /** @param how `owner`: any text that no other process uses. */
-  constructor(
-    pool: MysqlPool,
-    how: { readonly clock: Clock; readonly owner: string; readonly namespace?: string | undefined },
-  ) {
-    super(how.clock, "refused", how.namespace);
+  constructor(pool: MysqlPool, options: SqlOutboxOptions) {
+    super(EXPRESSIONS, options);
     this.#pool = pool;
-    this.#clock = how.clock;
-    this.#owner = how.owner;
+    this.#clock = options.clock;
+    this.#owner = options.owner;
+    this.#polls = new CommitPolls(options.clock);
   }
 
-  async prepare(): Promise<void> {
-    if (this.#prepared) return;
-    await this.#borrow(async (on) => {
-      if (await hasTables(on)) return;
-      for (const table of TABLES) await run(on, [`CREATE TABLE IF NOT EXISTS ${table}`]);
-    });
-    this.#prepared = true;
+  writerIn(given: unknown): Writer {
+    const transaction = clientOf(given);
+    const connection = onTransaction(transaction);
+    if (connection !== undefined) return new MysqlWriter(connection, transaction as object, this);
+    throw new TypeError(
+      "This is no transaction: pass what getConnection of mysql2/promise returns, " +
+        "or an open transaction of Drizzle, Kysely, Prisma 7 or TypeORM",
+    );
   }
 
-  /** Adds an event to a transaction. Events with the same key are published in the order of their commits. */
-  async add(transaction: MysqlTransaction, event: WaitingEvent): Promise<void> {
-    await this.#prepareIn(transaction);
-    const { id, topic, key, at } = event;
-    if (key !== undefined) await lock(transaction, ["key", key]);
-    if (at !== undefined) await this.#cancel(transaction, { topic, id, at });
-    const [sql, ...values] = insertion(event);
-    await run(transaction, [sql.replace(" key,", " `key`,"), ...values]);
-    if (this.#looking?.step !== 0) this.#look(0);
+  nextToken(): string {
+    return `${this.#owner} ${this.#tokens++}`;
   }
 
-  /** Deletes an event that is not due yet, in a transaction. Returns whether there was one. */
-  async cancel(transaction: MysqlTransaction, topic: string, id: string): Promise<boolean> {
-    await this.#prepareIn(transaction);
-    return await this.#cancel(transaction, { topic, id });
+  added(): void {
+    this.#polls.restart();
   }
 
-  /** Notes that an event is handled. Returns `false` if that was noted before. */
-  async first(transaction: MysqlTransaction, event: string, handler: string): Promise<boolean> {
-    await this.#prepareIn(transaction);
-    const insert = "INSERT IGNORE INTO muon_handled VALUES (SHA2($1, 256), $2)";
-    return await changed(transaction, [insert, JSON.stringify([event, handler]), this.#micros()]) > 0;
+  async missingTables(on: MysqlConnection): Promise<readonly string[]> {
+    const names = tableNames("mysql");
+    const tables = await on.query([
+      `SELECT table_name AS name, table_comment AS comment FROM information_schema.tables
+        WHERE table_schema = DATABASE() AND table_name IN ('${names.join("', '")}')`,
+    ]);
+    const comments = new Map(tables.map(({ name, comment }) => [name, comment]));
+    checkFormat("the table muon_outbox", markerIn(String(comments.get("muon_outbox"))));
+    return names.filter((name) => !comments.has(name));
+  }
+
+  /** The pool may have no connection left. */
+  async createTablesAside(): Promise<void> {
+    const late = Promise.withResolvers<never>();
+    const message = "The outbox has no tables yet, and gets no connection to create them. List it in uses";
+    const timer = this.#clock.after(
+      PATIENCE,
+      () => late.reject(new MuonError("unavailable", message, { id: "muon.outbox" })),
+    );
+    await Promise.race([this.repair(), late.promise]).finally(() => timer.cancel());
+  }
+
+  async lastChangeOf(timer: EventName): Promise<string | undefined> {
+    const [lock] = await this.read([
+      "SELECT time FROM muon_outbox_locks WHERE name = SHA2($1, 256)",
+      lockNameOf(timer),
+    ]);
+    return lock && String(lock.time);
   }
 
   /** One that ends too far in the future is of a clock that was set back. */
@@ -152,39 +133,67 @@ export class MysqlOutbox extends SqlOutbox {
     ]);
   }
 
-  override async settle({ published, refused }: Relayed): Promise<void> {
-    if (published.length > 0) await this.write(deletion(published));
-    for (const [{ position }, reason] of refused) {
-      const update = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
-      await this.write([update, reason.slice(0, REASON), position]);
+  async settle({ published, refused }: Relayed): Promise<void> {
+    if (published.length > 0) {
+      const ids = published.map(({ position, event }) =>
+        `WHEN ${Number(position)} THEN ${literal(event!.id)}`
+      );
+      await this.write([`${deletion(published)} AND id = CASE position ${ids.join(" ")} END`]);
     }
+    for (const [entry, reason] of refused) await this.write(refusalOf(entry, reason.slice(0, REASON)));
   }
 
   watch(changed: () => void): void {
-    this.#changed = changed;
+    this.#polls.poll = changed;
   }
 
+  /** Waiting for a row that the program has locked, while other rows are held, could deadlock with the program. */
   async forget(before: number): Promise<void> {
     for (const table of ["muon_handled", "muon_outbox_locks"]) {
-      const statement: Statement = [
-        `DELETE FROM ${table} WHERE time < $1 ORDER BY time LIMIT ${PAGE}`,
-        Math.floor(before * 1_000),
-      ];
-      while (await this.#transact((on) => changed(on, statement)) === PAGE);
+      const deletePage = async (on: MysqlConnection): Promise<number> => {
+        const old = await on.query([
+          `SELECT name FROM ${table} WHERE time < $1 LIMIT ${PAGE}`,
+          Math.floor(before * 1_000),
+        ]);
+        const named = (rows: readonly Row[]): string =>
+          `${table} FORCE INDEX (PRIMARY) WHERE name IN (${
+            rows.map(({ name }) => literal(String(name))).join() || "NULL"
+          })`;
+        const free = await on.query([
+          `SELECT name FROM ${named(old)} AND time < $1 FOR UPDATE SKIP LOCKED`,
+          Math.floor(before * 1_000),
+        ]);
+        return await changed(on, [`DELETE ${table} FROM ${named(free)}`]);
+      };
+      while (await this.#transact(deletePage) > 0);
     }
   }
 
   override async [Symbol.asyncDispose](): Promise<void> {
-    this.#looking?.timer.cancel();
+    this.#polls[Symbol.dispose]();
     await super[Symbol.asyncDispose]();
   }
 
+  protected async repair(): Promise<void> {
+    await this.#borrow(async (on) => {
+      const missing = await this.missingTables(on);
+      this.losses.found(missing);
+      for (const statement of outboxTables("mysql", missing)) {
+        await on.change([statement]).catch((error) => {
+          throw error?.code === "ER_TABLEACCESS_DENIED_ERROR" ? mayNotCreate("mysql", missing) : error;
+        });
+      }
+      await restoreTimerLocks(on);
+    });
+    this.hasChecked = true;
+  }
+
   protected read(statement: Statement): Promise<readonly Row[]> {
-    return this.#borrow((on) => rowsOf(on, statement));
+    return this.#borrow((on) => on.query(statement));
   }
 
   protected async write(...statements: readonly Statement[]): Promise<readonly Row[]> {
-    for (const statement of statements) await this.#borrow((on) => run(on, statement));
+    for (const statement of statements) await this.#borrow((on) => on.change(statement));
     return [];
   }
 
@@ -211,70 +220,43 @@ export class MysqlOutbox extends SqlOutbox {
     { lane, after, due }: Readonly<Record<"lane" | "after" | "due", string>>,
   ): Promise<unknown> {
     return this.#transact(async (on) => {
-      const rows = await rowsOf(on, [
+      const rows = await on.query([
         `SELECT position FROM muon_outbox FORCE INDEX (marks) WHERE refused > $1 AND refused <= $2
           ORDER BY refused, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED`,
         ...[after, due],
       ]);
       if (rows.length === 0) return;
-      await run(on, [
+      await on.change([
         `INSERT INTO muon_outbox (${COLUMNS}, refused) SELECT ${COLUMNS}, $1 FROM ${BY_POSITION}
           WHERE position IN (${positionsOf(rows)}) ORDER BY refused, position`,
         lane,
       ]);
-      await run(on, deletion(rows));
+      await on.change([deletion(rows)]);
     });
   }
 
-  /**
-   * Deleting what does not exist locks a gap of the index, and two transactions that then insert into it deadlock. So it
-   * deletes only if the id has a lock from before, which is kept until after the event is due.
-   */
-  async #cancel(
-    transaction: MysqlTransaction,
-    { topic, id, at }: Pick<WaitingEvent, "topic" | "id" | "at">,
-  ): Promise<boolean> {
-    if (!await lock(transaction, ["event", topic, id], at)) return false;
-    const [sql, ...values] = cancellation(topic, id, this.namespace);
-    const condition = sql.slice(sql.indexOf("WHERE"), sql.indexOf("RETURNING"));
-    const remove = `DELETE muon_outbox FROM muon_outbox FORCE INDEX (ids) ${condition}`;
-    return await changed(transaction, [remove, ...values]) > 0;
-  }
-
-  #micros(): number {
-    return Math.floor(this.#clock.wall() * 1_000);
-  }
-
-  #look(step: number): void {
-    this.#looking?.timer.cancel();
-    const next = (): void => {
-      this.#changed();
-      this.#look(step + 1);
-    };
-    this.#looking = step < LOOKS.length ? { step, timer: this.#clock.after(LOOKS[step]!, next) } : undefined;
-  }
-
   /** A transaction that locks no gaps, and so delays no new event. */
-  #transact<T>(work: (on: Queries) => Promise<T>): Promise<T> {
+  #transact<T>(work: (on: MysqlConnection) => Promise<T>): Promise<T> {
     return this.#borrow(async (on) => {
-      await run(on, ["SET TRANSACTION ISOLATION LEVEL READ COMMITTED"]);
-      await run(on, ["START TRANSACTION"]);
+      await on.change(["SET TRANSACTION ISOLATION LEVEL READ COMMITTED"]);
+      await on.change(["START TRANSACTION"]);
       const result = await work(on);
-      await run(on, [`COMMIT ${ONLY}`]);
+      await on.change([`COMMIT ${ONLY}`]);
       return result;
     });
   }
 
   /** Works on a connection where each statement sees all commits and is committed at once. It keeps its settings. */
-  async #borrow<T>(work: (on: Queries) => Promise<T>): Promise<T> {
+  async #borrow<T>(work: (on: MysqlConnection) => Promise<T>): Promise<T> {
     const connection = await this.#pool.getConnection();
+    const on = onClient(connection);
     try {
       // Its last user may have left a transaction, with an old snapshot. The outbox must not commit that.
-      await run(connection, [`ROLLBACK ${ONLY}`]);
-      const isManual = !await commitsItself(connection);
-      if (isManual) await run(connection, ["SET autocommit = 1"]);
-      const result = await work(connection);
-      if (isManual) await run(connection, ["SET autocommit = 0"]);
+      await on.change([`ROLLBACK ${ONLY}`]);
+      const isManual = !await commitsItself(on);
+      if (isManual) await on.change(["SET autocommit = 1"]);
+      const result = await work(on);
+      if (isManual) await on.change(["SET autocommit = 0"]);
       connection.release();
       return result;
     } catch (error) {
@@ -282,83 +264,51 @@ export class MysqlOutbox extends SqlOutbox {
       throw error;
     }
   }
-
-  /** Creating a table would commit the transaction, so another connection must do it. The pool may have none left. */
-  async #prepareIn(transaction: MysqlTransaction): Promise<void> {
-    const { serverStatus } = await run<Done>(transaction, ["DO 0"]);
-    if (!(serverStatus & IN_TRANSACTION) && await commitsItself(transaction)) {
-      throw new TypeError(
-        "The connection has no open transaction: write await connection.beginTransaction() before",
-      );
-    }
-    if (this.#prepared || await hasTables(transaction)) return;
-    const late = Promise.withResolvers<never>();
-    const message = "The outbox has no tables yet, and gets no connection to create them. List it in uses";
-    const timer = this.#clock.after(
-      PATIENCE,
-      () => late.reject(new MuonError("unavailable", message, { id: "muon.outbox" })),
-    );
-    await Promise.race([this.prepare(), late.promise]).finally(() => timer.cancel());
-  }
 }
 
 /**
- * Locks a name until the transaction ends. Returns whether it was locked before.
- *
- * @param until It is remembered at least until then, in ms since the epoch.
+ * A timer without a lock can be neither moved nor canceled. If the oldest timer has none, the table of locks was dropped or
+ * emptied. The oldest timers get their locks last, so an interrupted repair begins again.
  */
-async function lock(transaction: Queries, name: readonly string[], until = 0): Promise<boolean> {
-  const time = `GREATEST(${NOW}, ${Math.ceil(until)} * 1000)`;
-  // A row that is changed counts as two.
-  return await changed(transaction, [
-    `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${time})
-      ON DUPLICATE KEY UPDATE time = GREATEST(time + 1, ${time})`,
-    JSON.stringify(name),
-  ]) > 1;
+async function restoreTimerLocks(on: MysqlConnection): Promise<void> {
+  const timers = `SELECT position, id, topic, refused FROM ${BY_POSITION} WHERE ${IS_SCHEDULED}`;
+  const lockOf = ({ topic, id }: Row): string =>
+    `SHA2(${literal(lockNameOf({ topic: String(topic), id: String(id) }))}, 256)`;
+  const [oldest] = await on.query([
+    `SELECT id, topic FROM (SELECT position, id, topic, refused FROM muon_outbox ORDER BY position LIMIT ${PAGE}) AS page
+      WHERE ${IS_SCHEDULED} ORDER BY position LIMIT 1`,
+  ]);
+  if (oldest === undefined) return;
+  if ((await on.query([`SELECT 1 FROM muon_outbox_locks WHERE name = ${lockOf(oldest)}`])).length > 0) return;
+  for (let before = Number.MAX_SAFE_INTEGER;;) {
+    const page = await on.query([`${timers} AND position < $1 ORDER BY position DESC LIMIT ${PAGE}`, before]);
+    if (page.length === 0) return;
+    // One row at a time, as a statement that holds several locks could deadlock with the program.
+    for (const timer of page) {
+      await on.change([
+        `INSERT INTO muon_outbox_locks (name, time) VALUES (${
+          lockOf(timer)
+        }, $1) ON DUPLICATE KEY UPDATE owner = NULL`,
+        Math.min(dueOf(timer.refused) * 1_000, Number.MAX_SAFE_INTEGER),
+      ]);
+    }
+    before = Number(page.at(-1)!.position);
+  }
 }
 
 /** MySQL sets the bit for autocommit in `serverStatus` of a new connection even if the server has turned it off. */
-async function commitsItself(on: Queries): Promise<boolean> {
-  return (await rowsOf(on, ["SELECT 1 FROM DUAL WHERE @@autocommit"])).length > 0;
-}
-
-async function hasTables(on: Queries): Promise<boolean> {
-  const [table] = await rowsOf(on, [
-    `SELECT table_comment AS comment FROM information_schema.tables
-      WHERE table_schema = DATABASE() AND table_name = 'muon_outbox'`,
-  ]);
-  checkFormat("the table muon_outbox", markerIn(String(table?.comment)));
-  return table !== undefined;
+async function commitsItself(on: MysqlConnection): Promise<boolean> {
+  return (await on.query(["SELECT 1 FROM DUAL WHERE @@autocommit"])).length > 0;
 }
 
 function positionsOf(rows: readonly { readonly position?: unknown }[]): string {
   return rows.map(({ position }) => Number(position)).join();
 }
 
-function deletion(rows: readonly { readonly position?: unknown }[]): Statement {
-  return [`DELETE muon_outbox FROM ${BY_POSITION} WHERE position IN (${positionsOf(rows)})`];
+function deletion(rows: readonly { readonly position?: unknown }[]): string {
+  return `DELETE muon_outbox FROM ${BY_POSITION} WHERE position IN (${positionsOf(rows)})`;
 }
 
-async function run<Result>(on: Queries, [text, ...values]: Statement): Promise<Result> {
-  const sql = text.replaceAll(
-    /CAST\(\$(\d+) AS bigint\)|\$(\d+)/g,
-    (_, number, other) =>
-      literal(number === undefined ? values[other - 1] as string : Number(values[number - 1])),
-  );
-  return (await on.query({ sql, ...PLAIN }) as [Result])[0];
-}
-
-async function changed(on: Queries, statement: Statement): Promise<number> {
-  return (await run<Done>(on, statement)).affectedRows;
-}
-
-/** Texts are stored as bytes, so that no collation takes two for the same. */
-async function rowsOf(on: Queries, statement: Statement): Promise<Row[]> {
-  return (await run<Row[]>(on, statement)).map((row) =>
-    Object.fromEntries(
-      Object.entries(row).map((
-        [name, value],
-      ) => [name, isBytes(value) && name !== "body" ? looseText(value) : value]),
-    )
-  );
+async function changed(on: MysqlConnection, statement: Statement): Promise<number> {
+  return (await on.change(statement)).affectedRows;
 }

@@ -3,6 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { start } from "../../tests/support/outbox/world.ts";
 import { outbox } from "../mod.ts";
+import { tableNames } from "./tables.ts";
+
+const TABLES = tableNames("mysql").map((name) => ({ name, comment: "muon_format_1" }));
 
 /** A pool of a server whose outbox stays empty. It records the statements, and what becomes of each connection. */
 function scriptedPool(clock) {
@@ -10,9 +13,15 @@ function scriptedPool(clock) {
   function resultOf(sql) {
     if (server.fails) throw new Error("connection lost");
     server.sent.push(sql);
-    if (sql.includes("information_schema")) return server.hasTables ? [{ comment: "muon_format_1" }] : [];
+    if (sql.includes("information_schema")) return server.hasTables ? TABLES : [];
+    if (sql.startsWith("CREATE")) server.hasTables = true;
+    if (sql.startsWith("INSERT") && !server.hasTables) {
+      throw Object.assign(new Error(), { code: "ER_NO_SUCH_TABLE" });
+    }
     if (sql.includes("@@autocommit")) return [{ 1: 1 }];
-    if (!sql.includes("AS unmarked")) return { affectedRows: 1, serverStatus: 1 };
+    if (!sql.includes("AS unmarked")) {
+      return sql.startsWith("SELECT") ? [] : { affectedRows: 1, serverStatus: 1 };
+    }
     server.looks.push(clock.now());
     return [{ unmarked: null, shared: null, own: null, next: null }];
   }
@@ -55,7 +64,7 @@ test("after an event is added, the relay looks for its commit after 5 ms, and th
   ]);
 });
 
-test("tables that exist are checked once, and not created", async () => {
+test("tables that exist are not created, and not checked for each event", async () => {
   await using world = await start(scriptedPool);
   const shop = await world.process("a");
   await world.clock.advance(2_000);
@@ -88,7 +97,7 @@ test("a transaction needs no second connection if the tables exist", async () =>
   world.server.isExhausted = true;
   const shop = await world.process("a");
   await Promise.all([shop.write("a", "x"), world.clock.advance(5_000)]);
-  assert.match(world.server.sent.at(-1), /^INSERT INTO muon_outbox /);
+  assert.match(world.server.sent.at(-2), /^INSERT INTO muon_outbox /);
 });
 
 test("a transaction fails after 5 s if no connection is free to create the tables", async () => {

@@ -16,23 +16,26 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
-import { FURTHER_METHODS } from "../../runtime/events/queue_handlers.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
-import { nameIn } from "../../runtime/system/namespace.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { MysqlOutbox, type MysqlPool, type MysqlTransaction } from "./mysql_outbox.ts";
-import { PostgresOutbox, type PostgresPool, type PostgresTransaction } from "./postgres_outbox.ts";
+import { claimOf } from "./handled.ts";
+import type {
+  EmbeddedDatabase,
+  OrmTransaction,
+  PostgresLayer,
+  ServerDatabase,
+  ServerTransaction,
+} from "./layer_types.ts";
+import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
 import { Relay } from "./relay.ts";
-import { type SqliteDatabase, SqliteOutbox } from "./sqlite_outbox.ts";
-import { encodeWaiting, type OutboxPublishOptions, topicOf } from "./waiting_event.ts";
+import { SqliteOutbox } from "./sqlite_outbox.ts";
+import { encodeWaiting, type EventToPublish, type OutboxPublishOptions, topicOf } from "./waiting_event.ts";
+import { type NewEvent, withoutReplaced } from "./writer.ts";
 
-export type { MysqlPool, MysqlTransaction } from "./mysql_outbox.ts";
-export type { PostgresPool, PostgresTransaction } from "./postgres_outbox.ts";
-export type { SqliteDatabase } from "./sqlite_outbox.ts";
 export type { OutboxPublishOptions } from "./waiting_event.ts";
 
 /**
- * Events in the transactions of a database. In PostgreSQL and MySQL, the methods return promises. In `node:sqlite` they do not,
+ * Events in the transactions of a database. In PostgreSQL and MySQL, the methods return promises. In SQLite they do not,
  * because nothing may interrupt a transaction there.
  */
 export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boolean>> {
@@ -51,6 +54,22 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
     options?: OutboxPublishOptions,
   ): Id;
   /**
+   * Adds several events to a transaction, in their order. It locks their keys and timers in an order that all
+   * transactions share, whereas two transactions that call `publish` for two keys in opposite orders deadlock.
+   *
+   * @returns The ids of the events.
+   * @throws As `publish` does. If one event is invalid, none is added.
+   *
+   * @example
+   * ```ts
+   * await ctx.use(events).publishAll(tx, [event(debited, transfer, { key: from }), event(credited, transfer, { key: to })]);
+   * ```
+   */
+  publishAll(
+    transaction: Transaction,
+    events: readonly EventToPublish[],
+  ): Id extends string ? string[] : Promise<string[]>;
+  /**
    * Deletes an event with `delay` or `at`, as part of a transaction. Returns `false` if it is published already, or unknown.
    *
    * @param id What `publish` returned.
@@ -60,7 +79,8 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
    * Returns `false` if the event was handled before. The result is part of the transaction: after a rollback, the event
    * counts as not handled.
    *
-   * @param eventId `ctx.eventId`.
+   * @param eventId `ctx.eventId`, which here stands for that one event, even if others have the same id. Any other text
+   * counts once for the handler, whatever the topic.
    */
   first(transaction: Transaction, eventId: string | undefined): First;
 }
@@ -69,8 +89,8 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
  * Creates an outbox in a database of the program. Its tables are called `muon_outbox` and `muon_handled`, and are created
  * if they are missing.
  *
- * @param database The resource that opens the database: a `DatabaseSync` of `node:sqlite`, what `postgres(url)` of the
- * package `postgres` returns, or a pool of `mysql2/promise`.
+ * @param database The resource that opens the database: that of `node:sqlite`, `bun:sqlite` or
+ * `better-sqlite3`, a pool of `postgres`, `pg` or `mysql2`, or the database of Drizzle, Kysely, Prisma or TypeORM.
  *
  * @example
  * ```ts
@@ -83,18 +103,33 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
  * ```
  */
 export function outbox(
-  database: Resource<SqliteDatabase>,
-): Resource<Outbox<SqliteDatabase, string, boolean>>;
-/** As above, for PostgreSQL. */
+  database: Resource<EmbeddedDatabase>,
+): Resource<Outbox<EmbeddedDatabase | OrmTransaction, string, boolean>>;
+/** As above, for PostgreSQL, MySQL and MariaDB. */
 export function outbox(
-  database: Resource<PostgresPool | Promise<PostgresPool>>,
-): Resource<Outbox<PostgresTransaction>>;
-/** As above, for MySQL and MariaDB. */
-export function outbox(database: Resource<MysqlPool>): Resource<Outbox<MysqlTransaction>>;
-export function outbox(database: Resource<unknown>): Resource<unknown> {
+  database: Resource<ServerDatabase | Promise<ServerDatabase>>,
+): Resource<Outbox<ServerTransaction>>;
+/**
+ * As above, for any other layer on PostgreSQL.
+ *
+ * @example
+ * ```ts
+ * const events = outbox(knex, {
+ *   run: async (on: Knex, sql, values) => (await on.raw(sql.replace(/\$\d+/g, "?"), values)).rows,
+ * });
+ * ```
+ */
+export function outbox<On>(
+  database: Resource<NoInfer<On | Promise<On>>>,
+  layer: PostgresLayer<On>,
+): Resource<Outbox<On>>;
+export function outbox(database: Resource<unknown>, layer?: PostgresLayer<never>): Resource<unknown> {
+  if (layer !== undefined && typeof layer?.run !== "function") {
+    throw new TypeError("The second argument of outbox must be { run(on, sql, values) }");
+  }
   const resource: Resource<Events> = {
     name: "outbox",
-    open: (context) => openOutbox(database, context),
+    open: (context) => openEvents(database, layer, context),
     ready: (events) => events.store.prepare(),
     close: (events) => events.close(),
     bind: (events, context) => events.within(context as ServerCall),
@@ -102,17 +137,21 @@ export function outbox(database: Resource<unknown>): Resource<unknown> {
   return resource;
 }
 
-function openOutbox(resource: Resource<unknown>, context: ResourceContext): Events {
+function openEvents(
+  resource: Resource<unknown>,
+  layer: PostgresLayer<never> | undefined,
+  context: ResourceContext,
+): Events {
   const { system: { clock, entropy, platform }, log, namespace } = context;
-  const database = context.use(resource);
   const codecs = createCodecs([], LIMITS);
-  const how = { clock, log, platform, namespace, owner: uuid(entropy) };
-  const isSqlite = typeof (database as Partial<SqliteDatabase>)?.prepare === "function";
-  const store = "escapeId" in Object(database)
-    ? new MysqlOutbox(mysqlPoolOf(database), how)
-    : isSqlite
-    ? new SqliteOutbox(database as SqliteDatabase, how)
-    : new PostgresOutbox(poolOf(database), how);
+  const store = openOutbox(() => context.use(resource), {
+    clock,
+    log,
+    platform,
+    namespace,
+    layer,
+    owner: uuid(entropy),
+  });
   const relay = new Relay(store, { codecs, context });
   const listed = context.use(outboxes).add({
     name: resource.name,
@@ -122,28 +161,8 @@ function openOutbox(resource: Resource<unknown>, context: ResourceContext): Even
   return new Events({ store, relay, listed, codecs, context });
 }
 
-async function poolOf(database: unknown): Promise<PostgresPool> {
-  const pool = await database as PostgresPool;
-  if (typeof pool?.begin === "function" && typeof pool.unsafe === "function") return pool;
-  throw new TypeError(NEEDS);
-}
-
-/** A pool with callbacks has one with promises. */
-function mysqlPoolOf(database: unknown): MysqlPool {
-  const pool = Object(database).promise?.() ?? database;
-  if (typeof pool.getConnection === "function") return pool;
-  throw new TypeError(NEEDS);
-}
-
-const NEEDS =
-  "outbox needs a database of node:sqlite, or what postgres(url) of the package postgres returns, " +
-  "or a pool of mysql2 from an open that is not async";
-
-type Store = SqliteOutbox | PostgresOutbox | MysqlOutbox;
-type AnyTransaction = SqliteDatabase & PostgresTransaction & MysqlTransaction;
-
 interface Parts {
-  readonly store: Store;
+  readonly store: TransactionalOutbox;
   readonly relay: Relay;
   readonly codecs: Codecs;
   readonly listed: Disposable;
@@ -152,7 +171,7 @@ interface Parts {
 
 /** Implements all kinds of outbox. */
 class Events {
-  readonly store: Store;
+  readonly store: TransactionalOutbox;
   readonly #parts: Parts;
   readonly #call: ServerCall | undefined;
 
@@ -168,64 +187,59 @@ class Events {
   }
 
   publish(
-    transaction: AnyTransaction,
-    given: Topic | string,
+    transaction: unknown,
+    topic: Topic | string,
     event: unknown,
     options: OutboxPublishOptions = {},
   ): string | Promise<string> {
-    const { store } = this;
-    checkTransaction(store, transaction);
-    const topic = topicOf(given);
-    checkTopicName(topic?.name);
-    const valid = validate(topic.schema, event, `event for ${topic.name}`);
-    const how = { ...this.#parts, parent: this.#call };
-    if (store instanceof SqliteOutbox) {
-      if (isPromise(valid)) {
-        valid.catch(() => {});
-        throw new TypeError(
-          `The schema of ${topic.name} is asynchronous, and a transaction of node:sqlite cannot wait for it`,
-        );
-      }
-      const waiting = encodeWaiting({ topic, event, options }, how);
-      store.add(waiting);
-      return waiting.id;
+    const ids = this.publishAll(transaction, [{ topic: topicOf(topic), event, options }]);
+    return Array.isArray(ids) ? ids[0]! : ids.then(([id]) => id!);
+  }
+
+  publishAll(transaction: unknown, events: readonly EventToPublish[]): string[] | Promise<string[]> {
+    const writer = this.store.writerIn(transaction);
+    if (!Array.isArray(events) || events.some((given) => !("options" in Object(given)))) {
+      throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
-    return (async () => {
-      await valid;
-      const waiting = encodeWaiting({ topic, event, options }, how);
-      await store.add(transaction, waiting);
-      return waiting.id;
-    })();
+    const isSynchronous = this.store instanceof SqliteOutbox;
+    const validations = events.map(({ topic, event }) => {
+      checkTopicName(topic?.name);
+      const validation = validate(topic.schema, event, `event for ${topic.name}`);
+      if (!isPromise(validation)) return undefined;
+      // Nobody awaits the validation if this method throws first.
+      validation.catch(() => {});
+      if (!isSynchronous) return validation;
+      throw new TypeError(
+        `The schema of ${topic.name} is asynchronous, and a transaction of SQLite cannot wait for it`,
+      );
+    });
+    const add = (): string[] | Promise<string[]> => {
+      const encoded = events.map((event) => this.#encode(event));
+      const ids = encoded.map(({ id }) => id);
+      const added = writer.add(withoutReplaced(encoded));
+      return isPromise(added) ? added.then(() => ids) : ids;
+    };
+    return isSynchronous ? add() : Promise.all(validations).then(add);
   }
 
   cancelEvent(
-    transaction: AnyTransaction,
+    transaction: unknown,
     given: Pick<Topic, "name"> | string,
     id: string,
   ): boolean | Promise<boolean> {
-    const { store } = this;
-    checkTransaction(store, transaction);
+    const writer = this.store.writerIn(transaction);
     const topic = topicOf(given);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
-    return store instanceof SqliteOutbox
-      ? store.cancel(topic.name, id)
-      : store.cancel(transaction, topic.name, id);
+    return writer.cancel({ topic: topic.name, id });
   }
 
-  first(
-    transaction: AnyTransaction,
-    eventId: string | undefined,
-  ): boolean | Promise<boolean> {
-    const { store } = this;
-    checkTransaction(store, transaction);
+  first(transaction: unknown, eventId: string | undefined): boolean | Promise<boolean> {
+    const writer = this.store.writerIn(transaction);
     if (typeof eventId !== "string" || eventId === "") {
       throw new TypeError("first needs the id of an event: pass ctx.eventId in a handler of events");
     }
-    const handler = nameIn(this.#parts.context.namespace, handlerOf(this.#call));
-    return store instanceof SqliteOutbox
-      ? store.first(eventId, handler)
-      : store.first(transaction, eventId, handler);
+    return writer.first(claimOf(eventId, this.#call, this.#parts.context));
   }
 
   async close(): Promise<void> {
@@ -233,30 +247,9 @@ class Events {
     await this.#parts.relay[Symbol.asyncDispose]();
     await this.store[Symbol.asyncDispose]();
   }
-}
 
-/** Which handler an event is for: each method of a queue handles it once, and so does each method without a queue. */
-function handlerOf(call: ServerCall | undefined): string {
-  if (call === undefined) return "";
-  const { service, subscription } = call;
-  if (subscription?.queue === undefined) return `${service}.${subscription?.member ?? ""}`;
-  // The first method keeps what it has handled when the queue gets a second.
-  return `queue ${subscription.queue}${FURTHER_METHODS.has(subscription) ? ` ${subscription.member}` : ""}`;
-}
-
-function checkTransaction(
-  store: Store,
-  transaction: Partial<AnyTransaction>,
-): void {
-  if (store instanceof SqliteOutbox) {
-    if (transaction?.isTransaction === true) return;
-    throw new TypeError('The database has no open transaction: write database.exec("BEGIN") before');
+  #encode(event: EventToPublish): NewEvent {
+    const waiting = encodeWaiting(event, { ...this.#parts, parent: this.#call });
+    return { ...waiting, isNamedTimer: waiting.at !== undefined && waiting.id === event.options.id };
   }
-  if (store instanceof MysqlOutbox) {
-    // A connection with callbacks has the method `promise`.
-    if (typeof transaction?.beginTransaction === "function" && !("promise" in transaction)) return;
-    throw new TypeError("This is no transaction: pass what getConnection of mysql2/promise returns");
-  }
-  if (typeof transaction?.savepoint === "function") return;
-  throw new TypeError("This is no transaction: pass the argument that sql.begin passes to your function");
 }

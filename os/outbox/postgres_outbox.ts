@@ -1,77 +1,44 @@
 /**
- * An outbox in PostgreSQL, for the package `postgres`.
+ * An outbox in PostgreSQL, as its relay uses it.
  *
  * @module
  */
 
 import { ANY_BROKER } from "../../runtime/model/event.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
-import { BATCH, LEASE } from "./outbox_store.ts";
+import { fromBase64 } from "../../runtime/util/bytes.ts";
+import { CommitPolls } from "./commit_polls.ts";
+import { timersOf } from "./handled.ts";
+import type { PostgresLayer, PostgresPool } from "./layer_types.ts";
+import { clientOf, hasMethods, layerOfTransaction } from "./layers.ts";
+import type { EventName } from "./outbox_entries.ts";
+import { BATCH, LEASE, type Relayed } from "./outbox_store.ts";
+import { isPostgres3, trackTransactions } from "./postgres_3.ts";
+import { LOCKS, PostgresConnection } from "./postgres_query.ts";
+import { addIndexes, advanceSequence, ensureTables, type Survey } from "./postgres_tables.ts";
+import { CHANNEL, HANDLED_TIME, PostgresWriter, type PostgresWriterHost } from "./postgres_writer.ts";
 import {
-  cancellation,
-  insertion,
-  IS_SCHEDULED,
+  type Expressions,
   LEASE_MARK,
   MARK_HEADER,
   markOf,
-  oddRows,
   PAGE,
+  refusalOf,
   type Row,
   SqlOutbox,
+  type SqlOutboxOptions,
   type Statement,
 } from "./sql_outbox.ts";
-import type { WaitingEvent } from "./waiting_event.ts";
-import { checkFormat, markerIn } from "../../runtime/model/stored_format.ts";
+import { POSTGRES_MARK as MARK } from "./tables.ts";
+import type { Writer } from "./writer.ts";
 
-/** What a query of the package `postgres` runs on. */
-interface Queries {
-  unsafe(query: string, parameters?: never[], options?: { readonly prepare?: boolean }): PromiseLike<unknown>;
-}
-
-/** A connection pool of the package `postgres`: what `postgres(url)` returns. */
-export interface PostgresPool extends Queries {
-  /** Runs a function in a transaction. */
-  begin(...work: never[]): Promise<unknown>;
-  /** Listens for notifications. */
-  listen(channel: string, notified: () => void): Promise<{ unlisten(): Promise<void> }>;
-}
-
-/** A transaction of the package `postgres`: what `sql.begin` passes on. */
-export interface PostgresTransaction extends Queries {
-  /** Only a transaction has savepoints. */
-  savepoint: unknown;
-}
-
-const MARK = 'refused COLLATE "C"';
-const CHANNEL = "muon_outbox";
-/** First keys of the advisory locks. Any numbers that nobody else uses. */
-const LOCKS = { tables: 1_836_412_001, relay: 1_836_412_002, key: 1_836_412_003 };
-
-/**
- * `shared`: the tables are in a later schema of the search path, which may belong to another environment. That does not
- * hold for a role's own schema, which is first by default, or for one that the program chose for a transaction.
- */
-const EXIST =
-  `SELECT to_regclass('muon_outbox') IS NOT NULL AND to_regclass('muon_handled') IS NOT NULL AS exist,
-  obj_description(to_regclass('muon_outbox'), 'pg_class') AS comment,
-  to_regclass('muon_outbox_marks') IS NOT NULL AS indexed,
-  (SELECT relnamespace::regnamespace::text FROM pg_class, pg_settings
-    WHERE oid = to_regclass('muon_outbox') AND relnamespace <> quote_ident(current_schema())::regnamespace
-      AND name = 'search_path' AND source <> 'session' AND setting NOT LIKE '"$user"%'
-      AND has_schema_privilege(current_schema(), 'CREATE')) AS shared`;
-const INDEXES = `
-  CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (${MARK}, position);
-  CREATE INDEX IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED};`;
-const TABLES = `
-  SELECT pg_advisory_xact_lock(${LOCKS.tables}, hashtext(current_schema()));
-  CREATE TABLE IF NOT EXISTS muon_outbox (
-    position bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-    id text NOT NULL, topic text NOT NULL, key text, header text NOT NULL, body bytea NOT NULL,
-    time timestamptz NOT NULL DEFAULT now(), refused text);
-  CREATE TABLE IF NOT EXISTS muon_handled (
-    event text, handler text, time timestamptz NOT NULL DEFAULT now(), PRIMARY KEY (event, handler));
-  ${INDEXES}`;
+const EXPRESSIONS: Expressions = {
+  mark: MARK,
+  body: "replace(encode(body, 'base64'), chr(10), '')",
+  inserted: "floor(extract(epoch FROM time) * 1000)",
+  handledKey: "event",
+  handledTime: "to_timestamp($1::float8 / 1000)",
+};
 
 /**
  * A lease is a row with a negative position, which expires by the server's clock. A lock would last as long as the
@@ -95,79 +62,90 @@ const adoption = (where: string): string =>
   RETURNING position`;
 
 /** A locked row is being canceled. */
-const ADMIT = `WITH due AS (DELETE FROM muon_outbox WHERE position IN (
-    SELECT position FROM muon_outbox WHERE ${MARK} > $1 AND ${MARK} <= $2
-    ORDER BY ${MARK}, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED) RETURNING *)
-  INSERT INTO muon_outbox (id, topic, key, header, body, refused)
-  SELECT id, topic, key, header, body, $3 FROM due ORDER BY ${MARK}, position`;
+const TAKE_DUE = `DELETE FROM muon_outbox WHERE position IN (
+  SELECT position FROM muon_outbox WHERE ${MARK} > $1 AND ${MARK} <= $2
+  ORDER BY ${MARK}, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED) RETURNING *`;
+const ADMIT = `INSERT INTO muon_outbox (id, topic, key, header, body, refused)
+  SELECT id, topic, key, header, body, $3 FROM due ORDER BY ${MARK}, position RETURNING position`;
+
+/** $1: an array of positions. $2: an object of JSON with the id for each position. */
+const DELETE_PUBLISHED =
+  "DELETE FROM muon_outbox WHERE position = ANY($1::bigint[]) AND id = (SELECT $2::jsonb) ->> position::text";
+
+/** Options of {@link PostgresOutbox}. */
+export interface PostgresOutboxOptions extends SqlOutboxOptions {
+  /** Runs statements on the pool. */
+  readonly layer: PostgresLayer<never>;
+  /** Whether the program has given that layer. Then it also gets all transactions. */
+  readonly isCustom: boolean;
+}
 
 /** Keeps the events of an outbox in PostgreSQL. */
-export class PostgresOutbox extends SqlOutbox {
-  readonly #pool: Promise<PostgresPool>;
+export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
+  tables: Survey | undefined;
+  readonly listens: boolean;
+  readonly #client: unknown;
+  readonly #pool: PostgresConnection;
+  readonly #customLayer: PostgresLayer<never> | undefined;
+  readonly #polls: CommitPolls;
   readonly #log: Logger;
   readonly #owner: string;
-  #prepared = false;
   #listening: Promise<{ unlisten(): Promise<void> } | undefined> | undefined;
 
-  /** @param how `owner`: any text that no other process uses. */
-  constructor(
-    pool: Promise<PostgresPool>,
-    how: {
-      readonly clock: Clock;
-      readonly log: Logger;
-      readonly owner: string;
-      readonly namespace?: string | undefined;
-    },
-  ) {
-    super(how.clock, MARK, how.namespace);
-    this.#pool = pool;
-    this.#log = how.log;
-    this.#owner = how.owner;
-  }
-
-  async prepare(): Promise<void> {
-    if (this.#prepared) return;
-    const pool = await this.#pool;
-    const { exist, indexed } = await tablesIn(pool, this.#log);
-    if (!exist) await inTransaction(pool, TABLES);
-    else if (!indexed) {
-      // Only the table's owner may add them, and writers must not wait long for that.
-      await inTransaction(pool, `SET LOCAL lock_timeout = 500; ${INDEXES}`).catch((error) =>
-        this.#log.debug("the outbox has no indexes yet", { error })
+  constructor(pool: unknown, options: PostgresOutboxOptions) {
+    super(EXPRESSIONS, options);
+    // Only the package `postgres` listens without taking a connection from the program's pool.
+    this.listens = hasMethods(pool, "unsafe", "listen");
+    this.#client = pool;
+    this.#pool = new PostgresConnection(options.layer, pool);
+    this.#customLayer = options.isCustom ? options.layer : undefined;
+    this.#polls = new CommitPolls(options.clock);
+    this.#log = options.log;
+    this.#owner = options.owner;
+    if (isPostgres3(pool)) {
+      trackTransactions(pool);
+      this.#log.warn(
+        "after a lost connection, the package postgres 3 may commit your rows without their events, or end the process; " +
+          "install postgres 4",
       );
     }
-    this.#prepared = true;
   }
 
-  /** Adds an event to a transaction. Events with the same key are published in the order of their commits. */
-  async add(transaction: PostgresTransaction, event: WaitingEvent): Promise<void> {
-    await this.#prepareIn(transaction);
-    const { id, topic, key, at } = event;
-    const [insert, ...values] = insertion(event);
-    const statements: Statement[] = [[
-      `WITH event AS (${insert}) SELECT pg_notify('${CHANNEL}', '')`,
-      ...values,
-    ]];
-    if (at !== undefined) statements.unshift(cancellation(topic, id, this.namespace));
-    if (key !== undefined) {
-      statements.unshift([`SELECT pg_advisory_xact_lock(${LOCKS.key}, hashtext($1))`, key]);
+  writerIn(given: unknown): Writer {
+    const transaction = this.#customLayer === undefined ? clientOf(given) : given;
+    const layer = this.#customLayer ?? layerOfTransaction(transaction);
+    if (layer !== undefined) return new PostgresWriter(new PostgresConnection(layer, transaction), this);
+    throw new TypeError(
+      "This is no transaction: pass the argument that sql.begin passes to your function, a client of pg after BEGIN, " +
+        "or an open transaction of Drizzle, Kysely, Prisma or TypeORM",
+    );
+  }
+
+  ensureTables(on: PostgresConnection): Promise<Survey> {
+    // Tables that a transaction has created are gone after its rollback, so only the relay may report that all exist.
+    return ensureTables(on, { log: this.#log, onMissing: (missing) => this.losses.found(missing) });
+  }
+
+  added(): void {
+    this.#polls.restart();
+  }
+
+  async settle({ published, refused }: Relayed): Promise<void> {
+    if (published.length > 0) {
+      const ids = Object.fromEntries(published.map(({ position, event }) => [position, event!.id]));
+      await this.#pool.change([DELETE_PUBLISHED, `{${Object.keys(ids)}}`, JSON.stringify(ids)]);
     }
-    // All are sent at once, and run in this order.
-    await Promise.all(statements.map((statement) => query(transaction, statement)));
+    for (const [entry, reason] of refused) await this.#pool.change(refusalOf(entry, reason));
   }
 
-  /** Deletes an event that is not due yet, in a transaction. Returns whether there was one. */
-  async cancel(transaction: PostgresTransaction, topic: string, id: string): Promise<boolean> {
-    await this.#prepareIn(transaction);
-    return (await query(transaction, cancellation(topic, id, this.namespace))).length > 0;
-  }
-
-  /** Notes that an event is handled. Returns `false` if that was noted before. */
-  async first(transaction: PostgresTransaction, event: string, handler: string): Promise<boolean> {
-    await this.#prepareIn(transaction);
-    const insert =
-      "INSERT INTO muon_handled (event, handler) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING event";
-    return (await query(transaction, [insert, event, handler])).length > 0;
+  async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
+    // A role without that privilege leaves no note, so any timer may have been canceled at any time.
+    const [row] = await this.read(
+      this.tables?.mayLockRows
+        ? [HANDLED_TIME, id, timersOf(topic, this.namespace)]
+        : ["SELECT now() AS time"],
+    );
+    return row && String(row.time);
   }
 
   async lease(lane: string): Promise<boolean> {
@@ -175,7 +153,7 @@ export class PostgresOutbox extends SqlOutbox {
   }
 
   async release(lane: string): Promise<void> {
-    await this.write([
+    await this.#pool.change([
       `DELETE FROM muon_outbox WHERE position = ${LEASE_POSITION} AND id = $2`,
       lane,
       this.#owner,
@@ -183,26 +161,45 @@ export class PostgresOutbox extends SqlOutbox {
   }
 
   watch(changed: () => void): void {
-    this.#listening = this.#pool.then((pool) => pool.listen(CHANNEL, changed)).catch((error) => {
+    this.#polls.poll = changed;
+    if (!this.listens) return;
+    this.#listening = (this.#client as PostgresPool).listen(CHANNEL, changed).catch((error) => {
       this.#log.debug("no notifications of the outbox; it is polled", { error });
       return undefined;
     });
   }
 
+  /** A locked row is the lock of a timer. Waiting for it while other rows are held could deadlock with the program. */
   async forget(before: number): Promise<void> {
-    await this.write([
-      "DELETE FROM muon_handled WHERE time < to_timestamp($1::float8)",
-      String(before / 1_000),
+    await this.#pool.change([
+      `DELETE FROM muon_handled WHERE (event, handler) IN (SELECT event, handler FROM muon_handled
+        WHERE time < ${EXPRESSIONS.handledTime} ${this.tables?.mayLockRows ? "FOR UPDATE SKIP LOCKED" : ""})`,
+      before,
     ]);
   }
 
   override async [Symbol.asyncDispose](): Promise<void> {
+    this.#polls[Symbol.dispose]();
     await (await this.#listening)?.unlisten();
     await super[Symbol.asyncDispose]();
   }
 
+  protected async repair(): Promise<void> {
+    const tables = await this.ensureTables(this.#pool);
+    await advanceSequence(this.#pool, this.#log);
+    const isFirst = this.tables === undefined;
+    this.tables = tables;
+    if (isFirst && !tables.indexed) await addIndexes(this.#pool, this.#log);
+    if (isFirst && !tables.mayLockRows) {
+      this.#log.warn(
+        "grant UPDATE on muon_handled to this role; without it, transactions above READ COMMITTED that move the same timer may leave two",
+      );
+    }
+  }
+
   protected async read(statement: Statement): Promise<readonly Row[]> {
-    return await query(await this.#pool, statement);
+    const rows = await this.#pool.query(statement);
+    return rows.map((row) => typeof row.body === "string" ? { ...row, body: fromBase64(row.body) } : row);
   }
 
   protected async write(...statements: readonly Statement[]): Promise<readonly Row[]> {
@@ -221,42 +218,6 @@ export class PostgresOutbox extends SqlOutbox {
   protected admit(
     { lane, after, due }: Readonly<Record<"lane" | "after" | "due", string>>,
   ): Promise<unknown> {
-    return this.write([ADMIT, after, due, lane]);
+    return this.#pool.query([ADMIT, after, due, lane], { due: TAKE_DUE });
   }
-
-  /** The tables may be missing if the outbox was opened by this call. Then they belong to its transaction. */
-  async #prepareIn(transaction: PostgresTransaction): Promise<void> {
-    if (!this.#prepared && !(await tablesIn(transaction, this.#log)).exist) await transaction.unsafe(TABLES);
-  }
-}
-
-/** The option `transform` of the program's pool may change the case of names, and `null`. */
-async function query(on: Queries, [text, ...values]: Statement): Promise<readonly Row[]> {
-  const rows = await on.unsafe(text, values as never[], { prepare: true }) as readonly Row[];
-  return Array.from(
-    rows,
-    (row) =>
-      Object.fromEntries(Object.entries(row).map(([name, value]) => [name.toLowerCase(), value ?? null])),
-  );
-}
-
-async function inTransaction(pool: PostgresPool, statements: string): Promise<void> {
-  await pool.begin((async (transaction: Queries) => void await transaction.unsafe(statements)) as never);
-}
-
-async function tablesIn(
-  on: Queries,
-  log: Logger,
-): Promise<{ readonly exist: boolean; readonly indexed: boolean }> {
-  const [row] = await query(on, [EXIST]);
-  if (typeof row?.exist !== "boolean") throw oddRows();
-  if (row!.shared !== null) {
-    log.warn("the first schema of the search path gets an outbox of its own", {
-      unused: `${row!.shared}.muon_outbox`,
-    });
-    return { exist: false, indexed: false };
-  }
-  // The marker is a comment, which every role may read.
-  checkFormat("the table muon_outbox", markerIn(String(row!.comment)));
-  return { exist: row!.exist === true, indexed: row!.indexed === true };
 }

@@ -20,7 +20,11 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
+import type { Logger } from "../../runtime/system/log.ts";
+import type { Platform } from "../../runtime/system/platform.ts";
 import { plainBytes } from "../../runtime/util/bytes.ts";
+import { type DueTimer, LossDetector, type Samples } from "./loss_detector.ts";
+import type { EventName } from "./outbox_entries.ts";
 import {
   type Backlog,
   BATCH,
@@ -29,7 +33,9 @@ import {
   type Relayed,
   Tally,
 } from "./outbox_store.ts";
+import { IS_SCHEDULED } from "./tables.ts";
 import { eventFrom, type WaitingEvent } from "./waiting_event.ts";
+import type { Writer } from "./writer.ts";
 
 /** A row of a result. */
 export type Row = Readonly<Record<string, unknown>>;
@@ -55,8 +61,8 @@ const TIME_HEADER = "Micro-Outbox-Time";
 export const LEASE_MARK = "lease";
 /** Number of rows that one statement changes or counts. */
 export const PAGE = 1_000;
-/** Whether a row is not due yet. Statements and their index must have the same text. */
-export const IS_SCHEDULED = "refused LIKE 'waits for % until %'";
+/** How often the relay checks that the tables and their rows are still there, in ms. */
+const INSPECTION = 5_000;
 
 /** Whether a row has no mark. */
 const IS_UNMARKED = "refused IS NULL";
@@ -70,28 +76,34 @@ export function markOf(broker: string, at?: number): string {
   return `waits for ${broker}${at === undefined ? "" : ` until ${new Date(Math.ceil(at)).toISOString()}`}`;
 }
 
-/** Returns the statement that adds an event. */
-export function insertion(
-  { id, topic, key, header, body, broker = ANY_BROKER, time, at }: WaitingEvent,
-): Statement {
-  const mark = markOf(broker, at);
-  const headers = JSON.stringify({ ...header, [MARK_HEADER]: mark, [TIME_HEADER]: String(time) });
-  return [
-    "INSERT INTO muon_outbox (id, topic, key, header, body, refused) VALUES ($1, $2, $3, $4, $5, $6)",
-    ...[id, topic, key ?? null, headers, body, mark],
-  ];
+/** The values of a new row. `mark` is for the column `refused`. */
+export interface EventColumns extends Readonly<Record<"id" | "topic" | "header" | "mark", string>> {
+  /** The event's key. */
+  readonly key: string | null;
+  /** The encoded event. */
+  readonly body: Uint8Array;
 }
 
-/** Returns the statement that deletes an event that is not due yet, and returns its row. */
-export function cancellation(topic: string, id: string, namespace: string | undefined): Statement {
+/** Returns the row for an event. */
+export function columnsOf(
+  { id, topic, key, header, body, broker = ANY_BROKER, time, at }: WaitingEvent,
+): EventColumns {
+  const mark = markOf(broker, at);
+  const headers = JSON.stringify({ ...header, [MARK_HEADER]: mark, [TIME_HEADER]: String(time) });
+  return { id, topic, key: key ?? null, header: headers, body, mark };
+}
+
+/** Returns the condition for the rows of a namespace that are not due yet. A valid namespace needs no quoting. */
+export function isTimerOf(namespace: string | undefined): string {
   // The name of a broker ends with its namespace.
-  const [like, pattern] = namespace === undefined ? ["NOT LIKE", "%#%"] : ["LIKE", `%#${namespace} until %`];
-  return [
-    `DELETE FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${IS_SCHEDULED} AND refused ${like} $3 RETURNING position`,
-    id,
-    topic,
-    pattern,
-  ];
+  return `${IS_SCHEDULED} AND refused ${
+    namespace === undefined ? "NOT LIKE '%#%'" : `LIKE '%#${namespace} until %'`
+  }`;
+}
+
+/** Returns when a row with a mark is due, in ms since the epoch; `Infinity` if the mark has no time. */
+export function dueOf(mark: unknown): number {
+  return new Date(MARK.exec(String(mark))?.[2] ?? "").getTime() || Infinity;
 }
 
 /** Returns the error for rows that the program's client has changed. */
@@ -103,26 +115,75 @@ export function oddRows(): MuonError {
   );
 }
 
-/** What the outboxes in SQL databases share. */
-export abstract class SqlOutbox implements OutboxStore {
-  /** The namespace of the process. Others may use the same table. */
-  protected readonly namespace: string | undefined;
-  readonly #clock: Clock;
+/** What an outbox uses of its process. */
+export interface SqlOutboxOptions {
+  /** The clock of the process. */
+  readonly clock: Clock;
+  /** Gets losses and warnings about the set-up. */
+  readonly log: Logger;
+  /** Lets other work run. */
+  readonly platform: Pick<Platform, "endOfTurn">;
+  /** The namespace of the process. Others may use the same tables. */
+  readonly namespace: string | undefined;
+  /** Any text that no other process uses. */
+  readonly owner: string;
+}
+
+/** The expressions that differ between databases. */
+export interface Expressions {
   /** The column `refused`, compared byte by byte. */
+  readonly mark: string;
+  /** The column `body`, in the form that `read` turns into bytes. */
+  readonly body: string;
+  /** When a row of `muon_outbox` was inserted, in ms since the epoch, or `NULL`. */
+  readonly inserted: string;
+  /** The first column of the key of `muon_handled`. */
+  readonly handledKey: string;
+  /** The time $1, given in ms since the epoch, in the form of the column `time` of `muon_handled`. */
+  readonly handledTime: string;
+}
+
+/** What the outboxes in SQL databases share. */
+export abstract class SqlOutbox implements OutboxStore, Samples {
+  /** The namespace of the process. Others may use the same table. */
+  readonly namespace: string | undefined;
+  /** Must be told of missing tables. */
+  protected readonly losses: LossDetector;
+  readonly #clock: Clock;
+  readonly #sql: Expressions;
   readonly #mark: string;
   #adopted = false;
+  #prepared = false;
+  /** When the tables were last inspected, on the steady clock. */
+  #inspected: number;
 
-  constructor(clock: Clock, mark: string, namespace: string | undefined) {
-    this.namespace = namespace;
-    this.#clock = clock;
-    this.#mark = mark;
+  constructor(expressions: Expressions, options: SqlOutboxOptions) {
+    this.namespace = options.namespace;
+    this.losses = new LossDetector(this, options);
+    this.#clock = options.clock;
+    this.#sql = expressions;
+    this.#mark = expressions.mark;
+    this.#inspected = options.clock.now();
   }
 
-  abstract prepare(): Promise<void>;
+  /**
+   * Returns a writer for one call within a transaction of the program.
+   *
+   * @throws {TypeError} If the value is no transaction.
+   */
+  abstract writerIn(transaction: unknown): Writer;
+  abstract lastChangeOf(timer: EventName): Promise<string | undefined>;
+  /**
+   * Must find a published row by its position and its id. After the table was emptied or restored, a new event may have
+   * the same position.
+   */
+  abstract settle(relayed: Relayed): Promise<void>;
   abstract lease(lane: string): Promise<boolean>;
   abstract release(lane: string): Promise<void>;
   abstract watch(changed: () => void): void;
   abstract forget(before: number): Promise<void>;
+  /** Checks the format of the tables, creates those that are missing, and repairs what a restore may leave behind. */
+  protected abstract repair(): Promise<void>;
   /** Runs a query outside of the program's transactions. */
   protected abstract read(statement: Statement): Promise<readonly Row[]>;
   /** Runs statements outside of the program's transactions. Returns the rows of the last. */
@@ -140,7 +201,32 @@ export abstract class SqlOutbox implements OutboxStore {
     marks: { readonly lane: string; readonly after: string; readonly due: string },
   ): Promise<unknown>;
 
-  async look(broker: string): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
+  async prepare(): Promise<void> {
+    if (this.#prepared) return;
+    await this.repair();
+    this.losses.found([]);
+    this.#prepared = true;
+  }
+
+  async look(broker: string): ReturnType<OutboxStore["look"]> {
+    const inspects = this.#clock.now() - this.#inspected >= INSPECTION;
+    try {
+      if (inspects) {
+        this.#inspected = this.#clock.now();
+        await this.repair();
+        this.losses.found([]);
+      }
+      const found = await this.#findLanes(broker);
+      if (inspects || this.losses.isOutdated(found.next)) await this.losses.check(broker);
+      return found;
+    } catch (error) {
+      // The tables may be gone.
+      this.#prepared = false;
+      throw error;
+    }
+  }
+
+  async #findLanes(broker: string): ReturnType<OutboxStore["look"]> {
     const [mark, lane] = [this.#mark, markOf(broker)];
     const after = `${lane} until `;
     // A mark hides a row from earlier releases, and a process in a namespace would not publish it in their place.
@@ -163,8 +249,7 @@ export abstract class SqlOutbox implements OutboxStore {
       return {
         unmarked: unmarked !== null,
         lanes: [...takesShared ? [ANY_BROKER] : [], ...own === lane ? [broker] : []],
-        next: String(next).startsWith(after) && new Date(String(next).slice(after.length)).getTime() ||
-          Infinity,
+        next: String(next).startsWith(after) ? dueOf(next) : Infinity,
       };
     };
     const found = await look();
@@ -179,7 +264,7 @@ export abstract class SqlOutbox implements OutboxStore {
   async oldest(lane: string, skip: ReadonlySet<string>, after = 0): Promise<readonly OutboxEntry[]> {
     const others = [...skip].map((_, at) => ` AND topic <> $${at + 3}`).join("");
     const rows = await this.read([
-      `SELECT position, id, topic, muon_outbox.key, header, body FROM muon_outbox
+      `SELECT position, id, topic, muon_outbox.key, header, ${this.#sql.body} AS body FROM muon_outbox
         WHERE ${this.#mark} = $1 AND position > CAST($2 AS bigint)${others} ORDER BY ${this.#mark}, position LIMIT ${BATCH}`,
       ...[markOf(lane), String(after), ...skip],
     ]);
@@ -191,15 +276,33 @@ export abstract class SqlOutbox implements OutboxStore {
     }));
   }
 
-  async settle({ published, refused }: Relayed): Promise<void> {
-    const statements = Array.from(refused, ([{ position }, reason]): Statement => [
-      "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)",
-      ...[reason, position],
+  async lastTimer(broker: string): Promise<DueTimer | undefined> {
+    const mark = this.#mark;
+    const after = `${markOf(broker)} until `;
+    const [row] = await this.read([
+      `SELECT id, topic, refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} DESC LIMIT 1`,
+      ...[after, `${after}~`],
     ]);
-    // One text for all batches, as each text is prepared and kept.
-    const places = Array.from({ length: BATCH }, (_, at) => published[at]?.position ?? null);
-    if (published.length > 0) statements.unshift([DELETE, ...places]);
-    if (statements.length > 0) await this.write(...statements);
+    return row && { id: String(row.id), topic: String(row.topic), due: dueOf(row.refused) };
+  }
+
+  async hasTimer({ id, topic }: EventName): Promise<boolean> {
+    const query = `SELECT 1 FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${IS_SCHEDULED} LIMIT 1`;
+    return (await this.read([query, id, topic])).length > 0;
+  }
+
+  async handledAfter(time: number): Promise<string | undefined> {
+    const { handledKey, handledTime } = this.#sql;
+    const [row] = await this.read([
+      `SELECT ${handledKey} AS sample FROM muon_handled WHERE time > ${handledTime} LIMIT 1`,
+      time,
+    ]);
+    return row && String(row.sample);
+  }
+
+  async hasHandled(key: string): Promise<boolean> {
+    return (await this.read([`SELECT 1 FROM muon_handled WHERE ${this.#sql.handledKey} = $1 LIMIT 1`, key]))
+      .length > 0;
   }
 
   async backlog(): Promise<Backlog> {
@@ -275,17 +378,21 @@ export abstract class SqlOutbox implements OutboxStore {
 
   async #timeOf(position: unknown): Promise<number | undefined> {
     const [row] = await this.read([
-      "SELECT * FROM muon_outbox WHERE position = CAST($1 AS bigint)",
+      `SELECT id, topic, header, ${this.#sql.body} AS body, ${this.#sql.inserted} AS time FROM muon_outbox
+        WHERE position = CAST($1 AS bigint)`,
       String(position),
     ]);
-    // Only PostgreSQL has the column.
     return row && (Number(eventOf(row)?.header[TIME_HEADER]) || Number(row.time) || undefined);
   }
 }
 
-const DELETE = `DELETE FROM muon_outbox WHERE position IN (${
-  Array.from({ length: BATCH }, (_, at) => `CAST($${at + 1} AS bigint)`).join(", ")
-})`;
+/** Returns the statement that sets a row aside, with the reason. A damaged row has no id that could be checked. */
+export function refusalOf({ position, event }: OutboxEntry, reason: string): Statement {
+  const update = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
+  return event === undefined
+    ? [update, reason, position]
+    : [`${update} AND id = $3`, reason, position, event.id];
+}
 
 function eventOf({ id, topic, key, header, body }: Row): WaitingEvent | undefined {
   try {

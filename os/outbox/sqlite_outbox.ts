@@ -1,5 +1,5 @@
 /**
- * An outbox in SQLite, for `node:sqlite`.
+ * An outbox in SQLite, for `node:sqlite`, `bun:sqlite` and `better-sqlite3`.
  *
  * @module
  */
@@ -8,49 +8,54 @@ import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { sqlFailure } from "../../runtime/system/database.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
-import { BATCH, LEASE, type OutboxEntry } from "./outbox_store.ts";
+import { checkFormat } from "../../runtime/model/stored_format.ts";
+import { type Claim, isOfAnotherEvent, timersOf } from "./handled.ts";
+import type { SqliteDatabase } from "./layer_types.ts";
+import { clientOf, hasMethods, layerOfTransaction } from "./layers.ts";
+import type { EventName } from "./outbox_entries.ts";
+import { BATCH, LEASE, type OutboxEntry, type Relayed } from "./outbox_store.ts";
 import {
-  cancellation,
-  insertion,
-  IS_SCHEDULED,
+  columnsOf,
+  type Expressions,
+  isTimerOf,
   MARK_HEADER,
   markOf,
   PAGE,
+  refusalOf,
   type Row,
   SqlOutbox,
+  type SqlOutboxOptions,
   type Statement,
 } from "./sql_outbox.ts";
-import type { WaitingEvent } from "./waiting_event.ts";
-import { checkFormat } from "../../runtime/model/stored_format.ts";
+import { outboxTables, tableNames } from "./tables.ts";
+import type { NewEvent, Writer } from "./writer.ts";
 
-/** A database of `node:sqlite`: a `DatabaseSync`. */
-export interface SqliteDatabase {
-  /** Runs statements that return nothing. */
-  exec(sql: string): void;
-  /** Prepares a statement. */
-  prepare(sql: string): {
-    run(...values: never[]): { readonly changes: number | bigint };
-    all(...values: never[]): readonly unknown[];
-  };
-  /** Whether a transaction is open. */
-  readonly isTransaction: boolean;
+/** What the three clients share. */
+type Client = Omit<SqliteDatabase, "isTransaction">;
+
+/** Whether a value is a database of one of the three clients. */
+export function isSqlite(given: unknown): given is Client {
+  return hasMethods(given, "prepare", "exec");
+}
+
+function hasTransaction(database: unknown): boolean {
+  const { isTransaction, inTransaction } = Object(database);
+  return isTransaction === true || inTransaction === true;
 }
 
 /** How long to wait for another transaction, in ms, and how often. */
 const PAUSE = 10;
 const ATTEMPTS = 500;
 
-const TABLES = `
-  CREATE TABLE IF NOT EXISTS muon_outbox (
-    position INTEGER PRIMARY KEY AUTOINCREMENT,
-    id TEXT NOT NULL, topic TEXT NOT NULL, key TEXT, header TEXT NOT NULL, body BLOB NOT NULL, refused TEXT);
-  CREATE TABLE IF NOT EXISTS muon_handled (
-    event TEXT, handler TEXT, time REAL NOT NULL, PRIMARY KEY (event, handler)) WITHOUT ROWID;
-  CREATE TABLE IF NOT EXISTS muon_relay (
-    one INTEGER PRIMARY KEY CHECK (one = 1), owner TEXT NOT NULL, until REAL NOT NULL);
-  CREATE TABLE IF NOT EXISTS muon_lease (lane TEXT PRIMARY KEY, owner TEXT NOT NULL, until REAL NOT NULL) WITHOUT ROWID;
-  CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (refused);
-  CREATE INDEX IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED};`;
+const EXPRESSIONS: Expressions = {
+  mark: "refused",
+  body: "body",
+  inserted: "NULL",
+  handledKey: "event",
+  handledTime: "$1",
+};
+
+const HANDLED_TIME = "SELECT time FROM muon_handled WHERE event = $1 AND handler = $2";
 
 /** Takes a lease if it is free or has expired. One that ends too far in the future is of a clock that was set back. */
 const TAKE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
@@ -67,63 +72,88 @@ const adoption = (where: string): string =>
 
 const DUE = `FROM muon_outbox WHERE refused > $1 AND refused <= $2 ORDER BY refused, position LIMIT ${BATCH}`;
 
-type Prepared = ReturnType<SqliteDatabase["prepare"]>;
+/** Runs a prepared statement with the values of `$1`, `$2`… */
+type Prepared = (values: readonly unknown[]) => readonly Row[];
 
 /** Keeps the events of an outbox in SQLite. */
-export class SqliteOutbox extends SqlOutbox {
-  readonly #database: SqliteDatabase;
+export class SqliteOutbox extends SqlOutbox implements Writer {
+  readonly #database: Client;
   readonly #clock: Clock;
   readonly #owner: string;
   readonly #platform: Pick<Platform, "endOfTurn">;
   readonly #statements = new Map<string, Prepared>();
   /** For each lane: up to which position it has only events of which skipped topics. */
   readonly #skipped = new Map<string, { readonly topics: string; position: number }>();
-  #prepared = false;
+  #hasChecked = false;
   #changed: () => void = () => {};
 
-  /** @param how `owner`: any text that no other process uses. */
-  constructor(
-    database: SqliteDatabase,
-    how: {
-      readonly clock: Clock;
-      readonly owner: string;
-      readonly namespace?: string | undefined;
-      readonly platform: Pick<Platform, "endOfTurn">;
-    },
-  ) {
-    super(how.clock, "refused", how.namespace);
+  constructor(database: Client, options: SqlOutboxOptions) {
+    super(EXPRESSIONS, options);
     this.#database = database;
-    this.#clock = how.clock;
-    this.#owner = how.owner;
-    this.#platform = how.platform;
+    this.#clock = options.clock;
+    this.#owner = options.owner;
+    this.#platform = options.platform;
   }
 
-  async prepare(): Promise<void> {
-    if (this.#prepared) return;
-    await this.#write(() => this.#createTables());
-    this.#prepared = true;
+  /** The outbox writes through its own database, so the transaction must be open there. */
+  writerIn(given: unknown): Writer {
+    const isTransaction = hasTransaction(clientOf(given)) || layerOfTransaction(given) !== undefined;
+    if (isTransaction && hasTransaction(this.#database)) return this;
+    throw new TypeError(
+      'The database has no open transaction: write database.exec("BEGIN") before. ' +
+        "A transaction of Drizzle on SQLite ends at its first await",
+    );
   }
 
-  /** Adds an event to the open transaction. */
-  add(event: WaitingEvent): void {
-    this.#prepareIn();
-    if (event.at !== undefined) this.cancel(event.topic, event.id);
-    this.#run(insertion(event));
-    // `node:sqlite` is synchronous, so the transaction is usually committed by then.
+  add(events: readonly NewEvent[]): void {
+    for (const event of events) {
+      const { id, topic, key, header, body, mark } = columnsOf(event);
+      if (event.isNamedTimer) this.cancel(event);
+      this.#runInTransaction([
+        "INSERT INTO muon_outbox (id, topic, key, header, body, refused) VALUES ($1, $2, $3, $4, $5, $6)",
+        ...[id, topic, key, header, body, mark],
+      ]);
+    }
+    // The clients are synchronous, so the transaction is usually committed by then.
     this.#platform.endOfTurn(this.#changed);
   }
 
-  /** Deletes an event that is not due yet, in the open transaction. Returns whether there was one. */
-  cancel(topic: string, id: string): boolean {
-    this.#prepareIn();
-    return this.#run(cancellation(topic, id, this.namespace)).length > 0;
+  cancel({ topic, id }: EventName): boolean {
+    const remove = `DELETE FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${
+      isTimerOf(this.namespace)
+    } RETURNING position`;
+    if (this.#runInTransaction([remove, id, topic]).length === 0) return false;
+    this.#runInTransaction([
+      "INSERT INTO muon_handled VALUES ($1, $2, $3) ON CONFLICT (event, handler) DO UPDATE SET time = max(time + 1, $3)",
+      ...[id, timersOf(topic, this.namespace), this.#clock.wall()],
+    ]);
+    return true;
   }
 
-  /** Notes that an event is handled. Returns `false` if that was noted before. */
-  first(event: string, handler: string): boolean {
-    this.#prepareIn();
-    const insert = "INSERT OR IGNORE INTO muon_handled VALUES ($1, $2, $3) RETURNING event";
-    return this.#run([insert, event, handler, this.#clock.wall()]).length > 0;
+  /** As `record` of `handled.ts`, without promises. */
+  first(claim: Claim): boolean {
+    const { id, uniqueId, handler, time } = claim;
+    const sql = "INSERT OR IGNORE INTO muon_handled VALUES ($1, $2, $3) RETURNING event";
+    const insert = (event: string): boolean =>
+      this.#runInTransaction([sql, event, handler, time / 1_000]).length > 0;
+    const recordedTime = (): number =>
+      Math.round(Number(this.#run([HANDLED_TIME, id, handler])[0]!.time) * 1_000);
+    if (uniqueId === undefined) return insert(id);
+    return insert(uniqueId) && (insert(id) || isOfAnotherEvent(recordedTime(), claim));
+  }
+
+  async settle({ published, refused }: Relayed): Promise<void> {
+    const remove = "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND id = $2";
+    const statements = [
+      ...published.map(({ position, event }): Statement => [remove, position, event!.id]),
+      ...Array.from(refused, ([entry, reason]) => refusalOf(entry, reason)),
+    ];
+    if (statements.length > 0) await this.write(...statements);
+  }
+
+  async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
+    const [row] = await this.read([HANDLED_TIME, id, timersOf(topic, this.namespace)]);
+    return row && String(row.time);
   }
 
   async lease(lane: string): Promise<boolean> {
@@ -178,9 +208,14 @@ export class SqliteOutbox extends SqlOutbox {
     await super[Symbol.asyncDispose]();
   }
 
+  protected async repair(): Promise<void> {
+    if (!this.#hasChecked || this.#missingTables().length > 0) await this.#write(() => this.#createTables());
+    this.#hasChecked = true;
+  }
+
   protected async read(statement: Statement): Promise<readonly Row[]> {
     // The program and the outbox share a connection, and a program may wait within its transaction.
-    while (this.#database.isTransaction) await sleep(this.#clock, PAUSE);
+    while (hasTransaction(this.#database)) await sleep(this.#clock, PAUSE);
     return this.#run(statement);
   }
 
@@ -206,24 +241,43 @@ export class SqliteOutbox extends SqlOutbox {
     );
   }
 
-  /** The tables may be missing if the outbox was opened by this call. Then they belong to its transaction. */
-  #prepareIn(): void {
-    if (!this.#prepared) this.#createTables();
+  /** Tables may be missing if the outbox was opened by this call, or if they were dropped. Then this transaction creates them. */
+  #runInTransaction(statement: Statement): readonly Row[] {
+    if (!this.#hasChecked) this.#createTables();
+    try {
+      return this.#run(statement);
+    } catch (error) {
+      if (!hasTransaction(this.#database) || this.#missingTables().length === 0) throw error;
+      this.#createTables();
+      return this.#run(statement);
+    }
+  }
+
+  #missingTables(): readonly string[] {
+    return tableNames("sqlite").filter((name) => !this.#hasTable(name));
+  }
+
+  #hasTable(name: string): boolean {
+    return this.#run(["SELECT 1 FROM sqlite_master WHERE name = $1", name]).length > 0;
   }
 
   #createTables(): void {
     // Not `user_version`: the database is the program's.
-    if (this.#run(["SELECT 1 FROM sqlite_master WHERE name = 'muon_outbox_format'"]).length > 0) {
+    if (this.#hasTable("muon_outbox_format")) {
       const rows = this.#run(["SELECT version FROM muon_outbox_format"]);
       for (const { version } of rows) checkFormat("the table muon_outbox", String(version));
     }
-    this.#database.exec(TABLES);
+    const missing = this.#missingTables();
+    if (missing.length > 0) this.losses.found(missing);
+    // The positions of a new table begin at 1 again.
+    this.#skipped.clear();
+    this.#database.exec(outboxTables("sqlite").join(";"));
   }
 
   /** Runs a transaction of its own. Waits while the program's transaction is open, or another process writes. */
   async #write<T>(work: () => T): Promise<T> {
     for (let attempt = 1;; attempt++) {
-      while (this.#database.isTransaction) await sleep(this.#clock, PAUSE);
+      while (hasTransaction(this.#database)) await sleep(this.#clock, PAUSE);
       try {
         this.#database.exec("BEGIN IMMEDIATE");
       } catch (error) {
@@ -237,7 +291,7 @@ export class SqliteOutbox extends SqlOutbox {
         return result;
       } catch (error) {
         // After some errors, such as a full disk, SQLite has rolled back already.
-        if (this.#database.isTransaction) this.#database.exec("ROLLBACK");
+        if (hasTransaction(this.#database)) this.#database.exec("ROLLBACK");
         throw error;
       }
     }
@@ -245,11 +299,24 @@ export class SqliteOutbox extends SqlOutbox {
 
   #run([sql, ...values]: Statement): readonly Row[] {
     let prepared = this.#statements.get(sql);
-    if (prepared === undefined) {
-      this.#statements.set(sql, prepared = this.#database.prepare(sql.replaceAll(/\$(?=\d)/g, "?")));
-      // The program may have opened the database with `returnArrays`.
-      (prepared as { setReturnArrays?(enabled: boolean): void }).setReturnArrays?.(false);
-    }
-    return prepared.all(...values as never[]) as readonly Row[];
+    if (prepared === undefined) this.#statements.set(sql, prepared = prepare(this.#database, sql));
+    return prepared(values);
   }
+}
+
+/** `better-sqlite3` binds a list only to parameters without numbers, and has `all` only for a statement that is a `reader`. */
+function prepare(database: Client, sql: string): Prepared {
+  const order = Array.from(sql.matchAll(/\$(\d+)/g), ([, number]) => Number(number) - 1);
+  const statement: ReturnType<Client["prepare"]> & {
+    reader?: boolean;
+    setReturnArrays?(enabled: boolean): void;
+  } = database.prepare(sql.replaceAll(/\$\d+/g, "?"));
+  // The program may have opened the database with `returnArrays`.
+  statement.setReturnArrays?.(false);
+  return (values) => {
+    const bound = order.map((at) => values[at] as never);
+    if (statement.reader !== false) return statement.all(...bound) as readonly Row[];
+    statement.run(...bound);
+    return [];
+  };
 }

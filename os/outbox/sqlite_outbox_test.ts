@@ -105,7 +105,8 @@ test("an idle relay takes no write lock and prepares no statement", async () => 
   const shop = await world.process("a");
   await shop.write("a", "later", { delay: DAY });
   await world.leave("b", ["for another broker"]);
-  await world.clock.advance(0);
+  // By then, the relay has also inspected the tables.
+  await world.clock.advance(5_000);
   const failure = failToBegin(world, "a write lock");
   world.sql.prepare = () => assert.fail("a new statement");
   world.lines.length = 0;

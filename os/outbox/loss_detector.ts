@@ -1,0 +1,121 @@
+/**
+ * Logs what an outbox has lost because somebody has dropped or emptied its tables.
+ *
+ * An empty outbox is normal, and programs check for it, so the tables get no marker row. Instead the detector remembers
+ * one row of each table that muon would not delete soon, and checks that it is still there.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../runtime/system/clock.ts";
+import type { Logger } from "../../runtime/system/log.ts";
+import type { EventName } from "./outbox_entries.ts";
+
+/** By how much another process's clock may be ahead when it publishes a timer, in ms. */
+const CLOCK_SKEW = 5_000;
+/** Age up to which a row of `muon_handled` is taken as a sample, in ms. Rows are deleted after 30 days. */
+const SAMPLE_AGE = 28 * 86_400_000;
+/** How long such a sample is sure to stay, in ms. */
+const SAMPLE_LIFE = 86_400_000;
+
+/** What the loss of a table means for the program. */
+const LOST: Readonly<Record<string, string>> = {
+  muon_outbox: "events for later, and events that were not published yet",
+  muon_handled: "the ids that first has recorded, so an event may be handled twice",
+};
+
+/** An event for later, and when it is due, in ms since the epoch. */
+export type DueTimer = EventName & { readonly due: number };
+
+/** What the detector reads. */
+export interface Samples {
+  /** Returns the event for a broker that is due last. */
+  lastTimer(broker: string): Promise<DueTimer | undefined>;
+  /** Whether an event for later is in the table. */
+  hasTimer(timer: EventName): Promise<boolean>;
+  /** Returns a value that changes whenever muon cancels or replaces a timer; `undefined` if there is no note of that. */
+  lastChangeOf(timer: EventName): Promise<string | undefined>;
+  /** Returns the key of some row of `muon_handled` that was written after a time, in ms since the epoch. */
+  handledAfter(time: number): Promise<string | undefined>;
+  /** Whether `muon_handled` has a row with that key. */
+  hasHandled(key: string): Promise<boolean>;
+}
+
+/** Notices lost rows, and logs each loss once. */
+export class LossDetector {
+  readonly #samples: Samples;
+  readonly #clock: Clock;
+  readonly #log: Logger;
+  #timer: (DueTimer & { readonly lastChange: string | undefined }) | undefined;
+  #handled: { readonly key: string; readonly staysUntil: number } | undefined;
+  #hasTables = false;
+
+  constructor(samples: Samples, { clock, log }: { readonly clock: Clock; readonly log: Logger }) {
+    this.#samples = samples;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  /** Notes which tables are missing. That is a loss only if they were there before. */
+  found(missing: readonly string[]): void {
+    if (this.#hasTables && missing.length > 0) {
+      const lost = missing.flatMap((table) => LOST[table] ?? []).join("; ") || "nothing";
+      this.#log.error("tables of the outbox were dropped; keep schema tools away from the tables muon_*", {
+        tables: missing.join(", "),
+        lost,
+      });
+      this.#timer = undefined;
+      this.#handled = undefined;
+    }
+    this.#hasTables = missing.length === 0;
+  }
+
+  /** Whether a check should not wait, as timers have appeared or gone. `next`: when the next timer is due. */
+  isOutdated(next: number): boolean {
+    return this.#timer === undefined ? next < Infinity && this.#isFarAhead(next) : next === Infinity;
+  }
+
+  /** Checks the samples, and takes new ones. */
+  async check(broker: string): Promise<void> {
+    await this.#checkTimers(broker);
+    await this.#checkHandled();
+  }
+
+  async #checkTimers(broker: string): Promise<void> {
+    const samples = this.#samples;
+    const last = await samples.lastTimer(broker);
+    const known = this.#timer;
+    if (
+      last === undefined && known !== undefined && this.#isFarAhead(known.due) &&
+      !await samples.hasTimer(known)
+    ) {
+      const lastChange = await samples.lastChangeOf(known);
+      const wasCanceled = lastChange !== undefined && lastChange !== known.lastChange;
+      if (!wasCanceled) this.#emptied("muon_outbox", { example: `${known.topic} ${known.id}` });
+    }
+    this.#timer = undefined;
+    if (last === undefined) return;
+    const lastChange = await samples.lastChangeOf(last);
+    // The timer may have been canceled between the two queries.
+    if (await samples.hasTimer(last)) this.#timer = { ...last, lastChange };
+  }
+
+  async #checkHandled(): Promise<void> {
+    const now = this.#clock.wall();
+    if (this.#handled !== undefined && now < this.#handled.staysUntil) {
+      if (await this.#samples.hasHandled(this.#handled.key)) return;
+      this.#emptied("muon_handled");
+    }
+    this.#handled = undefined;
+    const key = await this.#samples.handledAfter(Math.floor(now - SAMPLE_AGE));
+    if (key !== undefined) this.#handled = { key, staysUntil: now + SAMPLE_LIFE };
+  }
+
+  #isFarAhead(due: number): boolean {
+    return due > this.#clock.wall() + CLOCK_SKEW;
+  }
+
+  #emptied(table: string, fields: Readonly<Record<string, string>> = {}): void {
+    this.#log.error("a table of the outbox was emptied or restored", { table, lost: LOST[table], ...fields });
+  }
+}

@@ -1,0 +1,91 @@
+/**
+ * Runs statements of MySQL through `mysql2`, or through a layer above it. Values are part of a statement's text.
+ *
+ * @module
+ */
+
+import { literal } from "../../runtime/engine/mysql_literal.ts";
+import { isBytes, looseText } from "../../runtime/util/bytes.ts";
+import type { MysqlQueries } from "./layer_types.ts";
+import { hasMethods, layerOfTransaction } from "./layers.ts";
+import type { Row, Statement } from "./sql_outbox.ts";
+
+/** A scan of a small table would wait for the rows of open transactions. */
+export const BY_POSITION = "muon_outbox FORCE INDEX (PRIMARY)";
+
+/** What a statement without rows returns. */
+export interface Changed {
+  /** Number of affected rows. */
+  readonly affectedRows: number;
+  /** Whether a transaction is open after the statement. */
+  readonly inTransaction: boolean;
+}
+
+/** A connection of the pool, or a transaction of the program. */
+export interface MysqlConnection {
+  /** Runs a query. */
+  query(statement: Statement): Promise<Row[]>;
+  /** Runs a statement that returns no rows. */
+  change(statement: Statement): Promise<Changed>;
+}
+
+/** A bit of `serverStatus`. */
+const IN_TRANSACTION = 1;
+/** The pool is the program's. These undo its settings that change statements or rows. */
+const PLAIN = {
+  rowsAsArray: false,
+  nestTables: false,
+  namedPlaceholders: false,
+  // Only a function overrides a function.
+  typeCast: (_: unknown, usual: () => unknown): unknown => usual(),
+} as const;
+
+/** Runs statements on a connection of `mysql2/promise`. */
+export function onClient(client: MysqlQueries): MysqlConnection {
+  const run = async <Result>(statement: Statement): Promise<Result> =>
+    (await client.query({ sql: textOf(statement), ...PLAIN }) as [Result])[0];
+  return {
+    query: async (statement) => withTexts(await run(statement)),
+    async change(statement) {
+      const { affectedRows, serverStatus } = await run<Record<"affectedRows" | "serverStatus", number>>(
+        statement,
+      );
+      return { affectedRows, inTransaction: (serverStatus & IN_TRANSACTION) !== 0 };
+    },
+  };
+}
+
+/** Runs statements in a transaction of `mysql2` or of a layer. Returns `undefined` if the value is no transaction. */
+export function onTransaction(given: unknown): MysqlConnection | undefined {
+  // A connection with callbacks has the method `promise`.
+  if (hasMethods(given, "beginTransaction") && !hasMethods(given, "promise")) {
+    return onClient(given as MysqlQueries);
+  }
+  const layer = layerOfTransaction(given);
+  if (layer?.change === undefined) return undefined;
+  const { run, change } = layer;
+  return {
+    query: async (statement) => withTexts(await run(given as never, textOf(statement), [])),
+    change: async (statement) => ({
+      affectedRows: await change(given as never, textOf(statement)),
+      // Layers do not pass on the server's status.
+      inTransaction: layer.isTransaction(Object(given)),
+    }),
+  };
+}
+
+function textOf([text, ...values]: Statement): string {
+  return text.replaceAll(
+    /CAST\(\$(\d+) AS bigint\)|\$(\d+)/g,
+    (_, number, other) =>
+      literal(number === undefined ? values[other - 1] as string : Number(values[number - 1])),
+  );
+}
+
+/** Texts are stored as bytes, so that no collation takes two for the same. */
+function withTexts(rows: Iterable<object>): Row[] {
+  const decode = (
+    [name, value]: [string, unknown],
+  ): [string, unknown] => [name, isBytes(value) && name !== "body" ? looseText(value) : value];
+  return Array.from(rows, (row) => Object.fromEntries(Object.entries(row).map(decode)));
+}

@@ -1,0 +1,208 @@
+/**
+ * Writes to an outbox within a transaction of MySQL.
+ *
+ * A transaction may end between two statements of the outbox: by a deadlock, or because the program has rolled back after
+ * a concurrent failure. MySQL would commit the later statements at once. So each method first inserts a token into
+ * `muon_outbox_locks`, which a rollback removes, and writes only while that token exists.
+ *
+ * A search for a timer's id would lock a gap of the index, and so delay unrelated transactions. So the column `owner` of
+ * a timer's lock notes the position of its row.
+ *
+ * @module
+ */
+
+import { NOW } from "../../runtime/engine/mysql_literal.ts";
+import { type Claim, record } from "./handled.ts";
+import { BY_POSITION, type Changed, type MysqlConnection } from "./mysql_query.ts";
+import type { EventName } from "./outbox_entries.ts";
+import { columnsOf, isTimerOf, type Statement } from "./sql_outbox.ts";
+import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "./writer.ts";
+
+const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${NOW})`;
+const DELETE_TOKEN = "DELETE FROM muon_outbox_locks WHERE name = SHA2($1, 256)";
+/** Has one row while the transaction of the token $1 is open. */
+const TOKEN = "muon_outbox_locks AS token WHERE token.name = SHA2($1, 256)";
+/**
+ * How the note of a position begins, for the namespace $3. Earlier releases and other namespaces share the lock. If they
+ * take it, they change its time or this beginning, and so make the note invalid.
+ */
+const notePrefix = (time: string): string => `CONCAT(${time}, ' ', LEFT(SHA2($3, 256), 16), ' ')`;
+
+/** The last method that was called for each transaction. Methods take turns, since each has several statements. */
+const lastCalls = new WeakMap<object, Promise<unknown>>();
+
+/** What a writer needs of its outbox. */
+export interface MysqlWriterHost {
+  /** The namespace of the process. */
+  readonly namespace: string | undefined;
+  /** Whether the relay has checked the tables. */
+  readonly hasChecked: boolean;
+  /** Returns a text that no process has used before. */
+  nextToken(): string;
+  /** Returns the tables that a connection does not find. */
+  missingTables(on: MysqlConnection): Promise<readonly string[]>;
+  /** Creates the missing tables on another connection, as that would commit the program's transaction. */
+  createTablesAside(): Promise<void>;
+  /** Called after events were added. */
+  added(): void;
+}
+
+/** Returns the name of a timer's lock. */
+export function lockNameOf({ topic, id }: EventName): string {
+  return JSON.stringify(["event", topic, id]);
+}
+
+/** Runs one method within a transaction. */
+export class MysqlWriter implements Writer {
+  readonly #on: MysqlConnection;
+  readonly #transaction: object;
+  readonly #host: MysqlWriterHost;
+  readonly #token: string;
+
+  constructor(on: MysqlConnection, transaction: object, host: MysqlWriterHost) {
+    this.#on = on;
+    this.#transaction = transaction;
+    this.#host = host;
+    this.#token = host.nextToken();
+  }
+
+  add(events: readonly NewEvent[]): Promise<void> {
+    return this.#withToken(async () => {
+      // All transactions take their locks in the same order, so they cannot deadlock here.
+      for (const key of keysToLock(events)) await this.#lock(JSON.stringify(["key", key]));
+      const timers = events.filter(({ at }) => at !== undefined).sort((a, b) =>
+        lockNameOf(a) < lockNameOf(b) ? -1 : 1
+      );
+      for (const timer of timers) await this.#deleteTimer(timer, timer.at);
+      for (const event of events) await this.#insert(event);
+      this.#host.added();
+    });
+  }
+
+  cancel(timer: EventName): Promise<boolean> {
+    return this.#withToken(async () => {
+      const existed = await this.#deleteTimer(timer);
+      await this.#change([
+        `UPDATE muon_outbox_locks AS timer, muon_outbox_locks AS token SET timer.owner = CONCAT(${
+          notePrefix("timer.time")
+        }, 0)
+          WHERE token.name = SHA2($1, 256) AND timer.name = SHA2($2, 256)`,
+        ...[this.#token, lockNameOf(timer), this.#host.namespace ?? ""],
+      ]);
+      return existed;
+    });
+  }
+
+  first(claim: Claim): Promise<boolean> {
+    const nameOf = (id: string): string => JSON.stringify([id, claim.handler]);
+    const insert = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN}`;
+    const select =
+      "SELECT CAST(time AS CHAR) AS time FROM muon_handled WHERE name = SHA2($1, 256) LOCK IN SHARE MODE";
+    return this.#withToken(() =>
+      record(claim, {
+        insert: async (id) =>
+          (await this.#change([insert, this.#token, nameOf(id), claim.time])).affectedRows > 0,
+        timeOf: async (id) => Number((await this.#on.query([select, nameOf(id)]))[0]?.time ?? 0),
+      })
+    );
+  }
+
+  /** The token is sent at once, while the transaction is still the caller's. Only the work waits for its turn. */
+  #withToken<T>(work: () => Promise<T>): Promise<T> {
+    const inTurn = async ([{ inTransaction }]: [Changed, unknown]): Promise<T> => {
+      // This also checks the format of the tables.
+      if (!this.#host.hasChecked) await this.#host.missingTables(this.#on);
+      const result = inTransaction ? await work() : undefined;
+      const { affectedRows } = await this.#change([DELETE_TOKEN, this.#token]);
+      if (!inTransaction || affectedRows === 0) {
+        throw noOpenTransaction("await connection.beginTransaction()");
+      }
+      return result as T;
+    };
+    const inserted = this.#change([INSERT_TOKEN, this.#token]);
+    const call = Promise.all([inserted, lastCalls.get(this.#transaction)]).then(inTurn);
+    lastCalls.set(this.#transaction, call.catch(() => {}));
+    return call;
+  }
+
+  async #insert(event: NewEvent): Promise<void> {
+    const { id, topic, key, header, body, mark } = columnsOf(event);
+    await this.#change([
+      `INSERT INTO muon_outbox (id, topic, \`key\`, header, body, refused) SELECT $2, $3, $4, $5, $6, $7 FROM ${TOKEN}`,
+      ...[this.#token, id, topic, key, header, body, mark],
+    ]);
+    if (event.at === undefined) return;
+    // The join makes sure that the last insert was this event, and not a concurrent statement of the program.
+    await this.#change([
+      `UPDATE muon_outbox_locks AS timer, ${BY_POSITION} SET timer.owner = CONCAT(${
+        notePrefix("timer.time")
+      }, position)
+        WHERE timer.name = SHA2($2, 256) AND position = LAST_INSERT_ID() AND header = $1`,
+      ...[header, lockNameOf(event), this.#host.namespace ?? ""],
+    ]);
+  }
+
+  /** Locks a timer and deletes its row. Returns whether there was a row. A timer that never had a lock has no row. */
+  async #deleteTimer(timer: EventName, keepLockUntil?: number): Promise<boolean> {
+    const name = lockNameOf(timer);
+    if (!await this.#lock(name, keepLockUntil)) return false;
+    const [lock] = await this.#on.query([
+      "SELECT owner FROM muon_outbox_locks WHERE name = SHA2($1, 256) FOR UPDATE",
+      name,
+    ]);
+    const position = Number(lock?.owner ?? NaN);
+    const values = [this.#token, timer.id, timer.topic, position];
+    const remove = async (rows: string): Promise<boolean> => {
+      const sql =
+        `DELETE muon_outbox FROM ${rows} AND id = $2 AND topic = $3 AND EXISTS (SELECT 1 FROM ${TOKEN})`;
+      return (await this.#change([sql, ...values])).affectedRows > 0;
+    };
+    const isTimer = isTimerOf(this.#host.namespace);
+    if (Number.isNaN(position)) return await remove(`muon_outbox FORCE INDEX (ids) WHERE ${isTimer}`);
+    if (position === 0) return false;
+    // The timer may have fired. Deleting a row that does not exist locks a gap, so a placeholder fills the position first.
+    await this.#change([
+      `INSERT INTO muon_outbox (position, id, topic, header, body, refused) SELECT $4, $2, $3, '', '', 'placeholder'
+        FROM ${TOKEN} ON DUPLICATE KEY UPDATE position = position`,
+      ...values,
+    ]);
+    if (await remove(`${BY_POSITION} WHERE position = $4 AND ${isTimer}`)) return true;
+    await remove(`${BY_POSITION} WHERE position = $4 AND refused = 'placeholder'`);
+    return false;
+  }
+
+  /**
+   * Locks a name until the transaction ends. Returns whether it was locked before. Afterwards `owner` is the position
+   * that a valid note had, or `NULL`.
+   *
+   * @param until The lock is remembered at least until then, in ms since the epoch.
+   */
+  async #lock(name: string, until = 0): Promise<boolean> {
+    const time = `GREATEST(${NOW}, $2 * 1000)`;
+    const { affectedRows } = await this.#change([
+      `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${time}) ON DUPLICATE KEY UPDATE
+        owner = IF(LOCATE(${notePrefix("time")}, owner) = 1, SUBSTRING_INDEX(owner, ' ', -1), NULL),
+        time = GREATEST(time + 1, ${time})`,
+      ...[name, Math.ceil(until), this.#host.namespace ?? ""],
+    ]);
+    // A row that is changed counts as two.
+    return affectedRows > 1;
+  }
+
+  /** A missing table fails only its statement, so the statement can be repeated once the table exists. */
+  async #change(statement: Statement): Promise<Changed> {
+    try {
+      return await this.#on.change(statement);
+    } catch (error) {
+      if (!isMissingTable(error)) throw error;
+      await this.#host.createTablesAside();
+      return await this.#on.change(statement);
+    }
+  }
+}
+
+/** Prisma wraps the server's error. The other layers keep its code. */
+function isMissingTable(error: unknown): boolean {
+  const { code, meta } = Object(error);
+  return code === "ER_NO_SUCH_TABLE" || meta?.driverAdapterError?.cause?.kind === "TableDoesNotExist";
+}

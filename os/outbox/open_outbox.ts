@@ -1,0 +1,132 @@
+/**
+ * Chooses the kind of outbox for the program's database.
+ *
+ * @module
+ */
+
+import { isPromise } from "../../runtime/util/async.ts";
+import type { MysqlPool, PostgresLayer } from "./layer_types.ts";
+import { clientOf, hasMethods, layerOfPool } from "./layers.ts";
+import { MysqlOutbox } from "./mysql_outbox.ts";
+import type { Backlog, OutboxEntry, OutboxStore, Relayed } from "./outbox_store.ts";
+import { PostgresOutbox } from "./postgres_outbox.ts";
+import type { SqlOutbox, SqlOutboxOptions } from "./sql_outbox.ts";
+import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
+import type { Writer } from "./writer.ts";
+
+/** An outbox that takes the program's transactions. */
+export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn">;
+
+/** Options of {@link openOutbox}. */
+export interface OpenOptions extends SqlOutboxOptions {
+  /** The program's own layer. @default {the layer is recognized} */
+  readonly layer: PostgresLayer<never> | undefined;
+}
+
+const NEEDS =
+  "outbox needs a database of node:sqlite, bun:sqlite or better-sqlite3 from an open that is not async, " +
+  "what postgres(url) returns, a Pool of pg, or a pool of mysql2. It also takes Drizzle on these clients, " +
+  "TypeORM on PostgreSQL and MySQL, and Kysely and Prisma on PostgreSQL";
+
+/**
+ * Opens an outbox in a database.
+ *
+ * @param useDatabase Returns the database, or a promise of it. It is called again after that promise has failed.
+ * @throws {TypeError} If the database is of no known kind.
+ */
+export function openOutbox(useDatabase: () => unknown, options: OpenOptions): TransactionalOutbox {
+  const database = useDatabase();
+  if (isPromise(database)) return new DeferredOutbox(async () => onServer(await useDatabase(), options));
+  const client = clientOf(database);
+  return isSqlite(client) ? new SqliteOutbox(client, options) : onServer(database, options);
+}
+
+function onServer(database: unknown, options: OpenOptions): SqlOutbox {
+  if (options.layer !== undefined) {
+    return new PostgresOutbox(database, { ...options, layer: options.layer, isCustom: true });
+  }
+  const client = clientOf(database);
+  const layer = layerOfPool(client);
+  if (layer !== undefined) return new PostgresOutbox(client, { ...options, layer, isCustom: false });
+  // A pool of mysql2 with callbacks has one with promises.
+  const pool = Object(client).promise?.() ?? client;
+  if (hasMethods(client, "escapeId") && hasMethods(pool, "getConnection")) {
+    return new MysqlOutbox(pool as MysqlPool, options);
+  }
+  throw new TypeError(NEEDS);
+}
+
+/** Stands in for an outbox whose database is not open yet. */
+class DeferredOutbox implements TransactionalOutbox {
+  readonly #open: () => Promise<SqlOutbox>;
+  #opening: Promise<SqlOutbox> | undefined;
+  #opened: SqlOutbox | undefined;
+  #changed: () => void = () => {};
+
+  constructor(open: () => Promise<SqlOutbox>) {
+    this.#open = open;
+  }
+
+  writerIn(transaction: unknown): Writer {
+    const writer = async (): Promise<Writer> => (await this.#outbox()).writerIn(transaction);
+    return this.#opened?.writerIn(transaction) ?? {
+      add: async (events) => await (await writer()).add(events),
+      cancel: async (timer) => await (await writer()).cancel(timer),
+      first: async (claim) => await (await writer()).first(claim),
+    };
+  }
+
+  async prepare(): Promise<void> {
+    await (await this.#outbox()).prepare();
+  }
+
+  async look(broker: string): ReturnType<OutboxStore["look"]> {
+    return await (await this.#outbox()).look(broker);
+  }
+
+  async lease(lane: string): Promise<boolean> {
+    return await (await this.#outbox()).lease(lane);
+  }
+
+  async release(lane: string): Promise<void> {
+    await (await this.#outbox()).release(lane);
+  }
+
+  async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
+    return await (await this.#outbox()).oldest(lane, skip);
+  }
+
+  async settle(relayed: Relayed): Promise<void> {
+    await (await this.#outbox()).settle(relayed);
+  }
+
+  watch(changed: () => void): void {
+    this.#changed = changed;
+  }
+
+  async forget(before: number): Promise<void> {
+    await (await this.#outbox()).forget(before);
+  }
+
+  async backlog(): Promise<Backlog> {
+    return await (await this.#outbox()).backlog();
+  }
+
+  async reassign(from: string, to: string): Promise<number> {
+    return await (await this.#outbox()).reassign(from, to);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#opened?.[Symbol.asyncDispose]();
+  }
+
+  #outbox(): Promise<SqlOutbox> {
+    return this.#opening ??= this.#open().then((outbox) => {
+      outbox.watch(() => this.#changed());
+      return this.#opened = outbox;
+    }, (error) => {
+      this.#opening = undefined;
+      throw error;
+    });
+  }
+}

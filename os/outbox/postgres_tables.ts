@@ -1,0 +1,119 @@
+/**
+ * Finds, creates and repairs the tables of an outbox in PostgreSQL.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import { checkFormat, markerIn } from "../../runtime/model/stored_format.ts";
+import type { Logger } from "../../runtime/system/log.ts";
+import { LOCKS, type PostgresConnection } from "./postgres_query.ts";
+import { oddRows } from "./sql_outbox.ts";
+import { INDEXES, mayNotCreate, outboxTables, tableNames } from "./tables.ts";
+
+/** The columns of a {@link TableLocation}. Unlike a statement that uses a missing table, they never end a transaction. */
+export const LOCATION = `concat(current_database(), '.', coalesce(
+    (pg_identify_object('pg_class'::regclass, to_regclass('muon_outbox'), 0)).schema, quote_ident(current_schema())
+  )) AS schema,
+  ARRAY(SELECT name FROM unnest('{${
+  tableNames("postgres")
+}}'::text[]) AS name WHERE to_regclass(name) IS NULL) AS missing`;
+
+/** Where a connection finds the tables. */
+export interface TableLocation {
+  /** `DATABASE.SCHEMA` of `muon_outbox`, or where that table would be created. */
+  readonly schema: string;
+  /** The tables that do not exist. */
+  readonly missing: readonly string[];
+}
+
+/** The state of the tables, and what the role may do with them. */
+export interface Survey extends TableLocation {
+  /** Whether `muon_outbox` has its indexes. */
+  readonly indexed: boolean;
+  /** Whether the role may create tables. */
+  readonly mayCreate: boolean | null;
+  /** Whether the role may lock rows of `muon_handled`, which earlier releases did not need. */
+  readonly mayLockRows: boolean | null;
+}
+
+/**
+ * `shared`: the tables are in a later schema of the search path, which may belong to another environment. That does not
+ * hold for a role's own schema, which is first by default, or for one that the program chose for a transaction.
+ */
+const SURVEY = `SELECT ${LOCATION},
+  obj_description(to_regclass('muon_outbox'), 'pg_class') AS comment,
+  to_regclass('muon_outbox_marks') IS NOT NULL AS indexed,
+  has_schema_privilege(current_schema(), 'CREATE') AS "mayCreate",
+  has_table_privilege(to_regclass('muon_handled'), 'UPDATE') AS "mayLockRows",
+  (SELECT relnamespace::regnamespace::text FROM pg_class, pg_settings
+    WHERE oid = to_regclass('muon_outbox') AND relnamespace <> quote_ident(current_schema())::regnamespace
+      AND name = 'search_path' AND source <> 'session' AND setting NOT LIKE '"$user"%'
+      AND has_schema_privilege(current_schema(), 'CREATE')) AS shared`;
+
+const SEQUENCE = "pg_get_serial_sequence('muon_outbox', 'position')";
+/** The margin keeps the sequence from going back if other transactions draw from it meanwhile. */
+const ADVANCE = `SELECT setval(${SEQUENCE}, max(position) + 100000) FROM muon_outbox`;
+const ADVANCE_IF_BEHIND = `${ADVANCE} HAVING CASE
+  WHEN has_sequence_privilege(${SEQUENCE}, 'UPDATE') AND has_sequence_privilege(${SEQUENCE}, 'SELECT, USAGE')
+  THEN max(position) > coalesce(pg_sequence_last_value(${SEQUENCE}), 0) END`;
+
+/**
+ * Creates the tables that a connection does not find, and returns their state after that.
+ *
+ * @param how `onMissing` gets the names of the missing tables before they are created.
+ * @throws {MuonError} If the tables have a later format, or the role may not create them.
+ */
+export async function ensureTables(
+  on: PostgresConnection,
+  { log, onMissing }: { readonly log: Logger; onMissing(missing: readonly string[]): void },
+): Promise<Survey> {
+  const before = await survey(on, log);
+  const { missing, mayCreate } = before;
+  if (missing.length === 0) return before;
+  onMissing(missing);
+  if (!mayCreate) throw mayNotCreate("postgres", missing);
+  await on.block([
+    `PERFORM pg_advisory_xact_lock(${LOCKS.tables}, hashtext(current_schema()))`,
+    ...outboxTables("postgres", missing),
+  ]);
+  return await survey(on, log);
+}
+
+/** Adds the indexes to a table of an earlier release. Only its owner may, and writers must not wait long for that. */
+export async function addIndexes(pool: PostgresConnection, log: Logger): Promise<void> {
+  await pool.block(["SET LOCAL lock_timeout = 500", ...INDEXES.postgres])
+    .catch((error) => log.debug("the outbox has no indexes yet", { error }));
+}
+
+/** Moves the sequence of positions past the rows, if the role may. Logical replication copies rows, but no sequences. */
+export async function advanceSequence(pool: PostgresConnection, log: Logger): Promise<void> {
+  if ((await pool.query([ADVANCE_IF_BEHIND])).length === 0) return;
+  log.warn(
+    "the sequence of muon_outbox was behind its rows, as after logical replication, and was moved past them",
+  );
+}
+
+/** Returns the error for a new event whose position another event has. */
+export function sequenceIsBehind(): MuonError {
+  return new MuonError(
+    "failed_precondition",
+    `The sequence of muon_outbox is behind its rows, as after logical replication. Run as the table's owner: ${ADVANCE}`,
+    { id: "muon.outbox" },
+  );
+}
+
+async function survey(on: PostgresConnection, log: Logger): Promise<Survey> {
+  const [row] = await on.query([SURVEY]);
+  if (!Array.isArray(row?.missing)) throw oddRows();
+  const found = row as unknown as Survey;
+  if (row.shared !== null) {
+    log.warn("the first schema of the search path gets an outbox of its own", {
+      unused: `${row.shared}.muon_outbox`,
+    });
+    return { ...found, missing: tableNames("postgres") };
+  }
+  // The marker is a comment, which every role may read.
+  checkFormat("the table muon_outbox", markerIn(String(row.comment)));
+  return found;
+}
