@@ -21,6 +21,8 @@ import { TimerHeap } from "./timer_heap.ts";
  * ```
  */
 export class VirtualClock implements Clock {
+  /** Tells muon that this clock does not move by itself. */
+  readonly virtual?: boolean = true;
   #now: number;
   #skew = 0;
   readonly #timers = new TimerHeap();

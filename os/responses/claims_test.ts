@@ -17,9 +17,10 @@ async function start(handler, options = {}) {
   const commits = [];
   const reads = [];
   let noteRead = () => {};
-  const process = storeWith({}, (name, work) => {
+  const process = storeWith({}, (name, work, key) => {
     if (name === "commit") return (commits.shift() ?? work)(work);
-    noteRead();
+    // The readiness checks read this key in the background.
+    if (key !== "muon.ready") noteRead();
     return work();
   });
   const w = await twoNodes({ ...ONCE, ...options }, handler, { process, nodes: 1 });

@@ -158,6 +158,7 @@ export class Schedule implements Scheduler {
       }
       return began;
     }
+    if (await job.isLeftToOthers?.()) return undefined;
     await using lease = await this.#lock.for(job.name).try();
     if (lease === undefined || job.stopping.aborted) return undefined;
     const run = {

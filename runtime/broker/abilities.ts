@@ -59,6 +59,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
   },
   nsq: {
     durable: false,
+    keepsQueues: true,
     ack: true,
     replay: false,
     ordered: false,

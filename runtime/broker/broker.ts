@@ -98,6 +98,11 @@ export interface PublishMessageOptions {
    * same id that is not due yet. @default {now}
    */
   readonly at?: number | undefined;
+  /**
+   * The delay in ms from which `at` was computed. A broker that judges by its server's clock counts the delay on that
+   * clock, which may differ from the publisher's. @default {`at` was given as a time}
+   */
+  readonly delay?: number | undefined;
 }
 
 /** The backlog of a queue. */
@@ -188,6 +193,8 @@ export interface BrokerAbilities {
   readonly maxHeader?: number;
   /** Cannot tell whether a topic has subscribers, and reports 1 for each message. @default {false} */
   readonly uncounted?: boolean;
+  /** The messages of a queue wait on the server, also while the queue has no member. @default {as `durable`} */
+  readonly keepsQueues?: boolean;
 }
 
 /** A message that is not delivered again, and why. */

@@ -9,11 +9,11 @@ import { captureContext, clockInContext } from "../system/async_context.ts";
 import type { CallOptions } from "../model/call.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { MuonError } from "../model/errors.ts";
-import type { PickContext } from "../model/selection.ts";
+import type { Candidate, PickContext } from "../model/selection.ts";
 import { intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { RunInContext, System } from "../system/platform.ts";
-import type { PolicyProvider } from "../model/policy_provider.ts";
+import { fixedPolicy, type PolicyProvider } from "../model/policy_provider.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { Selector } from "../selector/selector.ts";
 import { TimerWheel } from "../util/timer_wheel.ts";
@@ -148,6 +148,35 @@ export class RpcClient implements AsyncDisposable {
     // after it.
     if (core.aroundCall === undefined && core.aroundAttempt === undefined) call.start();
     else captureContext(this.#options.system.platform)(() => call.start());
+    return pending;
+  }
+
+  /**
+   * Calls one node without an input, for muon's own purposes. Interceptors, policies, metrics and the selector do not see it.
+   *
+   * @param timeout In ms.
+   */
+  ask<T>(target: Target, candidate: Candidate, timeout: number): PendingCall<T> {
+    const pending = new PendingCall<T>(this.#unobserved, undefined);
+    const client: ClientCore = {
+      ...this.#core,
+      near: () => ({ candidate, done() {} }),
+      policy: fixedPolicy(undefined),
+      calls: new MadeCalls({ log: SILENT, clock: this.#core.system.clock }),
+      aroundCall: undefined,
+      aroundAttempt: undefined,
+    };
+    new ClientCall({
+      client,
+      target,
+      input: undefined,
+      options: { timeout, retries: 0 },
+      added: undefined,
+      parent: undefined,
+      pending: pending as PendingCall,
+      span: undefined,
+      site: undefined,
+    }).start();
     return pending;
   }
 

@@ -31,8 +31,8 @@ export interface NearPick extends Pick {
 
 /** What all calls of a client share. */
 export interface ClientCore {
-  /** Picks a node in this process. Calls prefer such a node while the process stops. */
-  near: ((call: PickContext) => NearPick | undefined) | undefined;
+  /** Picks a node ahead of the selector: one in this process while the process stops, or the node that muon asks. */
+  near: ((call: PickContext) => NearPick | Pick | undefined) | undefined;
   /** Returns a resource, for interceptors. */
   readonly use: Invocation["use"];
   /** Clock, random numbers and platform. */

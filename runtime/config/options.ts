@@ -287,8 +287,8 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    */
   readonly grpc?: boolean;
   /**
-   * Readiness checks by name, which `/readyz` runs. The service is not ready if one throws, returns `false` or takes
-   * longer than a second. @default {{}}
+   * Readiness checks by name, which run in the background and for `/readyz`. The node is not ready if one throws, returns
+   * `false` or takes longer than a second. Nodes that are ready then get its work. @default {{}}
    */
   readonly checks?: Readonly<Record<string, () => unknown>>;
   /** Run before the service starts to listen. @default {[]} */

@@ -15,6 +15,7 @@ import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record.ts";
 import type { Resource } from "../model/resource.ts";
 import type { Registry } from "../registry/registry.ts";
+import type { ProbeResults } from "../selector/readiness_probes.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { placeName } from "../events/broker_name.ts";
 import { createPart } from "../mesh/create_plugin.ts";
@@ -76,6 +77,7 @@ export class Meshes {
   readonly #lookups: Lookups;
   readonly #greetings = new Map<string, { readonly headers: [string, string][]; readonly until: number }>();
   readonly #memory = new Map<unknown, unknown>();
+  readonly #probeResults: ProbeResults = new Map();
   #can: BrokerAbilities | undefined;
 
   constructor(options: MeshesOptions) {
@@ -147,6 +149,7 @@ export class Meshes {
       ...recorder && { recorder },
       registry,
       selector,
+      probeResults: this.#probeResults,
       broker,
       brokerName() {
         const known = os.publishes ? os.knownBroker : null;

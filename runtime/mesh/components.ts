@@ -13,6 +13,7 @@ import type { Isolate } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
+import type { ProbeResults } from "../selector/readiness_probes.ts";
 import type { Selector } from "../selector/selector.ts";
 import type { Transport } from "../transport/transport.ts";
 import type { Neighbours } from "./neighbours.ts";
@@ -50,6 +51,8 @@ export interface Components {
   readonly resources?: ResourceSettings;
   /** On the edge, what outlives the mesh of a request. @default {the mesh lasts as long as its process} */
   readonly isolate?: Isolate | undefined;
+  /** On the edge, what nodes have told earlier requests about their readiness. @default {nothing} */
+  readonly probeResults?: ProbeResults;
   /** On the edge, the link to `muon os`. @default {none} */
   readonly os?: {
     /** The login of the registry. */

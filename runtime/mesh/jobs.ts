@@ -5,8 +5,9 @@
  */
 
 import { CallStats } from "../model/call_stats.ts";
+import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import type { Job } from "../model/job.ts";
+import type { Job, JobDefinition } from "../model/job.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { SpanEnd } from "../model/span.ts";
 import { type Outgoing, ServerCall } from "../server/server_call.ts";
@@ -34,6 +35,8 @@ export interface JobsOptions {
   readonly stopping: AbortSignal;
   /** Gets the counts of each job. */
   readonly stats: JobStats[];
+  /** As {@link Job.isLeftToOthers}. */
+  readonly isLeftToOthers: (service: ServiceDefinition, job: JobDefinition) => Promise<boolean>;
 }
 
 /** Counts the runs of a job on this node. */
@@ -57,10 +60,16 @@ export async function runJobs(options: JobsOptions): Promise<void> {
   const { handled, mesh, stopping, components: { log } } = options;
   await Promise.all(
     handled.flatMap((one) =>
-      (one.definition.jobs ?? []).map(async ({ member, scheduler }) => {
+      (one.definition.jobs ?? []).map(async (job) => {
+        const { member, scheduler } = job;
         const name = `${one.definition.name}/${member}`;
         try {
-          await mesh.use(scheduler).schedule({ name, stopping, run: runner(one, member, options) });
+          await mesh.use(scheduler).schedule({
+            name,
+            stopping,
+            run: runner(one, member, options),
+            isLeftToOthers: () => options.isLeftToOthers(one.definition, job),
+          });
         } catch (error) {
           log.error("a job is no longer scheduled on this node", { job: name, error });
         }

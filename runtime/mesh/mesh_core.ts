@@ -31,7 +31,7 @@ import {
 import type { CallStats } from "../model/call_stats.ts";
 import { MuonError } from "../model/errors.ts";
 import type { ReadOptions, StoredEvent } from "../model/event.ts";
-import type { Decision, Filter } from "../model/selection.ts";
+import type { Candidate, Decision, Filter } from "../model/selection.ts";
 import type { ExplainRequest } from "../model/span.ts";
 import { EDGE_SECRET } from "../system/edge_key.ts";
 import type { Logger } from "../system/log.ts";
@@ -40,6 +40,7 @@ import { checkedPolicy, fixedPolicy, isProvider, type PolicyProvider } from "../
 import type { Resource } from "../model/resource.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { StandardSchemaV1 } from "../model/schema.ts";
+import { probeReadiness } from "../selector/registry_selector.ts";
 import type { Traffic } from "../server/debug.ts";
 import type { Outgoing, Parent } from "../server/server_call.ts";
 import type { CallHandler } from "../transport/transport.ts";
@@ -55,6 +56,9 @@ import type { Mesh } from "./mesh.ts";
 
 /** Maximum number of cached endpoints. It limits the memory of a gateway whose clients may send any name. */
 const MAX_TARGETS = 10_000;
+
+/** How long a node has to respond to {@link MeshCore.askNode}, in ms. Its checks may take a second. */
+const ASK_TIMEOUT = 2_000;
 
 const DESCRIBE = `${RESERVED_HANDLER}.Describe`;
 const HEALTH = `${RESERVED_HANDLER}.Health`;
@@ -105,6 +109,7 @@ export class MeshCore implements Mesh, Outgoing {
       ...(options.contentType === undefined ? {} : { contentType: options.contentType }),
       ...(accept === undefined ? {} : { accept }),
     });
+    probeReadiness(components.selector, (node) => this.askNode(node, HEALTH), components.probeResults);
     this.#publisher = new Publisher({
       broker,
       codecs,
@@ -248,6 +253,11 @@ export class MeshCore implements Mesh, Outgoing {
   health(service: string, options: CallOptions): Promise<unknown> {
     const target = this.#target(`${service} ${HEALTH}`, { service, endpoint: HEALTH });
     return this.#client.call(target, undefined, { options, plain: true });
+  }
+
+  /** Calls a `Debug` endpoint of one node. The call is in no metric and no trace. */
+  async askNode<T>(node: Candidate, endpoint: string): Promise<T> {
+    return await this.#client.ask<T>(new Target({ service: node.service.name, endpoint }), node, ASK_TIMEOUT);
   }
 
   /** Returns how a node for a call would be picked now, as {@link Selector.explain}. */

@@ -24,6 +24,7 @@ import { isPromise } from "../util/async.ts";
 import { createPart, type PartContext } from "./create_plugin.ts";
 import { OWN_PARTS, type OwnParts } from "./own_parts.ts";
 import { deadlineIn, until } from "./phases.ts";
+import { RunningChecks } from "./running_checks.ts";
 
 /** How long a start waits for a resource before the service starts without it, in ms. */
 const READY_TIMEOUT = 5_000;
@@ -56,7 +57,7 @@ export class Resources implements AsyncDisposable {
   /** Resources whose `open` has not returned yet, the outermost first. */
   readonly #opening: AnyResource[] = [];
   /** Checks that have not ended yet: a slow resource is not asked again meanwhile. */
-  readonly #checking = new Map<AnyResource, Promise<void>>();
+  readonly #checking: RunningChecks<AnyResource, void>;
   /** A resource outlives the call that first uses it, so it must not keep that call's async context, such as its trace. */
   readonly #run: RunInContext;
   #closed = false;
@@ -69,6 +70,7 @@ export class Resources implements AsyncDisposable {
       if (!name.startsWith("--")) return settings.setting(name);
       return settings.isReplaced?.(name.slice(2)) ? undefined : settings.setting(name.slice(2));
     };
+    this.#checking = new RunningChecks(system.clock);
     this.#run = captureContext(system.platform);
     this.#context = {
       setting: (name: string, ...[fallback]: readonly unknown[]) =>
@@ -145,12 +147,7 @@ export class Resources implements AsyncDisposable {
 
   /** Resolves if a resource is open and ready. */
   check(resource: AnyResource): Promise<void> {
-    let checking = this.#checking.get(resource);
-    if (checking === undefined) {
-      checking = this.#ready(resource).finally(() => this.#checking.delete(resource));
-      this.#checking.set(resource, checking);
-    }
-    return checking;
+    return this.#checking.run(resource, () => this.#ready(resource));
   }
 
   /** Closes all resources, the last one first. Waits for 5 seconds at most, and logs what fails. */

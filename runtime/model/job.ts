@@ -31,6 +31,8 @@ export interface Job {
   readonly name: string;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
+  /** Whether to leave a run that is due to another node, which is ready while this node is not. @default {never} */
+  isLeftToOthers?(): Promise<boolean>;
   /**
    * Calls the method, and logs and records its result. Does not wait for it after the signal is aborted.
    *

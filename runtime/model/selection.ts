@@ -21,6 +21,8 @@ export interface Candidate {
   readonly latency: number;
   /** Time on the steady clock, in ms, until which the node is ejected because calls to it failed; 0 if it is not. */
   readonly ejectedUntil: number;
+  /** Why the node is not ready: the names of its failing checks. @default {it is ready} */
+  readonly unready?: string | undefined;
 }
 
 /** The call for which a node is picked. */
@@ -130,12 +132,14 @@ export interface Decision {
     readonly address: string;
     readonly version: string;
     /**
-     * Filter that excluded it; or `endpoint`, `schema`, `ejected`, `tried` or `weight`, where other nodes were preferred;
-     * `subset`: this client calls other nodes; empty: it could have been picked.
+     * Filter that excluded it; or `endpoint`, `schema`, `ejected`, `unready`, `tried` or `weight`, where other nodes
+     * were preferred; `subset`: this client calls other nodes; empty: it could have been picked.
      */
     readonly leftOutBy: string;
     /** For how much longer it is ejected because calls to it failed, in ms; absent if it is not. */
     readonly ejectedFor?: number;
+    /** The names of its failing checks; absent if it is ready. */
+    readonly unready?: string;
     /** Its weight, if it could have been picked; absent where there are no weights. */
     readonly weight?: number;
     /** Name of the weight that gives it 0, such as a route's; absent if none does. */

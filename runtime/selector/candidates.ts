@@ -98,6 +98,13 @@ export class CandidateGroup implements NodeGroup {
     return this.all.length;
   }
 
+  /** The nodes in the order of this client, up to the last one that the subset needs to be full of ready nodes. */
+  get preferred(): readonly NodeState[] {
+    let missing = Math.min(this.#subset, this.size);
+    const last = this.#ranked.findIndex(({ unready }) => unready === undefined && --missing === 0);
+    return last < 0 ? this.#ranked : this.#ranked.slice(0, last + 1);
+  }
+
   /** Whether a call is in flight. */
   get busy(): boolean {
     return this.#inflight > 0;

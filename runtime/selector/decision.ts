@@ -169,6 +169,7 @@ export function decided(
       version: candidate.service.version,
       leftOutBy: excludedBy(candidate),
       ...(candidate.ejectedUntil > now ? { ejectedFor: Math.ceil(candidate.ejectedUntil - now) } : {}),
+      ...(candidate.unready === undefined ? {} : { unready: candidate.unready }),
       ...(weight === undefined ? {} : { weight: weight(candidate) }),
       ...(zeroBy?.(candidate) === undefined ? {} : { zeroBy: zeroBy(candidate)! }),
     })),
@@ -192,9 +193,12 @@ export function excludedBy(
   const filter = [...how.filters, ...call.filters].find((one) => !one.keep(candidate, call));
   if (filter !== undefined) return filter.name;
   if (how.from.has(candidate)) return "";
-  if (!hasEndpoint(candidate, call.endpoint)) return "endpoint";
+  // The nodes that it could choose are alike in all preferences.
+  const [preferred = candidate] = how.from;
+  if (!hasEndpoint(candidate, call.endpoint) && hasEndpoint(preferred, call.endpoint)) return "endpoint";
   if (call.fits !== undefined && call.fits(candidate.service) !== true) return "schema";
   if (call.ejection !== false && candidate.ejectedUntil > how.now) return "ejected";
+  if (candidate.unready !== undefined && preferred.unready === undefined) return "unready";
   if (call.tried.includes(candidate.node.id)) return "tried";
   return how.weight(candidate) === 0 ? "weight" : "subset";
 }
@@ -214,11 +218,12 @@ export function formatDecision(decision: Decision): string {
     awayText({ away: decision.registryAway }) +
     `, ${picked === undefined ? "none fits" : `picked by ${strategy}`}`,
   ];
-  for (const { id, address, version, leftOutBy, weight, zeroBy } of nodes) {
+  for (const { id, address, version, leftOutBy, weight, zeroBy, unready } of nodes) {
     const why = leftOutBy === "weight" && zeroBy !== undefined ? `weight (${zeroBy})` : leftOutBy;
     const fate = id === picked ? "picked" : leftOutBy === "" ? "could have been" : `left out: ${why}`;
     const weighed = weight === undefined ? "" : `, weight ${weight}`;
-    lines.push(printable(`  ${id} at ${address}, version ${version}${weighed}: ${fate}`));
+    const failing = unready === undefined ? "" : `, not ready (${unready})`;
+    lines.push(printable(`  ${id} at ${address}, version ${version}${weighed}${failing}: ${fate}`));
   }
   if (known > nodes.length) lines.push(`  and ${known - nodes.length} more`);
   if (services.length > 0) lines.push(`  the registry knows ${services.join(", ")}`);

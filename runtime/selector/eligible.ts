@@ -45,9 +45,10 @@ export interface EligibleOptions {
 }
 
 // What makes a node preferable to another, the most important first.
-const LISTS_ENDPOINT = 16;
-const NOT_BREAKING = 8;
-const NOT_EJECTED = 4;
+const LISTS_ENDPOINT = 32;
+const NOT_BREAKING = 16;
+const NOT_EJECTED = 8;
+const READY = 4;
 const NOT_TRIED = 2;
 const COMPATIBLE = 1;
 
@@ -55,20 +56,20 @@ const COMPATIBLE = 1;
  * Finds the nodes that may serve a call.
  *
  * A node must pass all filters. Of these, nodes are preferred that have the endpoint, then those that do not break
- * the caller, then those that are not ejected, then those that this call has not tried. A preference that would leave no
- * node is dropped.
+ * the caller, then those that are not ejected, then those that are ready, then those that this call has not tried. A
+ * preference that would leave no node is dropped.
  */
 export function findEligible(call: PickContext, options: EligibleOptions): Eligible {
   const { nodes, limit, filters, weights, now } = options;
   const { tried, ejection } = call;
-  const most = scoreVersions(call, options.versions) | NOT_EJECTED | NOT_TRIED;
+  const most = scoreVersions(call, options.versions) | NOT_EJECTED | READY | NOT_TRIED;
   const classes = new Map<number, WeightClass>();
   let best = -1;
   let time: number | undefined;
   let until = Infinity;
   for (const node of nodes) {
     if (!passes(node, { filters, call })) continue;
-    let score = node.version.score | NOT_EJECTED | NOT_TRIED;
+    let score = node.version.score | NOT_EJECTED | READY | NOT_TRIED;
     if (node.node.metadata[LACKS] !== undefined && !hasEndpoint(node, call.endpoint)) {
       score &= ~LISTS_ENDPOINT;
     }
@@ -76,6 +77,7 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
       score &= ~NOT_EJECTED;
       until = Math.min(until, node.ejectedUntil);
     }
+    if (node.unready !== undefined) score &= ~READY;
     if (tried.length > 0 && tried.includes(node.node.id)) score &= ~NOT_TRIED;
     if (score < best) continue;
     if (score > best) {

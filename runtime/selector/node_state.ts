@@ -5,6 +5,7 @@
  */
 
 import { isMisdirected, isRefused, type MuonError, type Status } from "../model/errors.ts";
+import { UNREADY } from "../model/readiness.ts";
 import type { Node, ServiceRecord } from "../model/record.ts";
 import type { Clock } from "../system/clock.ts";
 import type { EjectionPolicy } from "./ejection.ts";
@@ -67,6 +68,8 @@ export class NodeState implements Candidate {
   readonly rank: number;
   inflight = 0;
   ejectedUntil = 0;
+  /** Why the node is not ready, if it was asked because its record cannot say so. */
+  probedUnready: string | undefined = undefined;
   readonly #group: NodeGroup;
   #failures = 0;
   #ejections = 0;
@@ -90,6 +93,15 @@ export class NodeState implements Candidate {
 
   get service(): ServiceRecord {
     return this.version.record;
+  }
+
+  get unready(): string | undefined {
+    return this.node.metadata[UNREADY] ?? this.probedUnready;
+  }
+
+  /** When a call to the node last had a response, in ms on the steady clock. */
+  get respondedAt(): number {
+    return this.#respondedAt;
   }
 
   /** Falls while no response comes: a node that was slow once gets another chance. */

@@ -35,7 +35,8 @@ import type {
   Strategy,
   Weight,
 } from "./selector.ts";
-import { ServiceWatch } from "./service_watch.ts";
+import type { AskHealth, ProbeResults } from "./readiness_probes.ts";
+import { ServiceWatch, type ServiceWatchOptions } from "./service_watch.ts";
 import { createStrategy } from "./strategies.ts";
 import { subsetOf } from "./subset.ts";
 import { weightOf } from "./weights.ts";
@@ -93,9 +94,15 @@ export function createSelector(options: SelectorOptions): Selector {
   return new RegistrySelector(options);
 }
 
+/** Lets a selector of {@link createSelector} ask the nodes whose records cannot say whether they are ready. */
+export function probeReadiness(selector: Selector, ask: AskHealth, results: ProbeResults = new Map()): void {
+  if (selector instanceof RegistrySelector) selector.probing = { ask, results };
+}
+
 class RegistrySelector implements Selector {
   readonly name: string;
   readonly ejections: Map<string, number> = new Map();
+  probing: ServiceWatchOptions["probing"] = undefined;
   readonly #options: SelectorOptions;
   readonly #run: RunInContext;
   readonly #strategy: Strategy;
@@ -318,6 +325,7 @@ class RegistrySelector implements Selector {
         clock,
         random,
         log: this.#log,
+        probing: this.probing,
       })
     );
     this.#watches.set(service, watch);

@@ -6,6 +6,7 @@
 
 import type { Timer } from "../system/clock.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
+import { UNLISTED } from "../model/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { Logger } from "../system/log.ts";
 import type { Random } from "../system/random.ts";
@@ -15,6 +16,7 @@ import { GRACE, RecordWatch } from "../model/record_watch.ts";
 import type { Registry } from "../registry/registry.ts";
 import { usableRecords } from "../model/validate_records.ts";
 import { CandidateGroup, type CandidateGroupOptions } from "./candidates.ts";
+import { ReadinessProbes, type ReadinessProbesOptions } from "./readiness_probes.ts";
 
 /** Longest that {@link ServiceWatch.refresh} waits for the registry, in ms. */
 const REFRESH = 1_000;
@@ -29,6 +31,8 @@ export interface ServiceWatchOptions extends CandidateGroupOptions {
   readonly random: Random;
   /** Gets a line when the registry becomes unreachable, and when it is back. */
   readonly log: Logger;
+  /** Asks nodes whose records cannot say whether they are ready. @default {such nodes count as ready} */
+  readonly probing?: Pick<ReadinessProbesOptions, "ask" | "results"> | undefined;
 }
 
 /** Watches one service in a registry, and keeps the health of its nodes. */
@@ -44,6 +48,8 @@ export class ServiceWatch implements AsyncDisposable {
   readonly #controller = new AbortController();
   /** The latest records of the watch. */
   #watched: readonly ServiceRecord[] = [];
+  #probes: ReadinessProbes | undefined;
+  #known = false;
   #refreshing: Promise<void> | undefined;
   /** Drops nodes that only {@link ServiceWatch.refresh} has found. */
   #expiry: Timer | undefined;
@@ -56,10 +62,13 @@ export class ServiceWatch implements AsyncDisposable {
       changed: (_, records) => {
         this.#expiry?.cancel();
         this.#watched = records;
-        this.nodes.set(records);
+        this.#set(records);
       },
     });
-    this.first = this.#watch.first.catch((why) => {
+    this.first = this.#watch.first.then(async () => {
+      if (this.#probes !== undefined) await this.#probes.settled();
+      this.#known = true;
+    }, (why) => {
       throw lost(options, why);
     });
     this.first.catch(() => {});
@@ -67,7 +76,7 @@ export class ServiceWatch implements AsyncDisposable {
 
   /** Whether the nodes are known. */
   get known(): boolean {
-    return this.#watch.known;
+    return this.#known;
   }
 
   /** For how long the registry has been unreachable, in ms; 0: it is reachable. */
@@ -97,6 +106,16 @@ export class ServiceWatch implements AsyncDisposable {
     }
   }
 
+  #set(records: readonly ServiceRecord[]): void {
+    const { registry, probing, clock } = this.#options;
+    this.nodes.set(records);
+    if (probing === undefined) return;
+    if (registry.readOnly || records.some(({ metadata }) => metadata[UNLISTED] === "true")) {
+      this.#probes ??= new ReadinessProbes({ ...probing, nodes: this.nodes, registry, clock });
+    }
+    this.#probes?.update();
+  }
+
   #add(read: readonly ServiceRecord[]): void {
     const { service: name, clock } = this.#options;
     const known = new Set(this.nodes.all.map(({ node, service }) => placeOf(service, node.id, node.address)));
@@ -106,14 +125,15 @@ export class ServiceWatch implements AsyncDisposable {
     if (found.length === 0) return;
     let records = this.#watched;
     for (const record of found) records = applyChange(records, { type: "update", service: record });
-    this.nodes.set(records);
+    this.#set(records);
     // The watch never reports a node that came and went between two polls.
     this.#expiry?.cancel();
-    this.#expiry = clock.after(GRACE, () => this.nodes.set(this.#watched));
+    this.#expiry = clock.after(GRACE, () => this.#set(this.#watched));
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     this.#controller.abort();
+    this.#probes?.stop();
     this.#expiry?.cancel();
     return this.#watch[Symbol.asyncDispose]();
   }

@@ -1,7 +1,7 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
- * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog` and
- * `Debug.Reassign`.
+ * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog`,
+ * `Debug.Reassign` and `Debug.Work`.
  *
  * @module
  */
@@ -32,6 +32,10 @@ export interface DebugInfo {
   health(): string;
   /** Runs the readiness checks, and returns the reasons of those that fail. @default {there are none} */
   failing?(): Promise<Readonly<Record<string, string>>>;
+  /** Returns the checks that keep the node from being ready, without running them. @default {it is ready} */
+  unready?(): Health["unready"];
+  /** Returns the keys of the queues and jobs of a service that the node takes as a ready node. @default {none} */
+  work?(service: string): readonly string[];
   /** Returns why subscriptions cannot receive events, by their names. @default {all can} */
   deaf?(): Readonly<Record<string, string>>;
   /** Resident memory of the process, in bytes. @default {it is unknown} */
@@ -103,6 +107,8 @@ export interface Traffic {
 export interface Health {
   /** `ok`, `starting` or `stopping`. */
   readonly status: string;
+  /** Why checks have failed lately, by their names, while callers prefer other nodes. @default {the node is ready} */
+  readonly unready?: Readonly<Record<string, string>>;
   /** Why subscriptions cannot receive events, by their names. @default {all can} */
   readonly deaf?: Readonly<Record<string, string>>;
 }
@@ -126,6 +132,8 @@ export interface Stats {
   readonly cpu?: number;
   /** For how long the registry has been unreachable, in whole seconds, rounded up; 0 while it is reachable. */
   readonly registryAway: number;
+  /** As {@link Health.unready}. */
+  readonly unready?: Readonly<Record<string, string>>;
   /** Calls of the service. */
   readonly requests: number;
   /** Calls that failed, including canceled ones. */
@@ -183,9 +191,15 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
   const responses: Record<string, (input: unknown, context: Context) => unknown> = {
     Health: (): Health => {
       const deaf = info.deaf?.() ?? {};
-      return { status: info.health(), ...Object.keys(deaf).length > 0 && { deaf } };
+      const unready = info.unready?.();
+      return {
+        status: info.health(),
+        ...unready && { unready },
+        ...Object.keys(deaf).length > 0 && { deaf },
+      };
     },
     Ready: async () => ({ failing: { ...await info.failing?.(), ...info.deaf?.() } }),
+    Work: () => ({ work: info.work?.(service.definition.name) ?? [] }),
     Stats: () => stats(service, info),
     Describe: () => ({ ...describeService(service.definition), node: nodeId(service, info) }),
     Recent: async (input, context) => {
@@ -286,6 +300,7 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats {
   const now = info.now();
   const memory = info.memory?.();
   const cpu = info.cpuTime?.();
+  const unready = info.unready?.();
   return {
     timestamp: Math.floor(now / 1000),
     started: Math.floor(info.started / 1000),
@@ -293,6 +308,7 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats {
     ...(memory === undefined ? {} : { memory }),
     ...(cpu === undefined ? {} : { cpu: Math.round(cpu) / 1000 }),
     registryAway: Math.ceil(info.registryAway() / 1000),
+    ...unready && { unready },
     ...total,
     endpoints,
     buckets: LATENCY_BUCKETS,

@@ -84,7 +84,11 @@ export async function scrape(options: OpsOptions): Promise<string> {
 /** Returns the failed checks, with the reasons. */
 export async function unready({ clock, debug, checks }: OpsOptions): Promise<Record<string, string>> {
   const health = debug.health();
-  if (health !== "ok") return { service: health };
+  return health === "ok" ? await runChecks(checks, clock) : { service: health };
+}
+
+/** Runs checks at the same time. Returns the reasons of those that fail, by their names. */
+export async function runChecks(checks: OpsOptions["checks"], clock: Clock): Promise<Record<string, string>> {
   const failing: Record<string, string> = {};
   await Promise.all(
     Object.entries(checks).map(async ([name, check]) => {

@@ -195,6 +195,10 @@ export class Lifecycle {
       await this.stop().catch((further) => log.warn("failed while stopping", { error: further }));
       throw error;
     }
+    // A check may have waited for what `afterStart` opens.
+    if (options.afterStart !== undefined && parts.readiness.failing !== undefined) {
+      void parts.readiness.check();
+    }
     phases.done("started", {
       services: [...new Set(handled.map(({ definition: { name, version } }) => `${name} ${version}`))],
       address: parts.address,

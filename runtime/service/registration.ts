@@ -96,11 +96,17 @@ export class Registration {
   #registered = false;
   #stopping: Promise<void> | undefined;
   #awaySince: number | undefined;
+  #records: readonly ServiceRecord[];
+  /** The records that the registry has taken last. */
+  #written: readonly ServiceRecord[] | undefined;
+  /** Ends the wait for the next renewal. */
+  #waiting: AbortController | undefined;
 
   constructor(options: RegistrationOptions) {
     const complaint = complaintOfTimes(options);
     if (complaint !== undefined) throw new RangeError(complaint);
     this.#options = options;
+    this.#records = options.records;
   }
 
   /** How long renewals have been failing, in ms; 0: the last one succeeded. */
@@ -151,6 +157,12 @@ export class Registration {
     this.#loop = this.#renew();
   }
 
+  /** Replaces the records by others of the same nodes. They are registered at once, or after the renewal in progress. */
+  update(records: readonly ServiceRecord[]): void {
+    this.#records = records;
+    this.#waiting?.abort();
+  }
+
   /**
    * Stops renewing, and deregisters. Waits for the registry until the signal is aborted, but at least for a second.
    */
@@ -160,7 +172,9 @@ export class Registration {
 
   async #stop(signal: AbortSignal): Promise<void> {
     this.#stopped.abort();
-    const { clock, registry, records, log } = this.#options;
+    this.#waiting?.abort();
+    const { clock, registry, log } = this.#options;
+    const records = this.#records;
     if (registry.readOnly) return;
     const fields = { registry: registry.name };
     // If the records were never registered, a failure does no harm.
@@ -185,12 +199,16 @@ export class Registration {
 
   /** Registers or renews all records. Rejects after an interval without a response, and when this is stopped. */
   async #register(): Promise<void> {
-    const { registry, records, ttl, interval } = this.#options;
+    const { registry, ttl, interval } = this.#options;
+    const records = this.#records;
+    const isRenewal = records === this.#written;
     const registering = Promise.all(
       records.map((record) =>
-        this.#registered ? renewOrRegister(registry, record, { ttl }) : registry.register(record, { ttl })
+        isRenewal ? renewOrRegister(registry, record, { ttl }) : registry.register(record, { ttl })
       ),
-    ).then(() => {});
+    ).then(() => {
+      this.#written = records;
+    });
     this.#underWay.add(registering);
     const answered = (): void => void this.#underWay.delete(registering);
     registering.then(answered, answered);
@@ -217,16 +235,16 @@ export class Registration {
 
   async #renew(): Promise<void> {
     const { clock, random, interval, registry, log } = this.#options;
-    for (;;) {
+    while (!this.#stopped.signal.aborted) {
       // Up to a tenth sooner, so that processes that start together do not renew together.
       const wait = interval * (1 - random.next() / 10);
-      try {
+      if (this.#records === this.#written || this.#awaySince !== undefined) {
+        this.#waiting = new AbortController();
         await sleep(clock, this.#awaySince === undefined ? wait : wait / 4, {
-          signal: this.#stopped.signal,
+          signal: this.#waiting.signal,
           background: true,
-        });
-      } catch {
-        return;
+        }).catch(() => {});
+        if (this.#stopped.signal.aborted) return;
       }
       try {
         await this.#register();

@@ -6,10 +6,12 @@
 
 import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
+import { withUnready } from "../model/readiness.ts";
 import type { ServiceRecord } from "../model/record.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { serverMetrics } from "../server/metrics.ts";
 import { createServer, type Server } from "../server/server.ts";
+import type { CallHandler } from "../transport/transport.ts";
 import { gauge } from "../util/metrics_text.ts";
 import { checkAbilities } from "./abilities.ts";
 import { Backlog } from "./backlog.ts";
@@ -32,6 +34,9 @@ import { recordOf } from "../server/records.ts";
 import { Registration, timesOf } from "./registration.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 import { Ports } from "./ports.ts";
+import { Readiness } from "./readiness.ts";
+import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
+import { StoredQueues } from "./stored_queues.ts";
 import { Subscriptions } from "./subscriptions.ts";
 
 /** Settings that go into a record. If a registry refuses the record, one of them may be the reason. */
@@ -57,15 +62,19 @@ export class ServiceRuntime {
   readonly components: Components;
   readonly mesh: MeshCore;
   readonly server: Server;
+  readonly readiness: Readiness;
   readonly #how: ServiceRuntimeOptions;
   readonly #id: string;
   readonly #uses: readonly AnyResource[];
   readonly #closing: AsyncDisposable[] = [];
   readonly #ports: Ports;
   readonly #subscriptions: Subscriptions;
+  readonly #storedQueues: StoredQueues;
   readonly #backlog: Backlog;
   readonly #jobStats: JobStats[] = [];
   #records: readonly ServiceRecord[] = [];
+  /** The failing checks with which the registered records are marked. */
+  #markedUnready: string | undefined;
   #neighbour: Neighbour | undefined;
   readonly #stopping = new AbortController();
   /** Resolves when the last run of a job has ended, after the stop has begun. */
@@ -99,6 +108,18 @@ export class ServiceRuntime {
       address: () => this.#records[0]?.nodes[0]?.address,
     });
     this.#closing.push(this.mesh);
+    this.#storedQueues = new StoredQueues((work) => this.#leftToOthers(work), log);
+    this.readiness = new Readiness({
+      checks: { ...this.mesh.resources.checks(this.#uses), ...options.checks },
+      hidden: options.ops === false,
+      seesAllWork: how.routes.length === 0,
+      checked: () => {
+        this.#updateRecords();
+        void this.#storedQueues.update();
+      },
+      system,
+      log,
+    });
     this.server = createServer({
       clock,
       platform: system.platform,
@@ -117,6 +138,8 @@ export class ServiceRuntime {
         health: how.health,
         // Any caller may ask, so it shows no more than `/readyz`.
         failing: () => unready(options.ops === false ? { ...this.#ops, checks: {} } : this.#ops),
+        unready: () => this.readiness.failing,
+        work: (service) => this.#workOf(service),
         deaf: () => this.#subscriptions.deaf,
         memory: () => system.platform.memory?.(),
         cpuTime: () => system.platform.cpuTime?.(),
@@ -144,10 +167,17 @@ export class ServiceRuntime {
       stopping: this.#stopping.signal,
       own: (part: AsyncDisposable): void => void this.#closing.push(part),
     };
-    this.#ports = new Ports({ ...shared, accept: this.server.accept, ops: () => this.#ops });
+    const noteAndAccept: CallHandler = (call) => {
+      this.readiness.noteWork();
+      return this.server.accept(call);
+    };
+    const accept = this.readiness.hasChecks ? noteAndAccept : this.server.accept;
+    this.#ports = new Ports({ ...shared, accept, ops: () => this.#ops });
     this.#subscriptions = new Subscriptions({
       ...shared,
       outgoing: this.mesh,
+      readiness: this.readiness,
+      storedQueues: this.#storedQueues,
       lateDrain: async (late) => {
         using deadline = this.#failedStart();
         await late.drain(deadline.signal);
@@ -184,7 +214,7 @@ export class ServiceRuntime {
   }
 
   /**
-   * Listens, subscribes and registers.
+   * Listens, runs the readiness checks, subscribes and registers.
    *
    * @param signal Cancels the start. After that, or if a step fails, close everything with {@link ServiceRuntime.close}.
    */
@@ -196,6 +226,7 @@ export class ServiceRuntime {
       );
     }
     await phases.do("listening", () => this.#ports.listen(signal));
+    if (this.readiness.hasChecks) await phases.do("checked", () => this.readiness.start(signal));
     const { broker, registry } = this.components;
     const subscribe = () => this.#subscriptions.subscribe(signal);
     await phases.do("subscribed", subscribe, `the broker "${broker.name}" to take the subscriptions`);
@@ -207,6 +238,10 @@ export class ServiceRuntime {
       mesh: this.mesh,
       stopping: this.#stopping.signal,
       stats: this.#jobStats,
+      isLeftToOthers: async (service, job) => {
+        await this.readiness.refresh();
+        return (await this.#leftToOthers([jobWork(service, job)])).size > 0;
+      },
     });
     void warnOfMesh(registry, {
       own: this.#records,
@@ -222,6 +257,7 @@ export class ServiceRuntime {
 
   /** Prepares the stop: from now on, calls between stopping services of this process stay inside the process. */
   beginStop(): void {
+    this.readiness.stop();
     const { within } = this.components;
     if (within === undefined) return;
     const neighbour = this.#neighbour = new Neighbour({
@@ -302,6 +338,7 @@ export class ServiceRuntime {
 
   /** Closes everything immediately. After a failed start, finishes events that have already arrived first. */
   async close(): Promise<unknown[]> {
+    this.readiness.stop();
     this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
     const errors: unknown[] = [];
     this.server.flushLog();
@@ -315,6 +352,32 @@ export class ServiceRuntime {
   #failedStart(): Deadline {
     const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#how;
     return deadlineIn(clock, Math.min(stopTimeout, FAILED_START));
+  }
+
+  /** Returns the keys of the queues and jobs that other nodes may leave to this node. */
+  #workOf(service: string): readonly string[] {
+    if (this.#how.health() !== "ok" || this.readiness.failing !== undefined) return [];
+    const jobs = this.#how.handled.flatMap(({ definition }) =>
+      (definition.jobs ?? []).map((job) => jobWork(definition, job))
+    );
+    return [...this.#subscriptions.work, ...jobs].filter((work) => work.service === service).map(({ key }) =>
+      key
+    );
+  }
+
+  async #leftToOthers(work: readonly SharedWork[]): Promise<ReadonlySet<SharedWork>> {
+    return this.readiness.failing === undefined ? new Set() : await takenByOthers(work, this);
+  }
+
+  /** Tells the registry if the node's readiness has changed. */
+  #updateRecords(): void {
+    if (this.#registration === undefined || this.readiness.unready === this.#markedUnready) return;
+    this.#registration.update(this.#markRecords());
+  }
+
+  #markRecords(): readonly ServiceRecord[] {
+    this.#markedUnready = this.readiness.unready;
+    return this.#records.map((record) => withUnready(record, this.#markedUnready));
   }
 
   /** How long the registry has been unreachable, in ms. Reads and renewals may notice it at different times. */
@@ -388,7 +451,7 @@ export class ServiceRuntime {
     );
     const registration = new Registration({
       registry,
-      records: this.#records,
+      records: this.#markRecords(),
       ...timesOf(options),
       clock,
       random,
@@ -412,5 +475,6 @@ export class ServiceRuntime {
     await until(signal, registering);
     this.#closing.splice(this.#closing.indexOf(undo), 1);
     this.#registration = registration;
+    this.#updateRecords();
   }
 }

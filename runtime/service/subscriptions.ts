@@ -6,6 +6,7 @@
 
 import { captureContext } from "../system/async_context.ts";
 import type { DeliveryResult, Subscription } from "../broker/broker.ts";
+import { PausableSubscription } from "../broker/pausable_subscription.ts";
 import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type ListedQueue, sumOfQueues } from "../model/event.ts";
@@ -25,6 +26,9 @@ import {
 
 import type { Outgoing } from "../server/server_call.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
+import type { Readiness } from "./readiness.ts";
+import { queueWork, type SharedWork } from "./shared_work.ts";
+import type { StoredQueues } from "./stored_queues.ts";
 
 /** How often to look for subscriptions that cannot receive events, in ms. */
 const LOOK = 2_000;
@@ -33,6 +37,8 @@ const LOOK = 2_000;
 interface Open {
   readonly made: Subscription;
   readonly stats: SubscriptionStats;
+  /** Its queue, if the broker stores the events of that queue. */
+  readonly work: SharedWork | undefined;
   /** Why it has ended by itself. */
   ended?: Error | undefined;
   /** Whether the log says that it cannot receive events. */
@@ -45,6 +51,10 @@ export interface SubscriptionsOptions {
   readonly how: Pick<ServiceRuntimeOptions, "system" | "components" | "options" | "handled">;
   /** Makes the calls of handlers, and publishes their events. */
   readonly outgoing: Outgoing;
+  /** Is told of each event. */
+  readonly readiness: Pick<Readiness, "hasChecks" | "noteWork">;
+  /** Gets the subscriptions that may pause. */
+  readonly storedQueues: StoredQueues;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
   /** Called for each subscription. The caller closes it, also after a failed start. */
@@ -89,6 +99,14 @@ export class Subscriptions {
     return open.length > 0 && open.every((one) => problemOf(one) === undefined);
   }
 
+  /** The stored queues from which this node takes events now. */
+  get work(): readonly SharedWork[] {
+    return this.#open.flatMap((open) => {
+      const isPaused = open.made instanceof PausableSubscription && open.made.paused;
+      return open.work === undefined || isPaused || problemOf(open) !== undefined ? [] : [open.work];
+    });
+  }
+
   /** The events that wait in the memory of this process. */
   get backlogs(): readonly ListedQueue[] {
     return sumOfQueues(
@@ -102,6 +120,7 @@ export class Subscriptions {
   async subscribe(signal: AbortSignal): Promise<void> {
     const { how: { system, components, options, handled }, outgoing, stopping, own, lateDrain } =
       this.#options;
+    const { readiness, storedQueues } = this.#options;
     const { broker, codecs, log, recorder, registry } = components;
     const run = captureContext(system.platform);
     const host = {
@@ -144,14 +163,20 @@ export class Subscriptions {
           interceptors,
         });
       }));
-      const subscribing = broker.subscribe(
-        topic,
-        // The broker may deliver inside the async context of another event or of the publisher.
-        (delivery) => this.#handle(run(handle, delivery)),
-        deliveryOptionsOf(shared, options.eventRetry),
-      );
+      const subscribe = (): Promise<Subscription> =>
+        broker.subscribe(
+          topic,
+          // The broker may deliver inside the async context of another event or of the publisher.
+          (delivery) => this.#handle(run(handle, delivery)),
+          deliveryOptionsOf(shared, options.eventRetry),
+        );
+      const isStored = queue !== undefined && (broker.can.keepsQueues ?? broker.can.durable);
+      const work = isStored ? queueWork({ service: definition.name, topic, queue }, components) : undefined;
+      const subscribing = work !== undefined && readiness.hasChecks
+        ? storedQueues.add({ work, labels: stats.labels }, subscribe)
+        : subscribe();
       const made = await until(signal, subscribing, lateDrain);
-      const open: Open = { made, stats };
+      const open: Open = { made, stats, work };
       own(made);
       this.#open.push(open);
       if ("problem" in made) this.#timer ??= this.#lookLater();
@@ -197,6 +222,7 @@ export class Subscriptions {
   #handle(handling: Promise<DeliveryResult>): Promise<DeliveryResult> {
     const over = (): void => void this.#handling.delete(handling);
     this.#handling.add(handling);
+    this.#options.readiness.noteWork();
     handling.then(over, over);
     return handling;
   }

@@ -20,6 +20,8 @@ export interface Timer {
  * ```
  */
 export interface Clock {
+  /** Whether it moves only when a test advances it. @default {false} */
+  readonly virtual?: boolean;
   /**
    * Milliseconds since the Unix epoch on a steady clock, which never goes back or jumps. Use it for deadlines and
    * latencies.

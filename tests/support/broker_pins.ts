@@ -148,6 +148,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
   nsq: {
     can: {
       durable: false,
+      keepsQueues: true,
       ack: true,
       replay: false,
       ordered: false,

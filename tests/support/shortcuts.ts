@@ -53,7 +53,10 @@ export async function twoNodes(
 }
 
 /** Returns options for a store in memory with other abilities. `around` runs around each operation. */
-export function storeWith(can = {}, around = <T>(_name: string, work: () => Promise<T>) => work()) {
+export function storeWith(
+  can = {},
+  around = <T>(_name: string, work: () => Promise<T>, _key?: string) => work(),
+) {
   const plugin = definePlugin({
     kind: "kv",
     name: "odd",
@@ -62,7 +65,7 @@ export function storeWith(can = {}, around = <T>(_name: string, work: () => Prom
       return {
         name: "odd",
         can: { ...kv.can, ...can },
-        get: (key) => around("get", () => kv.get(key)),
+        get: (key) => around("get", () => kv.get(key), key),
         commit: (steps) => around("commit", () => kv.commit(steps)),
         list: (prefix) => kv.list(prefix),
         watch: (prefix, options) => kv.watch(prefix, options),

@@ -1,0 +1,32 @@
+/**
+ * Keeps readiness checks from piling up while a database does not respond.
+ *
+ * @module
+ */
+
+import type { Clock } from "../system/clock.ts";
+
+/** Time after which a check that has not ended is started again, in ms. Its connection may never respond. */
+const ABANDON = 30_000;
+
+/** The checks that have not ended yet. */
+export class RunningChecks<Key, Result> {
+  readonly #clock: Clock;
+  readonly #running = new Map<Key, { readonly began: number; readonly result: Promise<Result> }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Returns the result of the check that is running under this key, or starts the check. */
+  run(key: Key, check: () => Promise<Result>): Promise<Result> {
+    const now = this.#clock.now();
+    const running = this.#running.get(key);
+    if (running !== undefined && now - running.began < ABANDON) return running.result;
+    const result: Promise<Result> = check().finally(() => {
+      if (this.#running.get(key)?.result === result) this.#running.delete(key);
+    });
+    this.#running.set(key, { began: now, result });
+    return result;
+  }
+}
