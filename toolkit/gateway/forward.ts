@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type CallOptions, type Logger, type Mesh, type Metadata, MuonError } from "../../mod.ts";
+import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
 import { toNode } from "../../os/nodes/places.ts";
 import type { Clock } from "../../plugin.ts";
 import {
@@ -22,6 +22,7 @@ import {
 } from "../serving/rest.ts";
 import { tag, untag } from "../browser/tagged_json.ts";
 import { errorForOutside, LOGGED, redactedError } from "../serving/outside_error.ts";
+import { RETRY_AFTER } from "./absences.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Options of {@link forwarder}. */
@@ -45,6 +46,8 @@ const MAX_TIMEOUT = 60_000;
  * item, and an error that comes earlier can still have its HTTP status.
  */
 export const FIRST_EVENT = 500;
+/** The headers of a response for a service that is away. */
+const RETRY_SOON = Metadata.from({ "retry-after": String(RETRY_AFTER) });
 
 /** Creates the function that handles the gateway's calls. */
 export function forwarder(options: ForwardOptions): (call: HttpCall, target: ExposedMethod) => void {
@@ -92,12 +95,18 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
     sent.then(respond).catch((thrown) => {
       const { header, trailer } = MuonError.from(thrown);
       const error = errorForClient(thrown, { ...options, target });
-      if (!call.begun) passHeader(header);
+      if (!call.begun) passHeader(isAway(thrown) ? RETRY_SOON : header);
       const outside = trailer && withoutInternal(trailer);
       if (call.begun) call.fail(error, outside);
       else call.refuse(error, statusOf(error), outside);
     });
   };
+}
+
+/** Whether a call has found no node that serves, as while the registry still lists a node that has crashed. */
+function isAway(thrown: unknown): boolean {
+  const { status, answered, notProcessed, header } = MuonError.from(thrown);
+  return status === "unavailable" && (!answered || notProcessed) && !header?.size;
 }
 
 function untagged(input: unknown): unknown {

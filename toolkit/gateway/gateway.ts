@@ -38,6 +38,8 @@ import {
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
 import { Catalog } from "../inspect/catalog.ts";
 import { type Exposure, exposureOf } from "../inspect/exposure.ts";
+import { checkServiceName } from "../../runtime/model/definition.ts";
+import { Absences, notAvailable } from "./absences.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
 import type { Called } from "./authorize.ts";
 import { forwarder } from "./forward.ts";
@@ -55,6 +57,8 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly mesh: Mesh;
   /** Methods that may be called, such as `shop.*,!shop.payments`. @default {only those that declare `http`} */
   readonly expose?: string | Exposure;
+  /** Services that will run. Until each has registered, a request without a route gets 503, not 404. @default {[]} */
+  readonly expect?: readonly string[];
   /** Origins whose pages may call, such as `https://shop.example`; `*`: all, without cookies. @default {[]} */
   readonly cors?: readonly string[];
   /** The flag that sets `cors`, for errors. @default {"--api_cors (or the option cors)"} */
@@ -97,7 +101,7 @@ export interface Gateway extends AsyncDisposable {
  * Creates a gateway. It follows the registry: a service that starts is reachable at once, without a configuration.
  *
  * @throws {CommandError} If `expose` or `rate` is wrong.
- * @throws {TypeError | RangeError} If an origin in `cors` or a limit is wrong.
+ * @throws {TypeError | RangeError} If an origin in `cors`, a name in `expect` or a limit is wrong.
  *
  * @example
  * ```ts
@@ -126,13 +130,14 @@ class GatewayCore implements Gateway {
   readonly #cors: Cors;
   readonly #server: RestServer<ExposedMethod>;
   readonly #admission: Admission;
+  readonly #absences: Absences;
   readonly #limits: Required<Limits>;
   #schemas: Schemas | undefined;
   #catalog: Catalog | undefined;
   #routes: Routes | undefined;
 
   constructor(options: GatewayOptions, clock: Clock) {
-    const { mesh, expose, cors = [], log = SILENT, details = false } = options;
+    const { mesh, expose, expect = [], cors = [], log = SILENT, details = false } = options;
     this.#options = options;
     this.#clock = clock;
     this.#exposure = typeof expose === "object" ? expose : exposureOf(expose);
@@ -142,6 +147,11 @@ class GatewayCore implements Gateway {
       methods: "GET, POST, PUT, PATCH, DELETE",
     });
     this.#admission = new Admission(options, clock);
+    if (!Array.isArray(expect)) {
+      throw new TypeError(`expect must be an array of services' names: current value is ${String(expect)}`);
+    }
+    for (const name of expect) checkServiceName(name);
+    this.#absences = new Absences(expect);
     const limits = this.#limits = limitsOf(options.limits);
     this.#server = new RestServer({
       clock,
@@ -261,7 +271,9 @@ class GatewayCore implements Gateway {
   /** Computes the routes after a change of the registry. Running calls are not affected. */
   #follow(catalog: Catalog): void {
     const before = this.#routes;
-    const routes = this.#routes = new Routes(catalog, { exposure: this.#exposure, before });
+    this.#absences.update(catalog.records);
+    const away = this.#absences.records;
+    const routes = this.#routes = new Routes(catalog, { exposure: this.#exposure, before, away });
     for (const { http, first, second } of routes.conflicts) {
       if (before?.conflicts.some((known) => known.http === http && known.second.service === second.service)) {
         continue;
@@ -332,6 +344,7 @@ class GatewayCore implements Gateway {
         upgrade,
         routes: this.routes,
         catalog: this.catalog,
+        absences: this.#absences,
         limits,
         query: () =>
           readFields(queryOf(request.path ?? pathOfUrl(request.url)), limits)
@@ -352,6 +365,11 @@ class GatewayCore implements Gateway {
       }
     } catch (error) {
       return refuse(request, error, { headers });
+    }
+    // Any path may be a route of an expected service, except for a call by name of another service.
+    const { awaited } = this.#absences;
+    if (isTagged(request) ? awaited.has(path.split("/")[1]!) : awaited.size > 0) {
+      return refuse(request, notAvailable("a service"), { headers });
     }
     const methods = isTagged(request) ? [] : this.routes.methodsOf(path);
     if (methods.length > 0) {

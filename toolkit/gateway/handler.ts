@@ -6,6 +6,7 @@
 
 import type { BareAnswer, BareRequest, Limits, ProxyAnswer, RequestBody } from "../serving/rest.ts";
 import type { Catalog } from "../inspect/catalog.ts";
+import type { Absences } from "./absences.ts";
 import type { Account } from "./authorize.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 
@@ -21,6 +22,8 @@ export interface Unrouted {
   readonly routes: Routes;
   /** The services. */
   readonly catalog: Catalog;
+  /** The services that are away. @default {none} */
+  readonly absences?: Pick<Absences, "awaited" | "recordsOf">;
   /** Limits of the gateway. */
   readonly limits: Required<Limits>;
   /**

@@ -42,6 +42,8 @@ export interface ExposedMethod extends RestTarget {
   readonly weights?: readonly Weight[];
   /** Whether its values are tagged JSON, as the browser's client sends it. @default {false} */
   readonly tagged?: boolean;
+  /** Whether its service has left the registry. @default {false} */
+  readonly away?: boolean;
   input: Schema;
   download?: Schema | undefined;
 }
@@ -58,7 +60,7 @@ export interface RouteConflict {
 
 /** What is exposed at one time. */
 export class Routes {
-  /** All exposed methods. */
+  /** All exposed methods of the services that run. */
   readonly methods: readonly ExposedMethod[];
   /** Routes that more than one service declares. */
   readonly conflicts: readonly RouteConflict[];
@@ -68,16 +70,19 @@ export class Routes {
   /**
    * @param catalog The services.
    * @param how `before`: what was exposed until now. Of two methods with the same route, the one that had it keeps it.
+   * `away`: the last records of services that have left. Their methods are still found, unless another has the route.
    */
   constructor(
     catalog: Pick<Catalog, "records">,
-    { exposure, before }: { readonly exposure: Exposure; readonly before?: Routes | undefined },
+    { exposure, before, away = [] }: {
+      readonly exposure: Exposure;
+      readonly before?: Routes | undefined;
+      readonly away?: readonly ServiceRecord[];
+    },
   ) {
     const versions = new Map<string, ExposedMethod[]>();
     for (const record of catalog.records) {
-      for (const method of record.endpoints) {
-        // Go Micro's package `web` registers its paths as endpoints.
-        if (method.name.startsWith("/") || !exposure.allows(record, method)) continue;
+      for (const method of allowedIn(record, exposure)) {
         // The records of a service are sorted by version, and the latest one wins.
         const key = keyOf(record.name, method.name);
         if (!versions.has(key)) versions.set(key, []);
@@ -99,7 +104,15 @@ export class Routes {
       return first === undefined ? [] : [{ http: `${route.method} ${route.path}`, first, second }];
     });
     // A route that a deployment changes is served as long as a version with it runs.
-    for (const target of methods.flatMap(({ versions = [] }) => versions.toReversed().slice(1))) {
+    const earlier = methods.flatMap(({ versions = [] }) => versions.toReversed().slice(1));
+    const absent = away.flatMap((record) =>
+      allowedIn(record, exposure).map((method): ExposedMethod => ({ ...exposed(record, method), away: true }))
+    );
+    for (const method of absent) {
+      this.#byName.set(keyOf(method.service, method.endpoint), method);
+      this.#byName.set(keyOf(method.service, method.member), method);
+    }
+    for (const target of [...earlier, ...absent]) {
       const { route } = target;
       if (route && !routed.some((other) => sameRequests(other.route, route))) routed.push({ route, target });
     }
@@ -120,6 +133,11 @@ export class Routes {
   find(service: string, method: string): ExposedMethod | undefined {
     return this.#byName.get(keyOf(service, method));
   }
+}
+
+function allowedIn(record: ServiceRecord, exposure: Exposure): readonly EndpointRecord[] {
+  // Go Micro's package `web` registers its paths as endpoints.
+  return record.endpoints.filter((method) => !method.name.startsWith("/") && exposure.allows(record, method));
 }
 
 function keyOf(service: string, method: string): string {

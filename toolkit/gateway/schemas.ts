@@ -5,9 +5,9 @@
  * @module
  */
 
-import { MuonError } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import type { Catalog } from "../inspect/catalog.ts";
+import { notAvailable } from "./absences.ts";
 import type { ExposedMethod } from "./routes.ts";
 import { versionFor } from "./versions.ts";
 
@@ -49,9 +49,10 @@ export class Schemas {
    * Returns the version of a method by which to read a request, as a promise if that has to wait for schemas. If there
    * are none, it goes on with their short form.
    *
-   * @throws {MuonError} `unavailable` if the method cannot be called without them.
+   * @throws {MuonError} `unavailable` if the method cannot be called without them, or if its service is away.
    */
   choose(method: ExposedMethod): ExposedMethod | Promise<ExposedMethod> {
+    if (method.away) throw notAvailable(method.service);
     const { versions = [], node } = method;
     if (versions.length <= 1 || node !== undefined) return this.#ready(method)?.then(() => method) ?? method;
     // Not `#ready` for each: a version that does not respond would hold up the calls of the others.
@@ -72,7 +73,7 @@ export class Schemas {
     if (method.body === undefined && method.download === undefined) return asked;
     return Promise.resolve(asked).then(() => {
       if (!this.#missing.has(method)) return;
-      throw new MuonError("unavailable", `${method.service} is not available now`, { id: "muon.api" });
+      throw notAvailable(method.service);
     });
   }
 

@@ -5,6 +5,7 @@
  */
 
 import type { Weight } from "../../plugin.ts";
+import { preferReady } from "../../runtime/model/readiness.ts";
 import { Shape } from "../serving/rest.ts";
 import type { ExposedMethod } from "./routes.ts";
 
@@ -13,7 +14,7 @@ const LAST_RESORT = 1e-9;
 
 /**
  * Returns the method by whose schema to read a request. If only some versions can take that reading, its `weights` lead to
- * them. Each reading then gets the share of its nodes.
+ * them. Each reading then gets the share of its ready nodes.
  *
  * @param turn From 0 to 1: picks among the nodes.
  */
@@ -24,8 +25,9 @@ export function versionFor(latest: ExposedMethod, turn: number): ExposedMethod {
   );
   const alike = serving.filter((one) => readsAlike(latest, one));
   if (alike.length === versions.length) return latest;
-  let left = turn * serving.reduce((sum, { record }) => sum + record.nodes.length, 0);
-  const picked = serving.find(({ record }) => (left -= record.nodes.length) < 0) ?? latest;
+  const nodes = preferReady(serving.flatMap(({ record }) => record.nodes));
+  const node = nodes[Math.floor(turn * nodes.length)]!;
+  const picked = serving.find(({ record }) => record.nodes.includes(node)) ?? latest;
   const [reading, takers] = alike.includes(picked) ? [latest, alike] : [picked, [picked]];
   const names = takers.map(({ record }) => record.version);
   const weight: Weight = {

@@ -6,11 +6,11 @@ import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { createGateway } from "./mod.ts";
 
-/** Starts versions as `[route, fields]`. Returns the distinct responses to a path. */
+/** Starts versions as `[route, fields, checks]`. Returns the distinct responses to a path. */
 async function deploy(versions, meshOptions = {}) {
   const stack = new AsyncDisposableStack();
   const options = { ...inMemory({ isolated: true }), log: SILENT };
-  for (const [at, [http, fields]] of versions.entries()) {
+  for (const [at, [http, fields, checks = {}]] of versions.entries()) {
     @Service("shop", { version: `${at + 1}.0.0` })
     class Shop {
       @Method({ http, input: z.object(fields), output: z.any() })
@@ -18,7 +18,7 @@ async function deploy(versions, meshOptions = {}) {
         return { version: at + 1, ...input };
       }
     }
-    await stack.use(createService(options).handle(Shop)).start();
+    await stack.use(createService({ ...options, checks }).handle(Shop)).start();
   }
   const mesh = stack.use(await connect({ ...options, ...meshOptions }));
   const gateway = stack.use(await createGateway({ mesh }));
@@ -41,6 +41,14 @@ test("each version gets a request with the types of its own schema", async () =>
     { version: 1, id: 7, near: { zip: 1234 }, open: true },
     { version: 2, id: "7", near: { zip: "01234" } },
   ]);
+});
+
+test("no request is read for a version that is not ready", async () => {
+  await using api = await deploy([
+    ["GET /shops/:id", { id: z.int() }],
+    ["GET /shops/:id", { id: z.string() }, { database: () => false }],
+  ]);
+  assert.deepEqual(await api.responses("/shops/7"), [{ version: 1, id: 7 }]);
 });
 
 test("a changed route is served by the versions that have it", async () => {

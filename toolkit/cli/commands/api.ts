@@ -41,6 +41,10 @@ export default defineCommand({
       type: "string",
       help: "Methods to serve besides those with http: shop.*, !shop.payments, shop.orders.place",
     },
+    api_expect: {
+      type: "string",
+      help: "Services that will run, separated by commas: until then, unknown paths get 503, not 404",
+    },
     api_address: { type: "string", help: "host:port to listen on", default: "127.0.0.1:8080" },
     api_host: { type: "string", help: "Names by which clients reach it, separated by commas" },
     ...API_AUTH_FLAGS,
@@ -120,6 +124,7 @@ export default defineCommand({
       await createGateway({
         mesh,
         expose: flags.expose ?? "",
+        expect: listOf(flags.api_expect),
         authorize: await apiAuthorize(line, mesh),
         // Pages of its own names are its own.
         cors: [...origins, ...hosts.flatMap((host) => [`https://${host}`, `http://${host}`])],
@@ -154,6 +159,10 @@ export default defineCommand({
     const unmatched = listOf(flags.expose).filter((pattern) => !matchesAny(pattern, gateway.catalog.records));
     for (const pattern of unmatched) {
       writeNote(io, `--expose ${pattern} matches nothing that is running now`, "muon list");
+    }
+    for (const name of listOf(flags.api_expect)) {
+      if (gateway.catalog.recordsOf(name).length > 0) continue;
+      writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
     }
     io.endWithin?.(DRAIN + 1_000);
     report(io, { url: server.url, gateway });

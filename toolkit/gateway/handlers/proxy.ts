@@ -4,11 +4,13 @@
  * @module
  */
 
-import { type Logger, MuonError } from "../../../mod.ts";
+import type { Logger } from "../../../mod.ts";
 import { isWebServer } from "../../../os/nodes/places.ts";
-import type { Node } from "../../../plugin.ts";
+import type { Node, ServiceRecord } from "../../../plugin.ts";
 import { pathOfUrl, refuseBodyOfGet, ROUTES_ONLY } from "../../serving/rest.ts";
 import type { Exposure } from "../../inspect/exposure.ts";
+import { isReady, preferReady } from "../../../runtime/model/readiness.ts";
+import { notAvailable } from "../absences.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../handler.ts";
 import { seedService } from "./seed_paths.ts";
 import { headersOf } from "./seed_request.ts";
@@ -40,12 +42,13 @@ export function proxy(
   { exposure, namespace = "", strip = false, ca, log }: ProxyOptions,
 ): GatewayHandler {
   let turn = 0;
-  return async ({ request, path, upgrade, catalog, admit }) => {
+  return async ({ request, path, upgrade, catalog, absences, admit }) => {
     const service = seedService(path, namespace);
-    const records = catalog.recordsOf(service);
-    const urls = records.flatMap(({ nodes }) => nodes.flatMap((node) => urlOf(node) ?? []));
-    if (urls.length === 0 || !exposure.allows({ name: service }, WHOLE)) return undefined;
+    const nodes = webNodesOf(catalog.recordsOf(service));
+    const isAway = nodes.length === 0 && webNodesOf(absences?.recordsOf(service) ?? []).length > 0;
+    if ((nodes.length === 0 && !isAway) || !exposure.allows({ name: service }, WHOLE)) return undefined;
     const headers = headersFor({ request, upgrade }, await admit(service));
+    if (isAway) throw notAvailable(service);
     refuseBodyOfGet(request);
     const base = strip ? /^(?:\/+v\d+)?\/+[^/]+/.exec(path)![0] : "";
     if (strip) headers.set("x-micro-web-base-path", base.replace(/\/+/g, "/"));
@@ -59,10 +62,10 @@ export function proxy(
     const body = onlyReads ? null : request.body;
     if (body === null) headers.delete("content-length");
     const { sendUpstream } = await import("./upstream.ts");
-    const first = turn++;
+    const urls = inOrder(nodes, turn++).map(urlOf);
     let cause: unknown;
     for (let attempt = 0; attempt < Math.min(urls.length, onlyReads ? ATTEMPTS : 1); attempt++) {
-      const url = `${urls[(first + attempt) % urls.length]}${rest.startsWith("/") ? rest : `/${rest}`}`;
+      const url = `${urls[attempt]}${rest.startsWith("/") ? rest : `/${rest}`}`;
       try {
         return await sendUpstream(new URL(url), { method, headers, body, ca, signal: left.signal });
       } catch (error) {
@@ -70,7 +73,7 @@ export function proxy(
       }
     }
     if (!left.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
-    throw new MuonError("unavailable", `${service} is not available now`, { id: "muon.api", cause });
+    throw notAvailable(service, cause);
   };
 }
 
@@ -95,6 +98,18 @@ function headersFor(
     headers.set("upgrade", "websocket");
   }
   return headers;
+}
+
+function webNodesOf(records: readonly ServiceRecord[]): readonly Node[] {
+  return records.flatMap(({ nodes }) => nodes.filter((node) => urlOf(node) !== undefined));
+}
+
+/** Returns the nodes in the order in which a request tries them. Ready nodes take turns at being the first. */
+function inOrder(nodes: readonly Node[], turn: number): readonly Node[] {
+  const preferred = preferReady(nodes);
+  const others = preferred.length < nodes.length ? nodes.filter((node) => !isReady(node)) : [];
+  const first = turn % preferred.length;
+  return [...preferred.slice(first), ...preferred.slice(0, first), ...others];
 }
 
 function urlOf(node: Node): string | undefined {

@@ -65,7 +65,7 @@ before(async () => {
     await registry.register({ name, version: "1", metadata: {}, endpoints: [], nodes }, { ttl: 600_000 });
   }
   const muon = stack.use(
-    startMuon("api --api_address :0 --api_handler web --expose chat,calls,one,tls", {
+    startMuon("api --api_address :0 --api_handler web --expose chat,calls,one,tls,moving", {
       code: { ...memory, tls: { ca: CA_CERT } },
     }),
   );
@@ -235,4 +235,23 @@ test("a streamed response of known length ends", async () => {
 test("a 404 is healthy for a web server, but not for a port for calls", async () => {
   assert.match(await runMuon("health one --timeout 30s", { code: memory }), / ok /);
   assert.match(await runMuon("health calls --timeout 30s", { code: memory }), /exit 1/);
+});
+
+test("ready nodes get the requests, and a service that is away gets 503", async () => {
+  await using mesh = await connect(memory);
+  const { registry } = mesh;
+  const [plain] = await registry.getService("one");
+  const [secure] = await registry.getService("tls");
+  const unready = { ...plain!.nodes[0]!, metadata: { muon_unready: "database" } };
+  const moving = { ...plain!, name: "moving", nodes: [unready, ...secure!.nodes] };
+  const ask = async (): Promise<string> => {
+    const response = await fetch(new URL("/moving/page", api));
+    return `${response.status} ${response.headers.get("retry-after")} ${await response.text()}`;
+  };
+  await registry.register(moving, { ttl: 600_000 });
+  for (let n = 0; n < 4; n++) assert.equal(await ask(), "200 null secure");
+  await registry.deregister({ ...moving, nodes: secure!.nodes });
+  assert.match(await ask(), /^200 null \/page/);
+  await registry.deregister(moving);
+  assert.match(await ask(), /^503 1 /);
 });

@@ -18,15 +18,17 @@ import {
   type RequestBody,
   textOf,
 } from "../../serving/rest.ts";
+import { notAvailable } from "../absences.ts";
 import type { GatewayHandler, Unrouted } from "../handler.ts";
 
 /** Serves `/rpc` with `{"service","method","request"}`, or with a form or a query of the same fields. */
-export const rpc: GatewayHandler = async ({ request, path, routes, limits, query, body, call }) => {
+export const rpc: GatewayHandler = async ({ request, path, routes, absences, limits, query, body, call }) => {
   if (path !== "/rpc" || request.method !== "POST") return undefined;
   const { service, endpoint, input, address } = rpcOf(await body(), { query: query(), limits });
   if (address !== undefined) throw wrong("address is not taken here: the gateway picks the node");
   const found = routes.find(service, endpoint);
   if (found === undefined) {
+    if (absences?.awaited.has(service)) throw notAvailable(service);
     throw new MuonError("not_found", `${service} ${endpoint} is not exposed, or is not there`, {
       id: "muon.api",
     });
