@@ -15,7 +15,7 @@ import {
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { CommandLine, Health } from "../process/command_line.ts";
 import { type Asking, readDeadLetters } from "../inspect/dead_letters.ts";
-import { eachNode } from "./nodes.ts";
+import type { NodeAnswer } from "./nodes.ts";
 import { eventCount } from "./view/backlog.ts";
 import { ago } from "./view/duration.ts";
 
@@ -45,15 +45,11 @@ export function checkDefaults(records: readonly ServiceRecord[]): readonly Findi
 }
 
 /** Returns the subscriptions that cannot receive events. */
-export async function checkSubscriptions(
-  line: Parameters<typeof eachNode>[0],
-  { records, signal }: Asking,
-): Promise<readonly Finding[]> {
-  const subscribers = records.filter(({ endpoints }) =>
-    endpoints.some(({ metadata }) => metadata.subscriber === "true")
+export function checkSubscriptions(answers: readonly NodeAnswer<Health>[]): readonly Finding[] {
+  const subscribers = answers.filter(({ record }) =>
+    record.endpoints.some(({ metadata }) => metadata.subscriber === "true")
   );
-  const answers = await eachNode<Health>(line, subscribers, { endpoint: "Debug.Health", signal });
-  return answers.flatMap(({ record, node, value }) =>
+  return subscribers.flatMap(({ record, node, value }) =>
     Object.entries(Object(value?.deaf)).map(([subscription, problem]) => ({
       ok: false,
       what: `${record.name} at ${node.address}: its ${subscription} receives no events: ${problem}`,

@@ -5,6 +5,7 @@
  */
 
 import type { Stats } from "../../plugin.ts";
+import { failingText } from "../inspect/failing_checks.ts";
 
 /** Most endpoints, and rows of traffic, that are read of one node. */
 const MOST = 500;
@@ -22,6 +23,8 @@ export interface Counted {
   /** Start of the process, in s since the epoch. */
   readonly started: number | undefined;
   readonly inflight: number;
+  /** The failing checks with their reasons. @default {the node is ready} */
+  readonly unready?: string;
   /** Upper bounds of {@link Counts.latency}, in s. */
   readonly buckets: readonly number[];
   readonly endpoints: ReadonlyMap<string, Counts>;
@@ -51,7 +54,9 @@ export function readStats(value: unknown): Counted {
       const named = Object.fromEntries(texts) as Record<K, string>;
       return [{ ...named, requests: count(row.requests), errors: count(row.errors) }];
     });
+  const unready = failingText(stats.unready);
   return {
+    ...unready !== undefined && { unready },
     started: count(stats.started) || undefined,
     inflight: count(stats.inflight),
     buckets: list(stats.buckets).map(count),

@@ -5,6 +5,7 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
+import { UNREADY } from "../../runtime/model/readiness.ts";
 import { memberOf, methodsOf, shortIds } from "../cli/services.ts";
 import { reads } from "./descriptions.ts";
 import type { NodeView, ServiceView } from "./model.ts";
@@ -18,6 +19,7 @@ const NOT_LABELS = new Set([
   "muon_event_schemas",
   "muon_local_store",
   "muon_queues",
+  UNREADY,
   "server",
   "broker",
   "registry",
@@ -67,6 +69,7 @@ export function nodesOf(places: readonly Place[], looks: readonly Look[]): reado
   );
   return places.map(({ record, node }) => {
     const { state = "unknown", error, counted } = said.get(node) ?? {};
+    const unready = state === "down" ? undefined : counted?.unready ?? node.metadata[UNREADY];
     const labels = Object.entries(node.metadata).filter(([key, value]) =>
       !NOT_LABELS.has(key) && record.metadata[key] !== value
     );
@@ -79,6 +82,7 @@ export function nodesOf(places: readonly Place[], looks: readonly Look[]): reado
       labels: Object.fromEntries(labels),
       ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
+      ...(unready === undefined ? {} : { unready }),
       ...(error === undefined ? {} : { error }),
       ...(counted === undefined ? {} : { started: counted.started, inflight: counted.inflight }),
     };

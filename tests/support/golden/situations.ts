@@ -66,6 +66,11 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   // Services
   "nothing runs": (run) => run.options = run.shop.options({ files: new VirtualFiles(run.shop.clock) }),
   "a node is dead": async ({ shop }) => registerDead(await shop.connect(), "shop.stock"),
+  async "a node is not ready"({ shop }) {
+    const database = () => Promise.reject(new Error("cannot reach postgres://app:hunter2@db/shpo"));
+    await shop.start((service) => service.handle(Basket), { id: "good" });
+    await shop.start((service) => service.handle(Basket), { id: "bad", checks: { database } });
+  },
   "a foreign node runs": (run) =>
     startForeign(run, "legacy", () => ({ timestamp: 1_699_999_940, registryAway: 30 })),
   async "a program runs behind a sidecar"(run) {

@@ -104,8 +104,17 @@ function reportServers(io: Io, { web, api }: DevServers): void {
 function report(io: Io, event: DevEvent): void {
   const file = relative("", event.file);
   if (io.json) return io.out(`${jsonLine({ ...event, file })}\n`);
-  const { green, red } = styleOf(io);
+  const { green, red, yellow } = styleOf(io);
   const name = clean(file);
+  if (event.event === "waiting") {
+    const why = `is not ready (${clean(event.unready)}); the old process keeps running`;
+    return io.out(`${yellow("waiting")}  ${name}  ${why}\n`);
+  }
+  if (event.event === "ready" && event.unready !== undefined) {
+    return io.out(
+      `${yellow("started")}  ${name}  in ${event.ms} ms, but is not ready (${clean(event.unready)})\n`,
+    );
+  }
   if (event.event === "ready") return io.out(`${green("ready")}  ${name}  in ${event.ms} ms\n`);
   if (event.event === "stopped") {
     return io.out(`stopped  ${name}  was removed, or no longer runs a service\n`);

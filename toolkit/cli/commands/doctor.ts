@@ -5,6 +5,8 @@ import { checkDefaults, checkKeptEvents, checkSubscriptions, type Finding } from
 import { checkRules } from "../check_rules.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { failureOf } from "../errors.ts";
+import { failingText } from "../../inspect/failing_checks.ts";
+import { healthOfNodes } from "../node_health.ts";
 import { eachNode, isAlive, type NodeAnswer } from "../nodes.ts";
 import { allServices, memberOf, methodsOf, placeOf, shortIds, unreadableIn } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -81,13 +83,22 @@ export default defineCommand({
     findings.push(...differences(records), ...await sameRoutes(records));
     findings.push(...failingMethods(answers));
     const responding = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
+    const health = await healthOfNodes(line, responding, { signal: io.signal });
+    for (const { record, node, failing } of health) {
+      if (failing === undefined) continue;
+      findings.push({
+        ok: false,
+        what: `${record.name} ${ids.get(node)} at ${node.address} is not ready: ${failingText(failing)}`,
+        next: "check the settings of this node, and that it can reach what the check needs",
+      });
+    }
     // Without services, no rule can match.
     const idle = records.length === 0
       ? []
       : await checkRules(line, { records, responding, signal: io.signal });
     findings.push(...idle.map((finding): Finding => ({ ok: "warn", ...finding })));
     const asking = { records: responding, signal: io.signal, timeout: line.flags.timeout };
-    findings.push(...checkDefaults(records), ...await checkSubscriptions(line, asking));
+    findings.push(...checkDefaults(records), ...checkSubscriptions(health));
     try {
       findings.push(...await checkKeptEvents(line, asking));
     } catch (error) {

@@ -1,11 +1,13 @@
 /** `muon health` */
-import type { Health } from "../../process/command_line.ts";
+import { failingText } from "../../inspect/failing_checks.ts";
 import { again, WATCH } from "../again.ts";
 import { defineCommand } from "../command.ts";
-import { eachNode, isAlive, type NodeAnswer, reasonOf } from "../nodes.ts";
+import { type HealthAnswer, healthOfNodes } from "../node_health.ts";
+import { isAlive, reasonOf } from "../nodes.ts";
 import { nothingIn, servicesOf, shortIds } from "../services.ts";
 import { millis } from "../view/duration.ts";
 import { jsonLine } from "../view/json.ts";
+import { clean } from "../view/style.ts";
 import { table } from "../view/table.ts";
 
 export default defineCommand({
@@ -20,14 +22,12 @@ export default defineCommand({
   run: (io, line) =>
     again(io, line, async (io) => {
       const records = await servicesOf(line, io.signal);
-      const answers = await eachNode<Health>(line, records, {
-        endpoint: "Debug.Health",
-        signal: io.signal,
-        warm: true,
-      });
+      const answers = await healthOfNodes(line, records, { signal: io.signal, warm: true });
       const all = answers.map((answer) => ({ ...answer, status: statusOf(answer) }));
       if (io.json) {
-        const nodes = all.map(({ record: { name, version }, node: { id, address }, status, ms, error }) => ({
+        const nodes = all.map((
+          { record: { name, version }, node: { id, address }, status, ms, error, failing },
+        ) => ({
           service: name,
           version,
           node: id,
@@ -35,6 +35,7 @@ export default defineCommand({
           status,
           ms: Math.round(ms * 10) / 10,
           ...(status === "ok" || error === undefined ? {} : { error: error.detail }),
+          ...(failing === undefined ? {} : { failing }),
         }));
         io.out(`${jsonLine(nodes)}\n`);
       } else if (records.length === 0) io.out(nothingIn(await line.registry()));
@@ -59,14 +60,19 @@ export default defineCommand({
           { title: "MS", right: true },
         ];
         io.out(table(columns, rows, { io }));
+        for (const { record, node, failing } of all) {
+          if (failing === undefined) continue;
+          io.out(`${clean(`${record.name} ${ids.get(node)} is not ready: ${failingText(failing)}`)}\n`);
+        }
       }
       return all.every(({ status }) => status === "ok") ? 0 : 1;
     }),
 });
 
-function statusOf(answer: NodeAnswer<Health>): string {
+function statusOf(answer: HealthAnswer): string {
   if (answer.error !== undefined) return isAlive(answer) ? "ok" : answer.error.status;
   const status: unknown = answer.value?.status;
+  if (status === "ok" && answer.failing !== undefined) return "not ready";
   if (status === "ok" && answer.value?.deaf !== undefined) return "receives no events";
   // A node of another kind may say anything: it answers.
   return typeof status === "string" ? status : "ok";

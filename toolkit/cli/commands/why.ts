@@ -15,6 +15,7 @@ const REASONS: Readonly<Record<string, string>> = {
   ejected: "calls to it failed",
   endpoint: "its version does not have the method, others do",
   schema: "its version breaks the caller, others do not",
+  unready: "it is not ready",
   tried: "the call has failed there",
   weight: "its weight is 0",
   subset: "this caller uses other nodes while they are not busy",
@@ -91,7 +92,7 @@ function textOf(
     : `would call ${service} ${method} on ${parts.size} of ${known} ${known === 1 ? "node" : "nodes"}`;
   const width = Math.max(...nodes.map(({ version }) => version.length));
   const idWidth = Math.max(...nodes.map(({ id }) => (ids.get(id) ?? id).length));
-  const lines = nodes.map(({ id, version, leftOutBy, ejectedFor, zeroBy }) => {
+  const lines = nodes.map(({ id, version, leftOutBy, ejectedFor, zeroBy, unready }) => {
     const by = leftOutBy === "weight" && zeroBy !== undefined ? ` (${zeroBy})` : "";
     const share = parts.get(id);
     const still = ejectedFor === undefined || leftOutBy !== "ejected"
@@ -102,7 +103,11 @@ function textOf(
       : EVEN.has(strategy)
       ? `gets ${Math.round(100 * share)}% of the calls`
       : `may be picked by ${clean(strategy)}`;
-    return `  ${clean(ids.get(id) ?? id).padEnd(idWidth)}  ${clean(version.padEnd(width))}  ${fate}`;
+    const remark = leftOutBy === "unready" ? "" : "; it is not ready";
+    const failing = unready === undefined ? "" : style.yellow(clean(`${remark} (${unready})`));
+    return `  ${clean(ids.get(id) ?? id).padEnd(idWidth)}  ${
+      clean(version.padEnd(width))
+    }  ${fate}${failing}`;
   });
   return `${[clean(`${caller} ${title}`), ...lines].join("\n")}\n`;
 }

@@ -11,8 +11,9 @@ import { connect } from "../../../mod.ts";
 import { spawnOn } from "../../../tests/processes.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 
-const source = (version: number) =>
-  `import { Method, run, Service } from "${pathToFileURL(join(ROOT, "mod.ts"))}";
+const source = (version: number, needs = ".") =>
+  `import { existsSync } from "node:fs";
+import { createService, Method, Service } from "${pathToFileURL(join(ROOT, "mod.ts"))}";
 @Service("hello")
 class Hello {
   @Method()
@@ -20,10 +21,10 @@ class Hello {
     return ${version};
   }
 }
-await run(Hello);
+await createService({ checks: { disk: () => existsSync("${needs}") } }).handle(Hello).run();
 `;
 
-test("muon dev replaces a service without losing a call, keeps it if the new one fails, and ends all with Ctrl-C", async () => {
+test("muon dev replaces a service without losing a call, keeps it if the new one fails or is not ready, and ends all with Ctrl-C", async () => {
   const folder = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
   const registryAddress = join(folder, ".nodes");
   const file = join(folder, "hello.ts");
@@ -88,7 +89,17 @@ test("muon dev replaces a service without losing a call, keeps it if the new one
   assert.match(muon.stderr, /broken/);
   assert.equal(await version(), 3);
 
+  for (const number of [5, 6]) {
+    await writeFile(file, source(number, "mounted"));
+    const { event, unready } = await next();
+    assert.deepEqual([event, unready], ["waiting", "disk"]);
+    for (let n = 0; n < 20; n++) assert.equal(await version(), 3);
+  }
+  await writeFile(join(folder, "mounted"), "");
+  assert.equal((await next()).event, "ready", muon.stderr);
+  while ((answer = await version()) !== 6) assert.equal(answer, 3);
+
   assert.equal(await muon.stop("SIGINT"), 130, muon.stderr);
-  assert.equal(pids.length, 3);
+  assert.equal(new Set(pids).size, 5);
   for (const pid of pids) assert.throws(() => process.kill(pid, 0), `process ${pid} still runs`);
 });

@@ -44,9 +44,12 @@ export function insightsOf(state) {
       link: "Show services",
     });
   }
-  for (const { service, short: id, state: health, error = "" } of nodes) {
-    if (health !== "down") continue;
+  for (const { service, short: id, state: health, error = "", unready } of nodes) {
     const href = `#/services/${service}`;
+    if (unready !== undefined) {
+      add({ title: `${short(service)} ${id} is not ready`, text: unready, href, link: "Show its nodes" });
+    }
+    if (health !== "down") continue;
     add({ title: `${short(service)} ${id} does not respond`, text: error, href, link: "Show its nodes" });
   }
   for (const { name } of services) {

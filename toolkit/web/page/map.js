@@ -34,11 +34,13 @@ const OUTSIDE = 52, MARGIN = 16;
  */
 export function Dots({ nodes }) {
   const down = nodes.filter(({ state }) => state === "down").length;
-  const label = `${nodes.length - down} of ${nodes.length} nodes respond`;
+  const notReady = nodes.filter(({ unready }) => unready !== undefined).length;
+  const responding = `${nodes.length - down} of ${nodes.length} nodes respond`;
+  const label = notReady === 0 ? responding : `${responding}, ${notReady} not ready`;
   const shown = nodes.length > 6 ? [] : nodes;
   return html`
     <span class="dots" role="img" aria-label=${label} title=${label}>
-      ${shown.map(({ id, state }) => html`<i key=${id} class=${state} />`)}
+      ${shown.map(({ id, state, unready }) => html`<i key=${id} class=${unready ? "unready" : state} />`)}
       ${shown.length === 0 &&
         html`<span class=${down > 0 ? "broken" : ""}>${nodes.length - down}/${nodes.length}</span>`}
     </span>

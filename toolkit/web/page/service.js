@@ -139,6 +139,12 @@ function Methods({ state, name, methods, chosen }) {
 /** What a node's state is called. */
 const STATES = { ok: "ok", down: "does not respond", plain: "ok, no statistics", unknown: "not asked" };
 
+/** @param {{ node: State["nodes"][number] }} props */
+function NodeState({ node: { state, error, unready } }) {
+  if (unready !== undefined) return html`<td class="broken unready">not ready: ${unready}</td>`;
+  return html`<td class=${state === "down" ? "broken" : ""} title=${error}>${STATES[state]}</td>`;
+}
+
 /** @param {{ state: State, name: string }} props */
 function Nodes({ state, name }) {
   const nodes = nodesOf(state, name);
@@ -173,8 +179,7 @@ function Nodes({ state, name }) {
                 <td class="number">${node.started === undefined
                   ? "–"
                   : age(state.time / 1_000 - node.started)}</td>
-                <td class=${node.state === "down" ? "broken" : ""} title=${node
-                  .error}>${STATES[node.state]}</td>
+                <${NodeState} node=${node} />
               </tr>
             `
           )}

@@ -12,6 +12,7 @@ import { html } from "./preact.js";
 /** What the selector says of a node that it left out. */
 const REASONS = /** @type {Record<string, string>} */ ({
   ejected: "left out: calls to it failed lately",
+  unready: "left out: it is not ready",
   tried: "left out: this call had failed there",
   endpoint: "left out: it has no such method",
   schema: "left out: it takes or returns other values",
@@ -37,7 +38,8 @@ export function Why({ decision, by }) {
         ${picked === undefined ? " None could serve the call." : known > 1 ? ` Strategy: ${strategy}.` : ""}
       </p>
       <ul>
-        ${nodes.map(({ id, version, address, leftOutBy, weight }) => {
+        ${nodes.map(({ id, version, address, leftOutBy, weight, unready }) => {
+          const failing = unready === undefined ? "" : `, failing: ${unready}`;
           const isPicked = id === picked;
           const share = weight !== undefined && weights > 0 && leftOutBy === ""
             ? `, gets ${Math.round(weight / weights * 100)}% of the calls`
@@ -45,7 +47,7 @@ export function Why({ decision, by }) {
           return html`
             <li key=${id} class=${isPicked ? "picked" : ""}>
               <code title=${`${id} at ${address}`}>${shortId(service, id)}</code>
-              <span>${version}${share}</span>
+              <span>${version}${share}${failing}</span>
               <span>${isPicked
                 ? "✓ picked"
                 : leftOutBy === ""

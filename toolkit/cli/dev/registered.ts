@@ -1,0 +1,32 @@
+/**
+ * Finds the processes of `muon dev` in the registry.
+ *
+ * @module
+ */
+
+import type { Node, Registry } from "../../../plugin.ts";
+import { BROKER_SERVICE } from "../../process/command_line.ts";
+
+/** Returns a node of the process with this id, if the process is registered. */
+export type NodeOf = (id: string) => Node | undefined;
+
+/** Waits until the registered nodes meet a condition, and returns them; `undefined` if `signal` ends the wait. */
+export async function untilNodes(
+  registry: Registry,
+  condition: (nodeOf: NodeOf) => boolean,
+  signal: AbortSignal,
+): Promise<NodeOf | undefined> {
+  const known = new Map<string, Node>();
+  const nodeOf: NodeOf = (id) => known.values().find((node) => node.id.endsWith(id));
+  for await (const event of registry.watch({ signal })) {
+    if (event.type === "sync") known.clear();
+    const services = event.type === "sync" ? event.services : [event.service];
+    // The broker's record is there before the service's.
+    for (const node of services.flatMap(({ name, nodes }) => name === BROKER_SERVICE ? [] : nodes)) {
+      if (event.type === "delete") known.delete(node.id);
+      else known.set(node.id, node);
+    }
+    if (condition(nodeOf)) return nodeOf;
+  }
+  return undefined;
+}
