@@ -1,0 +1,138 @@
+/**
+ * Processes of the service `billing` on a real PostgreSQL, under a load of calls and events.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect, type MeshOptions, SILENT } from "../../mod.ts";
+import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
+import { type Spawned, spawnOn } from "../processes.ts";
+import { until } from "../support/registries.ts";
+
+/** The program of the nodes. */
+export const BILLING = "tests/fixtures/deployed_billing.ts";
+
+/** The URLs of the engines. */
+export interface Engines {
+  /** @default {the default registry, in a folder of its own} */
+  readonly registry?: string;
+  /** @default {SQLite} */
+  readonly broker?: string;
+}
+
+/** Returns the URL of a database that the same server does not have. */
+export function misspelt(database: string): string {
+  return Object.assign(new URL(database), { pathname: "/shpo" }).href;
+}
+
+/** Waits until a node prints each of these texts again. */
+export async function untilWorking(node: Spawned, kinds = ["done call", "done event"]): Promise<void> {
+  const from = node.stdout.length;
+  await until(
+    () => kinds.every((kind) => node.stdout.includes(kind, from)),
+    () => `${kinds}: ${node.stderr}`,
+  );
+}
+
+/** Starts processes and the load. Disposing it ends both. */
+export class Deployment implements AsyncDisposable {
+  /** The calls and publications that have failed, each with the time at which it was sent. */
+  readonly failures: { readonly sent: number; readonly error: string }[] = [];
+  readonly #stack = new AsyncDisposableStack();
+  readonly #engines: MeshOptions;
+  readonly #env: Readonly<Record<string, string>>;
+  readonly #nodes: Spawned[] = [];
+  #published = 0;
+
+  constructor({ registry, broker }: Engines) {
+    const home = mkdtempSync(join(tmpdir(), "muon-deploy-"));
+    this.#stack.defer(() => rmSync(home, { recursive: true, force: true }));
+    const registryAddress = join(home, "registry");
+    const brokerAddress = join(home, "events.db");
+    this.#engines = {
+      ...registry === undefined ? { registryAddress } : { registry },
+      ...broker === undefined ? { broker: "sqlite", brokerAddress } : { broker },
+    };
+    this.#env = {
+      XDG_STATE_HOME: home,
+      ...registry === undefined ? { MUON_REGISTRY_ADDRESS: registryAddress } : { MUON_REGISTRY: registry },
+      ...broker === undefined
+        ? { MUON_BROKER: "sqlite", MUON_BROKER_ADDRESS: brokerAddress }
+        : { MUON_BROKER: broker },
+    };
+  }
+
+  /** Starts a node of its own version. `root` is the folder with muon's code. */
+  spawn(id: string, database: string, { root = ROOT, env = {} } = {}): Spawned {
+    const own = {
+      MUON_SERVER_ID: id,
+      MUON_SERVER_VERSION: `1.${this.#nodes.length}.0`,
+      MUON_DATABASE: database,
+    };
+    const node = spawnOn(currentRuntime(), join(root, BILLING), {
+      cwd: root,
+      env: { ...this.#env, ...own, ...env },
+    });
+    this.#nodes.push(node);
+    return this.#stack.use(node);
+  }
+
+  /** The same, and waits until the node runs. */
+  async deploy(id: string, database: string, root = ROOT): Promise<Spawned> {
+    const node = this.spawn(id, database, { root });
+    await node.ready(/is running/);
+    return node;
+  }
+
+  /** Starts the command `muon`. */
+  muon(args: readonly string[], root = ROOT): Spawned {
+    const script = join(root, "toolkit/cli/muon.ts");
+    return this.#stack.use(spawnOn(currentRuntime(), script, { args, cwd: root, env: this.#env }));
+  }
+
+  /** Begins to publish, and to call directly and through a gateway. */
+  async load(): Promise<void> {
+    const [api] = await this.muon(["api", "--api_address", "127.0.0.1:0"]).ready(/http:\/\/[\d.:]+/);
+    const mesh = this.#stack.use(await connect({ ...this.#engines, log: SILENT }));
+    this.#repeat(() => mesh.call("billing", "Billing.Charge", {}));
+    this.#repeat(() => mesh.publish("orders", { order: this.#published++ }));
+    this.#repeat(async () => {
+      const response = await fetch(`${api}/charges`, { method: "POST" });
+      assert.ok(response.ok, await response.text());
+    });
+  }
+
+  /** Waits until some more events, and all earlier ones, are handled. Returns the number of repeated attempts. */
+  async handled(more: number): Promise<number> {
+    const wanted = Array.from({ length: this.#published + more }, (_, order) => `done event ${order}`);
+    const lines = (): string[] => this.#nodes.flatMap(({ stdout }) => stdout.split("\n"));
+    const missing = (): string[] => [...new Set(wanted).difference(new Set(lines()))];
+    await until(() => missing().length === 0, missing);
+    const attempts = lines().filter((line) => line.startsWith("began event"));
+    return attempts.length - new Set(attempts).size;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#stack.disposeAsync();
+  }
+
+  #repeat(send: () => Promise<unknown>): void {
+    let isOver = false;
+    const sending = (async () => {
+      while (!isOver) {
+        const sent = Date.now();
+        await send().catch((error) => this.failures.push({ sent, error: String(error) }));
+        await sleep(10);
+      }
+    })();
+    this.#stack.defer(() => {
+      isOver = true;
+      return sending;
+    });
+  }
+}
