@@ -8,6 +8,9 @@ import { inMemory } from "../../testing.ts";
 import { ENGINE, mysql, mysqlEvents, transaction } from "../../tests/fixtures/mysql_orders.ts";
 import { orderPlaced } from "../../tests/fixtures/orders.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
+import { firstTests } from "../../tests/support/outbox/first_suite.ts";
+import { lockTests } from "../../tests/support/outbox/lock_suite.ts";
+import { operatorTests } from "../../tests/support/outbox/operator_suite.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
 import { inSql } from "../../tests/support/outbox/storages.ts";
 import { tableTests } from "../../tests/support/outbox/table_suite.ts";
@@ -88,6 +91,38 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
     after(() => pool.end());
     relayTests(() => storageIn(pool));
     tableTests(() => storageIn(pool));
+    firstTests(() => storageIn(pool));
+    lockTests(() => storageIn(pool));
+    operatorTests(() => storageIn(pool), "mysql");
+
+    test("a timer that an earlier release has moved is still found", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      await shop.write("a", "x", { id: "trial", delay: DAY });
+      await pool.query("UPDATE muon_outbox_locks SET time = time + 1");
+      await pool.query("UPDATE muon_outbox SET position = position + 1");
+      assert.equal(await shop.cancel("a", "trial"), true);
+    });
+
+    test("a timer's position that another event has got since does not cancel that event", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      await shop.write("a", "x", { id: "former", delay: DAY });
+      await pool.query("TRUNCATE muon_outbox");
+      await shop.write("a", "x", { id: "new", delay: DAY });
+      assert.deepEqual([await shop.cancel("a", "former"), await shop.cancel("a", "new")], [false, true]);
+    });
+
+    test("an account that may not create tables is told the command that prints them", async () => {
+      await using world = await start(() => storageIn(pool));
+      await pool.query("CREATE USER clerk");
+      await pool.query("GRANT SELECT, INSERT, UPDATE, DELETE ON test.* TO clerk");
+      const clerk = createPool({ host: "127.0.0.1", port: server.port, user: "clerk", database: "test" });
+      const events = outbox({ name: "sql", open: () => clerk, close: () => clerk.end() });
+      const { mesh } = await world.process("a", undefined, { open() {} });
+      const publishing = transaction(clerk, (open) => mesh.use(events).publish(open, "a", "x"));
+      await assert.rejects(publishing, /muon sql outbox --dialect mysql/);
+    });
 
     test("locks and leases have the names that other releases use", async () => {
       await using world = await start(() => storageIn(pool));

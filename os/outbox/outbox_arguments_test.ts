@@ -1,5 +1,6 @@
 /** What `outbox` and its methods accept, and for whom `first` remembers an event. */
 import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
@@ -7,7 +8,7 @@ import { outboxes } from "../../runtime/events/outboxes.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { inSqlite } from "../../tests/support/outbox/storages.ts";
 import { start } from "../../tests/support/outbox/world.ts";
-import { outbox } from "../mod.ts";
+import { event, outbox } from "../mod.ts";
 
 const outboxIn = (database) => outbox({ name: "sql", open: () => database });
 const away = () => Promise.reject(new Error("the server is away"));
@@ -86,6 +87,37 @@ test("wrong topics and ids, and in SQLite an asynchronous schema, are refused", 
   });
   await world.clock.advance(0);
   assert.deepEqual(shop.tried, []);
+});
+
+test("with SQLite, a transaction of another connection is refused", async () => {
+  await using world = await start(inSqlite);
+  const other = new DatabaseSync(":memory:");
+  other.exec("BEGIN");
+  const events = (await world.process("a")).mesh.use(world.events);
+  assertNoTransaction(events, other, /no open transaction/);
+  await world.transact(() => assertNoTransaction(events, {}, /no open transaction/));
+});
+
+test("publishAll returns the ids in order, and adds no event if one is invalid", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const events = shop.mesh.use(world.events);
+  await world.transact((sql) => {
+    for (const wrong of [undefined, event("a", "x"), ["a"]]) {
+      assert.throws(() => events.publishAll(sql, wrong), misuse(/needs an array of what event/));
+    }
+    assert.throws(
+      () => events.publishAll(sql, [event("a", "x"), event("a", "x", { id: "" })]),
+      misuse(/"id"/),
+    );
+    assert.deepEqual(events.publishAll(sql, ["b", "a"].map((id) => event("a", id, { id }))), ["b", "a"]);
+  });
+  await world.clock.advance(0);
+  assert.deepEqual(shop.heard, ["b", "a"]);
+});
+
+test("a layer of the program needs a function run", () => {
+  assert.throws(() => outbox({ name: "sql", open() {} }, () => []), misuse(/must be \{ run/));
 });
 
 test("a closed outbox is no longer reported", async () => {

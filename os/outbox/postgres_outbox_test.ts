@@ -8,14 +8,18 @@ import { inMemory } from "../../testing.ts";
 import { orderPlaced, postgresEvents, sql } from "../../tests/fixtures/orders.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { relays } from "../../tests/support/outbox/client_settings.ts";
+import { firstTests } from "../../tests/support/outbox/first_suite.ts";
+import { lockTests } from "../../tests/support/outbox/lock_suite.ts";
+import { operatorTests } from "../../tests/support/outbox/operator_suite.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
 import { inSql } from "../../tests/support/outbox/storages.ts";
 import { tableTests } from "../../tests/support/outbox/table_suite.ts";
 import { listener, outboxTests, type Transact } from "../../tests/support/outbox/transaction_suite.ts";
-import { start } from "../../tests/support/outbox/world.ts";
+import { DAY, down, numbers, start } from "../../tests/support/outbox/world.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
-import { outbox } from "../mod.ts";
+import { event, outbox } from "../mod.ts";
+import { outboxTables } from "./tables.ts";
 
 const inPostgres: Transact = async (caller, work) => {
   const outbox = caller.use(postgresEvents);
@@ -111,6 +115,102 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     after(() => pool.end());
     relayTests(() => storageIn(pool));
     tableTests(() => storageIn(pool));
+    firstTests(() => storageIn(pool));
+    lockTests(() => storageIn(pool));
+    operatorTests(() => storageIn(pool), "postgres");
+
+    test("a transaction whose snapshot lacks a timer fails instead of leaving two", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      const moving = pool.begin("isolation level repeatable read", async (open) => {
+        await open`SELECT 1`;
+        await shop.write("a", "1", { id: "trial", delay: DAY });
+        await shop.mesh.use(world.events).publish(open, "a", "2", { id: "trial", delay: DAY });
+      });
+      await assert.rejects(moving, { code: "40001" });
+    });
+
+    test("a burst of timers takes no lock in shared memory, and only one open transaction notifies", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = (await world.process("a")).mesh.use(world.events);
+      await pool.begin(async (open) => {
+        await events.publishAll(open, numbers(500).map((id) => event("a", id, { id, key: id, delay: DAY })));
+        await pool.begin(async (other) => {
+          await events.publish(other, "a", "x");
+          assert.deepEqual(await world.column("SELECT classid FROM pg_locks WHERE locktype = 'advisory'"), [
+            "1836412004",
+          ]);
+        });
+      });
+    });
+
+    test("a transaction whose search path leads elsewhere gets advice, and no tables", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      const events = shop.mesh.use(world.events);
+      await Promise.all([shop.state(), pool`CREATE SCHEMA tenant`]);
+      const inPath = (path, work) =>
+        pool.begin((open) => open.unsafe(`SET LOCAL search_path = ${path}`).then(() => work(open)));
+      const publish = (open) => events.publish(open, "a", "x");
+      const first = (open) => events.first(open, "open");
+      const advice = /is in \w+\.public, but this transaction would write to \w+\.tenant/;
+      for (const work of [publish, first]) await assert.rejects(inPath("tenant", work), advice);
+      await inPath("tenant, public", publish);
+      await world.until(() => shop.heard.length === 1);
+      await inPath("tenant", (open) => open.unsafe(outboxTables("postgres").join(";")));
+      for (const work of [publish, (open) => events.cancelEvent(open, "a", "1")]) {
+        await assert.rejects(inPath("tenant", work), advice);
+      }
+      assert.equal(await inPath("tenant", first), true);
+    });
+
+    test("a sequence that is behind the rows is moved past them", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", ["0", "1"]);
+      await pool`ALTER TABLE muon_outbox ALTER position RESTART`;
+      const writer = await world.process("a", down);
+      await writer.state();
+      await writer.write("a", "2");
+      await writer.stop();
+      const shop = await world.process("a");
+      await world.until(() => shop.heard.length === 3);
+      assert.deepEqual([shop.heard, world.logged(/sequence of muon_outbox was behind/) > 0], [
+        numbers(3),
+        true,
+      ]);
+    });
+
+    test("a role that owns nothing is told what the owner must do, and then works", async () => {
+      await pool.unsafe("CREATE ROLE clerk LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
+      await pool`DROP TABLE muon_outbox, muon_handled`;
+      await using clerk = postgres(server.url, { user: "clerk", onnotice() {} });
+      await using world = await start(() => storageIn(clerk));
+      const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(world.events) });
+      await assert.rejects(
+        shop.write("a", "x"),
+        /lacks muon_outbox and muon_handled.*muon sql outbox --dialect postgres/,
+      );
+      await pool.unsafe(`${outboxTables("postgres").join(";")};
+        GRANT SELECT, INSERT, DELETE ON muon_outbox, muon_handled TO clerk; GRANT UPDATE ON muon_outbox TO clerk`);
+      await shop.write("a", "kept", { delay: DAY });
+      await Promise.all(numbers(6).map((word) => shop.write("a", word, { id: "trial", delay: DAY })));
+      assert.equal((await shop.state()).lanes[0].scheduled, 2);
+      assert.equal(world.logged(/grant UPDATE on muon_handled/), 1);
+      await pool`ALTER TABLE muon_outbox ALTER position RESTART`;
+      const { detail } = await shop.write("a", "x").catch((error) => error);
+      await pool.unsafe(/is behind its rows.*owner: (.*)/.exec(detail)[1]);
+      await shop.write("a", "after");
+      await world.until(() => shop.heard.includes("after"));
+    });
+
+    test("a key may be any text", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      const keys = ["", `$1 ? ' " \\ {ü}`, "\ud83d"];
+      for (const key of keys) await shop.write("a", "x", { key });
+      await world.until(() => shop.heard.length === keys.length);
+      assert.deepEqual(shop.messages.map(({ key }) => key), keys.map((key) => key.toWellFormed()));
+    });
 
     test("a commit wakes the relay, which listens until it stops", async () => {
       const listening = Promise.withResolvers();

@@ -1,6 +1,8 @@
 /** An outbox in SQLite shares its connection with the program, and its file with other processes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { firstTests } from "../../tests/support/outbox/first_suite.ts";
+import { operatorTests } from "../../tests/support/outbox/operator_suite.ts";
 import { inSqlite } from "../../tests/support/outbox/storages.ts";
 import { tableTests } from "../../tests/support/outbox/table_suite.ts";
 import { DAY, down, numbers, start } from "../../tests/support/outbox/world.ts";
@@ -31,6 +33,8 @@ function transformRows({ sql }, transform) {
 }
 
 tableTests(inSqlite);
+firstTests(inSqlite);
+operatorTests(inSqlite, "sqlite");
 
 test("the outbox neither reads nor writes within a transaction that the program keeps open", async () => {
   await using world = await start(inSqlite);
