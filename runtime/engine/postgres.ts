@@ -61,13 +61,17 @@ export interface RunOptions {
   readonly signal?: AbortSignal | undefined;
   /** Whether the work must not be repeated if the server may have performed it. @default {false} */
   readonly writes?: boolean;
-  /** How long the work may take, in ms. @default {10_000} */
+  /** How long the work may take after earlier work has ended, in ms. @default {10_000} */
   readonly timeout?: number;
 }
 
 interface Pool<State> {
   /** Every pool of the package that was created for it. */
   readonly opened: Set<Sql>;
+  /** Resolves when all its work so far has ended. */
+  guarded: Promise<void>;
+  /** Set when the server has not responded in time. The remaining work fails with it. */
+  silence?: Error;
   session?: Promise<PostgresSession>;
   state?: Promise<State> | undefined;
 }
@@ -112,7 +116,7 @@ export class PostgresLink<State> implements AsyncDisposable {
           id: "muon.postgresql",
         });
       }
-      const pool = this.#pool ??= { opened: new Set() };
+      const pool = this.#pool ??= { opened: new Set(), guarded: Promise.resolve() };
       let sent = false;
       try {
         pool.session ??= this.#guard(
@@ -230,20 +234,27 @@ export class PostgresLink<State> implements AsyncDisposable {
     }
   }
 
-  /** Drops the pool if a connection fails or stays silent, even if the caller no longer waits. */
+  /**
+   * Drops the pool if a connection fails or stays silent, even if the caller no longer waits. Work may wait for its
+   * connection behind earlier work, so its time begins when that has ended.
+   */
   async #guard<T>(pool: Pool<State>, work: Promise<T>, timeout: number): Promise<T> {
     const silence = Promise.withResolvers<never>();
-    const timer = this.#options.clock.after(
-      timeout,
-      () => silence.reject(new Error(`no response within ${timeout} ms`)),
-    );
+    const outcome = Promise.race([work, silence.promise]);
+    pool.guarded = pool.guarded.then(async () => {
+      if (pool.silence !== undefined) return silence.reject(pool.silence);
+      const timer = this.#options.clock.after(timeout, () => {
+        pool.silence = new Error(`no response within ${timeout} ms`);
+        silence.reject(pool.silence);
+      });
+      await outcome.catch(() => {});
+      timer.cancel();
+    });
     try {
-      return await Promise.race([work, silence.promise]);
+      return await outcome;
     } catch (error) {
       if (!(error instanceof MuonError) && failureOf(error) === "unreachable") void this.#drop(pool);
       throw error;
-    } finally {
-      timer.cancel();
     }
   }
 
