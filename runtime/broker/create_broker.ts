@@ -150,7 +150,7 @@ class DriverBroker implements Broker {
     }
     const accepted = at === undefined
       ? this.#driver.publish(topic, message, options)
-      : this.#publishAt(topic, message, { at, signal });
+      : this.#publishAt(topic, message, { ...options, at });
     this.#publishing++;
     try {
       return { id: message.id, accepted: await accepted };
@@ -162,7 +162,7 @@ class DriverBroker implements Broker {
   async #publishAt(
     topic: string,
     message: Message,
-    { at, signal }: { readonly at: number; readonly signal: AbortSignal | undefined },
+    { at, delay, signal }: PublishMessageOptions & { readonly at: number },
   ): Promise<number> {
     const { schedule } = this.#driver;
     if (schedule === undefined) {
@@ -172,11 +172,14 @@ class DriverBroker implements Broker {
     if (typeof at !== "number" || !(Math.abs(at) <= LATEST)) {
       throw new RangeError(`at must be a time in ms since the epoch: current value is ${at}`);
     }
+    if (delay !== undefined && !(Math.abs(delay) <= LATEST)) {
+      throw new RangeError(`delay must be a number of ms: current value is ${delay}`);
+    }
     if (at <= this.#context.system.clock.wall()) {
       await schedule.cancel(topic, message.id);
       return await this.#driver.publish(topic, message, { signal });
     }
-    await schedule.add(topic, message, { at: Math.ceil(at), signal });
+    await schedule.add(topic, message, { at: Math.ceil(at), delay: delay && Math.ceil(delay), signal });
     this.#scheduler!.wake();
     return 1;
   }

@@ -18,11 +18,18 @@ const LONGEST = 60_000;
 
 /** Where a driver keeps messages for later: apart from their topics, so that retention and subscribers do not see them. */
 export interface ScheduleStore {
-  /** Stores a message until `at`, in ms since the epoch. It replaces one of the topic with the same id. */
+  /**
+   * Stores a message until `at`, in ms since the epoch. It replaces one of the topic with the same id. If there is a
+   * `delay` in ms, a store that judges by its server's clock uses that instead.
+   */
   add(
     topic: string,
     message: Message,
-    options: { readonly at: number; readonly signal: AbortSignal | undefined },
+    options: {
+      readonly at: number;
+      readonly delay?: number | undefined;
+      readonly signal: AbortSignal | undefined;
+    },
   ): Promise<void>;
   /** Deletes a message. Returns `true` only if it will not be published. */
   cancel(topic: string, id: string): Promise<boolean>;

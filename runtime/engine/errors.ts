@@ -64,6 +64,18 @@ export class EngineError extends MuonError {
   }
 }
 
+/** Tables are missing, and this process's account may not create them. */
+export class MissingTablesError extends EngineError {
+  /** @param advice The result of {@link creationAdvice}. */
+  constructor(advice: string, options: EngineErrorOptions) {
+    super(
+      "denied",
+      `tables are missing, and this account may not create them (${messageOf(options.cause)}). ${advice}`,
+      options,
+    );
+  }
+}
+
 /** Returns why an operation failed, or `undefined` if the error is none of an engine. */
 export function failureOf(error: unknown): Failure | undefined {
   return error instanceof MuonError ? (error as Partial<EngineError>).failure : undefined;
@@ -73,4 +85,14 @@ export function failureOf(error: unknown): Failure | undefined {
 export function reasonOf(error: unknown): string {
   const cause: unknown = Object(error).cause;
   return messageOf(isError(cause) && cause.message !== "" ? cause : error);
+}
+
+/**
+ * Returns the advice for an account that may not create or change muon's tables.
+ *
+ * @param schema The quoted name of their schema in PostgreSQL.
+ */
+export function creationAdvice(part: string, dialect: "postgres" | "mysql", schema = "public"): string {
+  const flag = schema === "public" ? "" : ` --schema ${schema}`;
+  return `Let the owner of the database run the output of: muon sql ${part} --dialect ${dialect}${flag}`;
 }

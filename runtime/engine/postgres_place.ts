@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EngineError } from "./errors.ts";
+import { creationAdvice, EngineError, MissingTablesError } from "./errors.ts";
 import type { PostgresSession } from "./postgres.ts";
 
 /** Makes processes change the schema one after another: `IF NOT EXISTS` alone fails in a race. The number is "muon". */
@@ -18,7 +18,7 @@ export interface PlaceOptions {
   readonly tables: readonly [string, string];
   /** The number of servers in the address. */
   readonly servers: number;
-  /** For warnings: what the tables are, such as `store`. */
+  /** What the tables are, as `muon sql` names it: `store`. */
   readonly what: string;
   /** For warnings: what they hold, such as `writes and locks`. */
   readonly holds: string;
@@ -62,14 +62,15 @@ export function schemaOf(namespace: string | undefined): string | undefined {
  */
 export async function findPlace(session: PostgresSession, options: PlaceOptions): Promise<Place> {
   const { tables, servers, what, holds } = options;
-  if (options.schema !== undefined) await prepareSchema(session, options.schema);
+  if (options.schema !== undefined) await prepareSchema(session, options.schema, what);
   const [place] = await session.query<Found>(PLACE, tables);
   const { first, found, name, path, readable, volatile, alone } = place!;
   const wanted = firstOf(path);
   if (first === null || wanted !== "$user" && wanted !== name) {
     // PostgreSQL would go on to the next schema, which may belong to another environment.
     const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
-    throw refusal(session, reason);
+    const advice = creationAdvice(what, "postgres", wanted === "$user" ? "public" : wanted);
+    throw refusal(session, `${reason}. ${advice}. The role also needs USAGE on the schema`);
   }
   // By default, a role's own schema comes first. That is no wish to leave the tables that it was given rights on.
   const schema = wanted === "$user" && readable ? found ?? first : first;
@@ -91,7 +92,21 @@ export function refusal({ server }: PostgresSession, reason: string): EngineErro
   return new EngineError("refused", reason, { engine: "PostgreSQL", servers: server });
 }
 
-async function prepareSchema(session: PostgresSession, schema: string): Promise<void> {
+/** Returns the error of a statement that creates tables, with advice if the role lacks the privilege. */
+export function explainDenial(
+  { server }: PostgresSession,
+  cause: unknown,
+  { part, schema }: Readonly<Record<"part" | "schema", string>>,
+): unknown {
+  if (Object(cause).code !== "42501") return cause;
+  return new MissingTablesError(creationAdvice(part, "postgres", schema), {
+    engine: "PostgreSQL",
+    servers: server,
+    cause,
+  });
+}
+
+async function prepareSchema(session: PostgresSession, schema: string, part: string): Promise<void> {
   const [found] = await session.query<{ path: string; missing: boolean }>(
     "SELECT current_setting('search_path') AS path, to_regnamespace($1::text) IS NULL AS missing",
     [schema],
@@ -106,9 +121,9 @@ async function prepareSchema(session: PostgresSession, schema: string): Promise<
   if (!found!.missing) return;
   await session.query(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
     if (error?.code !== "42501") throw error;
-    throw refusal(
-      session,
-      `this role may not create a schema. Run: CREATE SCHEMA ${schema} AUTHORIZATION role`,
+    throw new MissingTablesError(
+      `${creationAdvice(part, "postgres", schema)}, or: CREATE SCHEMA ${schema} AUTHORIZATION role`,
+      { engine: "PostgreSQL", servers: session.server, cause: error },
     );
   });
 }

@@ -36,6 +36,17 @@ export async function sql(url: string, statements: string): Promise<Record<strin
   }
 }
 
+/** Opens a session of another program. */
+export function session(
+  url: string,
+): AsyncDisposable & { run(statements: string): Promise<Record<string, unknown>[]> } {
+  const client = postgres(url, { max: 1 });
+  return {
+    run: (statements) => client.unsafe(statements).execute(),
+    [Symbol.asyncDispose]: () => client.end(),
+  };
+}
+
 /** Waits until a condition holds, for up to 30 s. */
 export async function until(condition: () => unknown): Promise<void> {
   for (const end = Date.now() + 30_000; !await condition(); await sleep(10)) {

@@ -70,6 +70,16 @@ export function psql({ url }: Pick<Server, "url">, ...statements: readonly strin
   }).trim();
 }
 
+/** Returns what `pg_dump` prints. */
+export function pgDump({ url }: Pick<Server, "url">, ...flags: readonly string[]): string {
+  return execFileSync(tool("pg_dump"), [...flags, url], { encoding: "utf8" });
+}
+
+/** Runs a script with `psql`, in one transaction. */
+export function psqlScript({ url }: Pick<Server, "url">, input: string): void {
+  execFileSync(tool("psql"), ["-Xq1", "-v", "ON_ERROR_STOP=1", "-f", "-", url], { input, stdio: "pipe" });
+}
+
 function tool(name: string): string {
   return join(pathOf("postgres"), "..", name);
 }

@@ -4,7 +4,10 @@
  * @module
  */
 
+import type { Platform } from "../../system/platform.ts";
+import { untilAborted } from "../../util/async.ts";
 import type { ScheduledState } from "../broker.ts";
+import { OrderedBatches } from "../ordered_batches.ts";
 import type { ScheduleStore } from "../scheduler.ts";
 import { columnsOf, type Server } from "./server.ts";
 import { CHANNEL, languageOf, msOf, STEP, STEP_BYTES } from "./tables.ts";
@@ -14,10 +17,29 @@ const LOOK = 1_000;
 /** Pause while another process moves events, in ms. */
 const BUSY = 100;
 
+/** A condition that makes batches for the topics in $1 run one after the other: they lock their rows in any order. */
+const IN_TURN =
+  `(SELECT count(pg_advisory_xact_lock(id)) FROM (SELECT DISTINCT muon_broker_lock_of('later ' || subject) AS id
+  FROM json_array_elements_text($1::text::json) subject ORDER BY 1) locks) > 0`;
 const ADD = `
-INSERT INTO muon_broker_later(topic, id, at, key, header, body) VALUES ($1, $2, $3, $4, $5, decode($6, 'base64'))
+INSERT INTO muon_broker_later(topic, id, at, key, header, body)
+SELECT topic, id, coalesce(${msOf("statement_timestamp()")} + delay, at), key, header, decode(body, 'base64')
+FROM json_to_recordset($2::text::json) AS event(topic text, id text, at float8, delay float8, key text, header text, body text)
+WHERE ${IN_TURN}
 ON CONFLICT (topic, id) DO UPDATE
   SET number = DEFAULT, at = excluded.at, key = excluded.key, header = excluded.header, body = excluded.body`;
+const CANCEL = `
+DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS event(topic text, id text)
+WHERE ${IN_TURN} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
+
+/** Identifies an event for later. */
+type Name = Readonly<Record<"topic" | "id", string>>;
+type Addition = Name & ReturnType<typeof columnsOf> & {
+  readonly at: number;
+  readonly delay: number | undefined;
+};
+/** A name alone cancels its event. */
+type Change = Addition | Name;
 
 /**
  * Returns the statement that creates `muon_broker_release`. That moves events that are due to their topics, and returns
@@ -37,8 +59,9 @@ BEGIN
   SELECT array_agg(ctid), array_agg(DISTINCT topic) INTO places, topics FROM (
     SELECT *, sum(bytes) OVER (ORDER BY at, number) - bytes AS before FROM (
       SELECT ctid, topic, at, number, octet_length(body) AS bytes FROM muon_broker_later
-      WHERE at <= now ORDER BY at, number LIMIT ${STEP} FOR UPDATE) due
+      WHERE at <= now ORDER BY at, number LIMIT ${STEP} FOR UPDATE SKIP LOCKED) due
   ) counted WHERE before < ${STEP_BYTES};
+  IF places IS NULL THEN RETURN ${BUSY}; END IF;
   PERFORM muon_broker_lock(topics);
   WITH moved AS (DELETE FROM muon_broker_later WHERE ctid = ANY (places) RETURNING *)
     INSERT INTO muon_broker_event(topic, id, key, header, body)
@@ -49,27 +72,20 @@ END $$;`;
 }
 
 /** Keeps events in a table of their own until they are due by the server's clock. */
-export function postgresSchedule(server: Server): ScheduleStore {
+export function postgresSchedule(server: Server, platform: Pick<Platform, "endOfTurn">): ScheduleStore {
+  const changes = new OrderedBatches<Change, boolean>({
+    platform,
+    most: STEP,
+    sizeOf: (change) =>
+      "at" in change ? (change.key?.length ?? 0) + change.header.length + change.body.length : 0,
+    send: (batch) => applyChanges(server, batch),
+  });
   return {
-    async add(topic, message, { at, signal }) {
-      const { id, key, header, body } = columnsOf(message);
-      await server.publisher.run((session) => session.prepared(ADD, [topic, id, at, key, header, body]), {
-        signal,
-      });
+    async add(topic, message, { at, delay, signal }) {
+      await untilAborted(changes.add({ ...columnsOf(message), topic, at, delay }, signal), signal);
     },
 
-    async cancel(topic, id) {
-      if (id.includes("\0")) return false;
-      const rows = await server.publisher.run(
-        (session) =>
-          session.prepared("DELETE FROM muon_broker_later WHERE topic = $1 AND id = $2 RETURNING id", [
-            topic,
-            id,
-          ]),
-        { writes: true },
-      );
-      return rows.length > 0;
-    },
+    cancel: async (topic, id) => !id.includes("\0") && await changes.add({ topic, id: id.toWellFormed() }),
 
     async release(signal) {
       const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {
@@ -84,4 +100,36 @@ export function postgresSchedule(server: Server): ScheduleStore {
       ),
     ],
   };
+}
+
+/**
+ * Stores what remains of some changes if they are made in order. Returns a function that tells whether a cancellation has
+ * found its event.
+ */
+async function applyChanges(
+  server: Server,
+  changes: readonly Change[],
+): Promise<(change: Change) => boolean> {
+  const keyOf = ({ topic, id }: Name): string => `${topic} ${id}`;
+  const write = async (statement: string, rows: readonly Change[]): Promise<Name[]> => {
+    if (rows.length === 0) return [];
+    const parameters = [JSON.stringify([...new Set(rows.map(({ topic }) => topic))]), JSON.stringify(rows)];
+    // The best plan for a cancellation depends on the size of the table.
+    const method = statement === ADD ? "prepared" : "query";
+    return await server.publisher.run((session) => session[method]<Name>(statement, parameters), {
+      writes: true,
+    });
+  };
+  const deleted = new Set((await write(CANCEL, changes.filter((change) => !("at" in change)))).map(keyOf));
+  const additions = new Map<string, Addition>();
+  const found = new Set<Change>();
+  for (const change of changes) {
+    const key = keyOf(change);
+    const wasStored = deleted.delete(key);
+    const wasAdded = additions.delete(key);
+    if ("at" in change) additions.set(key, change);
+    else if (wasStored || wasAdded) found.add(change);
+  }
+  await write(ADD, [...additions.values()]);
+  return (change) => found.has(change);
 }

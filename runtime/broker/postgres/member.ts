@@ -4,16 +4,17 @@
  * @module
  */
 
+import type { PostgresSession } from "../../engine/postgres.ts";
 import { sleep } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import type { JoinOptions } from "../driver.ts";
 import type { Member, Reserved } from "../member.ts";
 import { OrderedBatches } from "../ordered_batches.ts";
-import { deletedFrom, startOf } from "./history.ts";
+import { deletedFrom, positionAt, startOf } from "./history.ts";
 import { headOf, MEMBER_TTL } from "./queue_sql.ts";
-import { messageOf, type MessageRow, type Server } from "./server.ts";
-import { STEP } from "./tables.ts";
+import { messageOf, type MessageRow, type Origin, type Server } from "./server.ts";
+import { msOf, STEP } from "./tables.ts";
 
 /** How long the member that took the last events lets other idle ones go first, in ms. */
 const YIELD = 2;
@@ -70,7 +71,9 @@ interface Result {
 interface Place {
   readonly id: number;
   readonly queue: string;
-  readonly origin: string;
+  readonly origin: Origin;
+  /** When it joined, in ms since the epoch by the server's clock. */
+  readonly since: number;
   readonly results: OrderedBatches<Result, void>;
   /** The last event that the queue is known to have started on. */
   next: number;
@@ -100,19 +103,27 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
     const start = startOf(options.from);
     const joined = await server.members.run(async (session, origin) => {
       await server.listen(session);
-      // Everything in new tables was published since.
-      const from = former === undefined ? start : ["resume", former.origin === origin ? former.next : 0];
-      const [row] = await session.query<Record<"id" | "next", string>>(
-        "SELECT id, next FROM muon_broker_join($1, $2, $3, $4, $5, $6)",
+      const from = former === undefined ? start : ["resume", await resumeAfter(session, former, origin)];
+      const [row] = await session.query<{ id: string; next: string; since: number }>(
+        `SELECT id, next, ${msOf("seen")} AS since FROM muon_broker_join($1, $2, $3, $4, $5, $6)`,
         [topic, queue ?? null, id, lease, ...from],
       );
-      return row && { id, queue: row.id, origin, next: Number(row.next) };
+      return row && { id, queue: row.id, origin, since: row.since, next: Number(row.next) };
     });
     if (joined === undefined) throw await deletedFrom(server, topic, options.from);
     return {
       ...joined,
       results: new OrderedBatches({ platform, most: STEP, send: (results) => report(joined, results) }),
     };
+  }
+
+  /** Returns the position after which a queue that was lost goes on. */
+  async function resumeAfter(session: PostgresSession, former: Place, origin: Origin): Promise<number> {
+    // Everything in new tables was published since.
+    if (former.origin.id !== origin.id) return 0;
+    if (former.origin.file === origin.file) return former.next;
+    // After a restore, new events get positions that the queue had passed.
+    return Math.min(former.next, Number(await positionAt(session, topic, former.since)));
   }
 
   function rejoin(lost: Place): Promise<void> | undefined {

@@ -18,13 +18,13 @@ import { checkLease, LEASE_FLAG } from "../member.ts";
 import { checkRetention, RETENTION_FLAG } from "../retention.ts";
 import { OrderedBatches } from "../ordered_batches.ts";
 import { readTopic } from "./history.ts";
-import { laterSql, postgresSchedule } from "./later.ts";
+import { postgresSchedule } from "./later.ts";
 import { PostgresLetters } from "./letters.ts";
 import { joinQueue } from "./member.ts";
-import { queueSql } from "./queue_sql.ts";
+import { BrokerSchema } from "./schema.ts";
 import { columnsOf, Server } from "./server.ts";
-import { Sweeper, sweeperSql } from "./sweeper.ts";
-import { msOf, STEP, tablesSql } from "./tables.ts";
+import { Sweeper } from "./sweeper.ts";
+import { msOf, STEP } from "./tables.ts";
 
 /** Largest body, in bytes. */
 const MAX_MESSAGE = 64 * 2 ** 20;
@@ -100,9 +100,8 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   const schema = schemaOf(namespace);
   const postgres = await loadPostgres();
   const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
-  const create = (schema: string): string =>
-    [tablesSql, queueSql, laterSql, sweeperSql].map((sql) => sql(schema)).join("");
-  const server = new Server({ postgres, address, schema, create, clock, log });
+  const tables = new BrokerSchema({ schema, servers: address.servers.length, log });
+  const server = new Server({ postgres, address, prepare: (session) => tables.prepare(session), clock, log });
   const letters = new PostgresLetters(server);
   const sweeper = new Sweeper(server, { letters, retention, clock, log });
   await letters.count().catch(async (error) => {
@@ -135,7 +134,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     namespace,
     address: `${address.servers.map(({ text }) => text).join()}/${address.database ?? ""}`,
     letters,
-    schedule: postgresSchedule(server),
+    schedule: postgresSchedule(server, platform),
     checkTopic(topic) {
       if (!topic.isWellFormed()) {
         throw new TypeError(`The topic ${JSON.stringify(topic)} is no valid Unicode`);

@@ -1,10 +1,9 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import postgres from "postgres";
 import { connect, createService, SILENT } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
-import { empty, open, sql, until } from "../../../tests/support/postgres_brokers.ts";
+import { empty, open, session, sql, until } from "../../../tests/support/postgres_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { lineLogger } from "../../system/log.ts";
 import { RefusedMessage } from "../broker.ts";
@@ -13,12 +12,6 @@ const { skip, url } = await serverOrSkip("postgres");
 const as = (role) => url.replace("postgres@", `${role}@`);
 const ids = async (broker, topic, from = "first") =>
   (await Array.fromAsync(broker.read(topic, { from }))).map(({ message }) => message.id);
-
-/** A session of another program. */
-function session(address = url) {
-  const client = postgres(address, { max: 1 });
-  return { run: (text) => client.unsafe(text), [Symbol.asyncDispose]: () => client.end() };
-}
 
 describe("postgres broker", { skip }, () => {
   beforeEach(() => empty(url));
@@ -32,7 +25,7 @@ describe("postgres broker", { skip }, () => {
       log: SILENT,
     }).subscribe("order.placed", (event, { eventId }) => void got.push([event, eventId]), { queue: "mail" });
     await service.start();
-    await using other = session();
+    await using other = session(url);
     await other.run(`BEGIN; SELECT muon_publish('order.placed', '{"id": 0}'); ROLLBACK`);
     await other.run("BEGIN");
     const [{ id }] = await other.run(`SELECT muon_publish('order.placed', '{"id": 2}', 'ada') AS id`);
@@ -60,7 +53,7 @@ describe("postgres broker", { skip }, () => {
       for await (const _ of broker.read("a", { follow: true })) if (++count === 400) return;
     })();
     await Promise.all(["ab", "ba", "ab", "ba"].map(async (topics) => {
-      await using other = session();
+      await using other = session(url);
       const publish = [...topics].map((topic) => `SELECT muon_publish('${topic}', '1');`).join("");
       for (let i = 0; i < 100; i++) await other.run(`BEGIN ISOLATION LEVEL SERIALIZABLE; ${publish} COMMIT`);
     }));

@@ -81,6 +81,8 @@ BEGIN
   IF NOT FOUND THEN
     start := muon_broker_start(subject, how, value);
     IF start IS NULL THEN RETURN; END IF;
+    -- A position of tables that were lost may be ahead of all events.
+    start := least(start, ${headOf("subject")});
     INSERT INTO muon_broker_queue VALUES (me, subject, wanted, start, clock_timestamp()) RETURNING * INTO own;
   END IF;
   INSERT INTO muon_broker_member VALUES (own.id, me, ${

@@ -6,8 +6,6 @@
 
 import { type Postgres, PostgresLink, type PostgresSession, type RunOptions } from "../../engine/postgres.ts";
 import type { PostgresAddress } from "../../engine/postgres_address.ts";
-import { findPlace, refusal, SCHEMA_LOCK } from "../../engine/postgres_place.ts";
-import { checkFormat } from "../../model/stored_format.ts";
 import { type Clock, sleep } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import { plainBytes, toBase64 } from "../../util/bytes.ts";
@@ -15,7 +13,7 @@ import { type Message, RefusedMessage } from "../broker.ts";
 import { Changes } from "../changes.ts";
 import { storedHeader } from "../stored_header.ts";
 import { headOf } from "./queue_sql.ts";
-import { CHANNEL, VERSION } from "./tables.ts";
+import { CHANNEL, EMPTIED } from "./tables.ts";
 
 /** How often subscriptions look for events if none is announced, in ms. A publisher may die before it announces one. */
 const LOOK = 1_000;
@@ -67,48 +65,47 @@ export function columnsOf(
   };
 }
 
+/** Tells whether positions still mean the same events. */
+export interface Origin {
+  /** Differs if all tables were emptied, or created again. */
+  readonly id: string;
+  /** The file of the events. It also differs after a restore, and if only the events were truncated. */
+  readonly file: string;
+}
+
 /** Options of {@link Server}. */
 export interface ServerOptions {
   /** The package. */
   readonly postgres: Postgres;
   /** The servers. */
   readonly address: PostgresAddress;
-  /** The schema of a namespace. @default {the first of the search path} */
-  readonly schema?: string | undefined;
-  /** Returns the statements that create the tables, for the quoted name of their schema. */
-  readonly create: (schema: string) => string;
+  /** Makes the tables usable, on each new connection. */
+  readonly prepare: (session: PostgresSession) => Promise<Origin>;
   /** Clock. */
   readonly clock: Clock;
-  /** Warns once of each weakness of the set-up. */
+  /** Logs tables that are emptied. */
   readonly log: Logger;
 }
 
 /** The database of a broker. The state of its links is the origin of the tables. */
 export class Server implements AsyncDisposable {
   /** For subscriptions: a renewal must not wait behind a count, or behind a publisher that waits for the disk. */
-  readonly members: PostgresLink<string>;
+  readonly members: PostgresLink<Origin>;
   /** For publishing. It has one connection, so that events keep their order. */
-  readonly publisher: PostgresLink<string>;
-  readonly #others: PostgresLink<string>;
+  readonly publisher: PostgresLink<Origin>;
+  readonly #others: PostgresLink<Origin>;
   readonly #options: ServerOptions;
   readonly #changes = new Map<string, Changes>();
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
-  readonly #warned = new Set<string>();
   readonly #closed = new AbortController();
   #announced: Promise<unknown> | undefined;
   #polling: Promise<void> | undefined;
 
   /** Does not connect yet. */
   constructor(options: ServerOptions) {
-    const { postgres, address, clock } = this.#options = options;
-    const link = (connections: number): PostgresLink<string> =>
-      new PostgresLink({
-        postgres,
-        address,
-        clock,
-        connections,
-        prepare: (session) => this.#prepare(session),
-      });
+    const { postgres, address, clock, prepare } = this.#options = options;
+    const link = (connections: number): PostgresLink<Origin> =>
+      new PostgresLink({ postgres, address, clock, connections, prepare });
     this.members = link(address.max);
     this.publisher = link(1);
     this.#others = link(1);
@@ -117,6 +114,11 @@ export class Server implements AsyncDisposable {
   /** Runs a statement that is neither a member's nor a publisher's. */
   query<Row>(statement: string, parameters: readonly unknown[] = [], options?: RunOptions): Promise<Row[]> {
     return this.#others.run((session) => session.query<Row>(statement, parameters), options);
+  }
+
+  /** Makes the next {@link Server.query} check and repair the tables first. */
+  checkAgain(): void {
+    this.#others.forget();
   }
 
   /** Returns what wakes those who wait for events of a topic. They must call {@link Server.listen}, too. */
@@ -130,7 +132,7 @@ export class Server implements AsyncDisposable {
   async listen(session: PostgresSession): Promise<void> {
     if (session.pooled) return void (this.#polling ??= this.#poll());
     if (!this.#listening.has(session)) {
-      const listening = session.listen(CHANNEL, (topic) => this.#wake(topic));
+      const listening = session.listen(CHANNEL, (payload) => this.#notified(payload));
       this.#listening.set(session, listening);
       listening.catch(() => this.#listening.delete(session));
     }
@@ -155,6 +157,13 @@ export class Server implements AsyncDisposable {
     );
   }
 
+  #notified(payload: string | undefined): void {
+    if (!payload?.startsWith(EMPTIED)) return this.#wake(payload);
+    this.#options.log.error("a table of the broker was emptied: its rows are lost", {
+      table: payload.slice(EMPTIED.length),
+    });
+  }
+
   #wake(topic: string | undefined): void {
     if (topic !== undefined) this.#changes.get(topic)?.wake();
     else for (const changes of this.#changes.values()) changes.wake();
@@ -176,57 +185,5 @@ export class Server implements AsyncDisposable {
       }
       await sleep(this.#options.clock, POLL, { signal, background: true }).catch(() => {});
     }
-  }
-
-  async #prepare(session: PostgresSession): Promise<string> {
-    const { address, create, log } = this.#options;
-    await checkServer(session);
-    const { schema, exists, warnings } = await findPlace(session, {
-      schema: this.#options.schema,
-      tables: ["muon_broker", "muon_broker_event"],
-      servers: address.servers.length,
-      what: "broker",
-      holds: "events",
-    });
-    if (!exists) {
-      await session.query(`${SCHEMA_LOCK}; ${create(schema)}`).catch(async (error) => {
-        // Unless another process was faster.
-        const [other] = await session.query<{ found: unknown }>("SELECT to_regclass($1::text) AS found", [
-          `${schema}.muon_broker_event`,
-        ]);
-        if (other!.found === null) throw error;
-      });
-    }
-    const [head] = await session.query<{ version: number; origin: string }>("SELECT * FROM muon_broker");
-    checkFormat("the table muon_broker", String(head?.version), VERSION);
-    for (const warning of warnings.filter((warning) => !this.#warned.has(warning))) {
-      this.#warned.add(warning);
-      log.warn(warning, { broker: "postgres", server: session.server });
-    }
-    return head!.origin;
-  }
-}
-
-async function checkServer(session: PostgresSession): Promise<void> {
-  if (session.readOnly) {
-    throw refusal(session, "it takes no writes, and a broker needs them: name the primary");
-  }
-  const [found] = await session.query<Record<"version" | "encoding" | "isolation", string>>(
-    `SELECT current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
-      current_setting('transaction_isolation') AS isolation`,
-  );
-  const { version, encoding, isolation } = found!;
-  if (Number(version) < 130_000) throw refusal(session, "the broker needs PostgreSQL 13 or later");
-  if (encoding !== "UTF8") {
-    throw refusal(
-      session,
-      `the broker needs a database with the encoding UTF8, and this one has ${encoding}`,
-    );
-  }
-  if (isolation !== "read committed") {
-    throw refusal(
-      session,
-      `transactions are ${isolation}. Run: ALTER ROLE name SET default_transaction_isolation = 'read committed'`,
-    );
   }
 }

@@ -9,7 +9,7 @@ import type { Logger } from "../../system/log.ts";
 import { DISK_RETENTION, nextRetention, type Role } from "../retention.ts";
 import type { PostgresLetters } from "./letters.ts";
 import type { Server } from "./server.ts";
-import { inMs, languageOf, msOf, STEP } from "./tables.ts";
+import { distinct, inMs, languageOf, msOf, STEP } from "./tables.ts";
 
 /** Shortest and longest time between two sweeps, in ms. */
 const PERIOD = { least: 200, most: 60_000 } as const;
@@ -41,12 +41,6 @@ WITH deleted AS (
 const TOPICS = `WITH RECURSIVE ${
   distinct("topic", "muon_broker_event")
 } SELECT value FROM found WHERE value IS NOT NULL`;
-
-/** Returns the recursive query `found`: the values of an index's first column, with one look into it for each. */
-function distinct(column: string, table: string): string {
-  return `found(value) AS (SELECT min(${column}) FROM ${table} UNION ALL
-    SELECT (SELECT min(${column}) FROM ${table} WHERE ${column} > value) FROM found WHERE value IS NOT NULL)`;
-}
 
 /**
  * Returns the statement that creates `muon_broker_expire`. That deletes old events of a topic after a position, except
@@ -158,6 +152,7 @@ export class Sweeper implements Disposable {
     const { letters, log } = this.#options;
     const query = <Row>(statement: string, parameters: readonly unknown[] = []): Promise<Row[]> =>
       this.#server.query<Row>(statement, parameters, { signal });
+    this.#server.checkAgain();
     for (const { topic, name: queue } of await query<{ topic: string; name: string | null }>(QUEUES)) {
       if (queue === null) continue;
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {

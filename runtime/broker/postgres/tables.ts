@@ -1,6 +1,5 @@
 /**
- * The tables of the `postgres` broker, and what other programs use: the function `muon_publish` and the view
- * `muon_events`.
+ * The tables of the `postgres` broker, the functions that add events, and the view `muon_events` for other programs.
  *
  * @module
  */
@@ -9,6 +8,8 @@
 export const VERSION = 1;
 /** Channel on which new events are announced, with their topic. */
 export const CHANNEL = "muon_broker";
+/** Begins a notification that names a truncated table. No topic has a space. */
+export const EMPTIED = "emptied ";
 /** Most rows that one statement of a long task works on. */
 export const STEP = 1_024;
 /** Most bytes of bodies that one statement of a long task works on, besides those of its last row. */
@@ -22,6 +23,12 @@ export function msOf(time: string): string {
 /** Returns SQL for the time that is a number of ms from now. */
 export function inMs(ms: string | number): string {
   return `(clock_timestamp() + (${ms}) * interval '1 ms')`;
+}
+
+/** Returns the recursive query `found`: the values of an index's first column, with one look into it for each. */
+export function distinct(column: string, table: string): string {
+  return `found(value) AS (SELECT min(${column}) FROM ${table} UNION ALL
+    SELECT (SELECT min(${column}) FROM ${table} WHERE ${column} > value) FROM found WHERE value IS NOT NULL)`;
 }
 
 /**
@@ -47,45 +54,120 @@ export function languageOf(schema: string): string {
  * later: events that are not due yet.
  * outgoing: events of `muon_publish`, until their transaction commits.
  */
-const TABLES = `
-CREATE TABLE muon_broker(version int PRIMARY KEY, origin uuid NOT NULL);
-INSERT INTO muon_broker VALUES (${VERSION}, gen_random_uuid());
+const TABLES: Readonly<Record<string, string>> = {
+  muon_broker: `
+CREATE TABLE muon_broker(version int PRIMARY KEY, origin uuid NOT NULL);`,
+  muon_broker_event: `
 CREATE TABLE muon_broker_event(topic text COLLATE "C", position bigint GENERATED ALWAYS AS IDENTITY,
   time timestamptz NOT NULL DEFAULT date_trunc('milliseconds', clock_timestamp()),
-  id text NOT NULL, key text, header text NOT NULL, body bytea NOT NULL, PRIMARY KEY (topic, position));
+  id text NOT NULL, key text, header text NOT NULL, body bytea NOT NULL, PRIMARY KEY (topic, position));`,
+  muon_broker_topic: `
 CREATE TABLE muon_broker_topic(name text COLLATE "C" PRIMARY KEY, retention float8,
-  deleted bigint NOT NULL DEFAULT 0, deleted_time timestamptz);
+  deleted bigint NOT NULL DEFAULT 0, deleted_time timestamptz);`,
+  muon_broker_queue: `
 CREATE TABLE muon_broker_queue(id bigint PRIMARY KEY, topic text COLLATE "C" NOT NULL, name text COLLATE "C",
-  next bigint NOT NULL, seen timestamptz NOT NULL, UNIQUE (topic, name)) WITH (fillfactor = 20);
+  next bigint NOT NULL, seen timestamptz NOT NULL, UNIQUE (topic, name)) WITH (fillfactor = 20);`,
+  muon_broker_member: `
 CREATE TABLE muon_broker_member(queue bigint REFERENCES muon_broker_queue ON DELETE CASCADE, id bigint,
-  until timestamptz NOT NULL, PRIMARY KEY (queue, id)) WITH (fillfactor = 20);
+  until timestamptz NOT NULL, PRIMARY KEY (queue, id)) WITH (fillfactor = 20);`,
+  muon_broker_work: `
 CREATE TABLE muon_broker_work(queue bigint, position bigint, lane bigint, due timestamptz, attempt int NOT NULL,
   owner bigint NOT NULL, tried bigint NOT NULL DEFAULT 0, PRIMARY KEY (queue, position));
 CREATE INDEX ON muon_broker_work(queue, due, position) WHERE due IS NOT NULL;
-CREATE INDEX ON muon_broker_work(queue, lane, position) WHERE lane IS NOT NULL;
+CREATE INDEX ON muon_broker_work(queue, lane, position) WHERE lane IS NOT NULL;`,
+  muon_broker_dead: `
 CREATE TABLE muon_broker_dead(id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, queue bigint NOT NULL,
   topic text COLLATE "C" NOT NULL, name text COLLATE "C", position bigint NOT NULL, attempts int NOT NULL,
   reason text NOT NULL, time timestamptz NOT NULL DEFAULT clock_timestamp());
-CREATE INDEX ON muon_broker_dead(position);
+CREATE INDEX ON muon_broker_dead(position);`,
+  muon_broker_later: `
 CREATE TABLE muon_broker_later(topic text COLLATE "C", id text COLLATE "C", number bigint GENERATED ALWAYS AS IDENTITY,
   at float8 NOT NULL, key text, header text NOT NULL, body bytea NOT NULL, PRIMARY KEY (topic, id));
-CREATE INDEX ON muon_broker_later(at, number);
-CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL, key text, body jsonb NOT NULL);`;
+CREATE INDEX ON muon_broker_later(at, number);`,
+  muon_broker_outgoing: `
+CREATE UNLOGGED TABLE muon_broker_outgoing(topic text NOT NULL, id text NOT NULL, key text, body jsonb NOT NULL);`,
+};
+
+/** The names of the tables and the view. */
+export const RELATIONS: readonly string[] = [...Object.keys(TABLES), "muon_events"];
+/** Adds the row of `muon_broker`, if it is missing. */
+export const ADD_ORIGIN: string =
+  `INSERT INTO muon_broker SELECT ${VERSION}, gen_random_uuid() WHERE NOT EXISTS (TABLE muon_broker) ON CONFLICT DO NOTHING`;
+
+/** Returns SQL for the id of a table or view, or NULL if the schema lacks it. */
+function relationIn(schema: string, name: string): string {
+  return `to_regclass('${schema.replaceAll("'", "''")}.${name}')`;
+}
+
+/** Returns a statement that runs others on a condition. `IF NOT EXISTS` would lock the table of an index that exists. */
+function onlyIf(condition: string, statements: string): string {
+  return `DO $$ BEGIN IF ${condition} THEN\n${statements.trim()}\nEND IF; END $$;`;
+}
+
+/** Returns the statements that create a missing trigger, and make it fire with any `session_replication_role`. */
+export function triggerSql(
+  { schema, table, name }: Readonly<Record<"schema" | "table" | "name", string>>,
+  create: string,
+): string {
+  const found = `SELECT FROM pg_trigger WHERE tgrelid = ${relationIn(schema, table)} AND tgname = '${name}'`;
+  return `${
+    onlyIf(`NOT EXISTS (${found})`, `${create};`)
+  }\nALTER TABLE ${table} ENABLE ALWAYS TRIGGER ${name};`;
+}
 
 /**
- * Returns the statements that create the tables, and the functions that publish.
- *
- * `muon_broker_append` takes events as JSON, and returns the number of receivers for each topic. It does not notify:
- * `NOTIFY` takes a lock for the whole server, and keeps it until the commit is on the disk and the standby.
- *
- * `muon_publish` only notes an event. A trigger adds it when the transaction commits, so that a slow transaction holds up
- * no other publisher. The setting `muon.locks` collects the locks that it will need: taken in order, they cannot deadlock.
+ * Returns the statements that create the missing tables.
  *
  * @param schema The quoted name of their schema.
  */
 export function tablesSql(schema: string): string {
+  const tables = Object.entries(TABLES).map(([name, create]) =>
+    onlyIf(`${relationIn(schema, name)} IS NULL`, create)
+  );
+  return `${tables.join("\n")}\n${ADD_ORIGIN};`;
+}
+
+/**
+ * Returns the statements that make `TRUNCATE` tell the subscribers when it deletes events.
+ *
+ * @param schema The quoted name of the tables' schema.
+ */
+export function emptiedSql(schema: string): string {
+  const name = "muon_broker_emptied";
+  // In the order in which the functions lock them.
+  const triggers = ["muon_broker_later", "muon_broker_event", "muon_broker_work", "muon_broker_dead"].map((
+    table,
+  ) =>
+    triggerSql(
+      { schema, table, name },
+      `CREATE TRIGGER ${name} BEFORE TRUNCATE ON ${table} EXECUTE FUNCTION ${name}()`,
+    )
+  );
+  return `
+CREATE OR REPLACE FUNCTION ${name}() RETURNS trigger ${languageOf(schema)} AS $$
+DECLARE has_rows bool;
+BEGIN
+  EXECUTE format('SELECT EXISTS (TABLE %s)', TG_RELID::regclass) INTO has_rows;
+  IF has_rows THEN PERFORM pg_notify('${CHANNEL}', format('${EMPTIED}%I.%I', TG_TABLE_SCHEMA, TG_TABLE_NAME)); END IF;
+  RETURN NULL;
+END $$;
+${triggers.join("\n")}`;
+}
+
+/**
+ * Returns the statements that create the functions that add events, and the view.
+ *
+ * `muon_broker_append` takes events as JSON, and returns the number of receivers for each topic. It does not notify:
+ * `NOTIFY` takes a lock for the whole server, and keeps it until the commit is on the disk and the standby.
+ *
+ * @param schema The quoted name of their schema.
+ */
+export function eventsSql(schema: string): string {
   const language = languageOf(schema);
-  return `${TABLES}
+  const view = `
+CREATE VIEW muon_events AS SELECT topic, position, time, id, key, muon_broker_json(convert_to(header, 'UTF8')) AS header,
+  muon_broker_json(body) AS event, body FROM muon_broker_event;`;
+  return `
 CREATE OR REPLACE FUNCTION muon_broker_lock_of(topic text) RETURNS bigint STABLE ${language} AS $$
 BEGIN
   RETURN hashtextextended(topic, 'muon_broker_event'::regclass::oid::bigint);
@@ -95,6 +177,7 @@ CREATE OR REPLACE FUNCTION muon_broker_lock(topics text[]) RETURNS void ${langua
 BEGIN
   PERFORM pg_advisory_xact_lock(id)
     FROM (SELECT DISTINCT muon_broker_lock_of(topic) AS id FROM unnest(topics) topic ORDER BY 1) locks;
+  PERFORM muon_broker_catch_up(topics);
 END $$;
 
 CREATE OR REPLACE FUNCTION muon_broker_append(topics jsonb, events json) RETURNS SETOF int ${language} AS $$
@@ -109,42 +192,10 @@ BEGIN
     FROM generate_subscripts(names, 1) n ORDER BY n;
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_publish(topic text, body jsonb, key text DEFAULT NULL) RETURNS text
-SECURITY DEFINER ${language} AS $$
-DECLARE
-  id text := gen_random_uuid();
-  lock text := muon_broker_lock_of(topic) || ' ';
-  locks text := coalesce(current_setting('muon.locks', true), '');
-BEGIN
-  IF topic IS NULL OR topic !~ '^[^[:space:][:cntrl:]]{1,255}$' OR topic ~ '[*]|(^|[./])[>+#]($|[./])' OR body IS NULL THEN
-    RAISE invalid_parameter_value USING MESSAGE = 'muon_publish needs a body, and a topic of 1 to 255 characters without white space that is no pattern';
-  END IF;
-  IF strpos(' ' || locks, ' ' || lock) = 0 THEN PERFORM set_config('muon.locks', locks || lock, true); END IF;
-  INSERT INTO muon_broker_outgoing VALUES (topic, id, key, body);
-  RETURN id;
-END $$;
-
-CREATE OR REPLACE FUNCTION muon_broker_commit() RETURNS trigger SECURITY DEFINER ${language} AS $$
-BEGIN
-  PERFORM pg_advisory_xact_lock(id) FROM (
-    SELECT unnest(string_to_array(trim(current_setting('muon.locks', true)), ' '))::bigint AS id
-    UNION SELECT muon_broker_lock_of(NEW.topic) ORDER BY 1) locks;
-  PERFORM set_config('muon.locks', '', true), pg_notify('${CHANNEL}', NEW.topic);
-  INSERT INTO muon_broker_event(topic, id, key, header, body) VALUES (NEW.topic, NEW.id, NEW.key,
-    json_build_object('Content-Type', 'application/json', 'Micro-Topic', NEW.topic, 'Micro-Id', NEW.id),
-    convert_to(NEW.body::text, 'UTF8'));
-  DELETE FROM muon_broker_outgoing WHERE ctid = NEW.ctid;
-  RETURN NULL;
-END $$;
-CREATE CONSTRAINT TRIGGER muon_broker_commit AFTER INSERT ON muon_broker_outgoing INITIALLY DEFERRED
-  FOR EACH ROW EXECUTE FUNCTION muon_broker_commit();
-REVOKE ALL ON FUNCTION muon_publish, muon_broker_commit FROM PUBLIC;
-
 CREATE OR REPLACE FUNCTION muon_broker_json(bytes bytea) RETURNS jsonb LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   RETURN convert_from(bytes, 'UTF8')::jsonb;
 EXCEPTION WHEN data_exception THEN RETURN NULL;
 END $$;
-CREATE VIEW muon_events AS SELECT topic, position, time, id, key, muon_broker_json(convert_to(header, 'UTF8')) AS header,
-  muon_broker_json(body) AS event, body FROM muon_broker_event;`;
+${onlyIf(`${relationIn(schema, "muon_events")} IS NULL`, view)}`;
 }

@@ -41,14 +41,22 @@ end
 
 /** The scripts by name. */
 export const LATER_SCRIPTS: Readonly<Record<string, RedisScript>> = {
-  /** ARGV: topic, id, time, header, body, "=key" or "". Events with the same time keep their order by a number. */
+  /**
+   * ARGV: topic, id, time, header, body, "=key" or "", and a delay that replaces the time or "". Events with the same time
+   * keep their order by a number.
+   */
   muonLaterAdd: {
     numberOfKeys: 5,
     lua: `${SHARED}
 local number = string.format('%016.0f', call('HINCRBY', STORED, 'count', 1))
 remove(ARGV[2])
 call('HSET', STORED, '=' .. ARGV[2], cmsgpack.pack({ number, ARGV[4], ARGV[5], ARGV[6] }))
-call('ZADD', TIMES, ARGV[3], number .. ARGV[2])
+local at = ARGV[3]
+if ARGV[7] ~= '' then
+  local t = call('TIME')
+  at = t[1] * 1000 + math.ceil(t[2] / 1000) + ARGV[7]
+end
+call('ZADD', TIMES, at, number .. ARGV[2])
 return index()`,
   },
 
@@ -109,9 +117,9 @@ export function redisSchedule(space: Keyspace): ScheduleStore {
     topic,
   ];
   return {
-    async add(topic, { id, header, body, key }, { at, signal }) {
+    async add(topic, { id, header, body, key }, { at, delay, signal }) {
       const event = [JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`];
-      await space.call("muonLaterAdd", [...about(topic), id, at, ...event], { signal });
+      await space.call("muonLaterAdd", [...about(topic), id, at, ...event, delay ?? ""], { signal });
     },
 
     cancel: async (topic, id) => await space.call("muonLaterCancel", [...about(topic), id]) === 1,
