@@ -83,6 +83,31 @@ export function createTables(
   }
 }
 
+/** Returns the tables that a file lacks, of those that some statements create with `CREATE TABLE IF NOT EXISTS`. */
+export function missingTables(database: SqlRunner, create: string): string[] {
+  const found = database.prepare("SELECT name FROM sqlite_master WHERE type='table'").all().map(({ name }) =>
+    name
+  );
+  const wanted = Array.from(create.matchAll(/CREATE TABLE IF NOT EXISTS (\w+)/g), (match) => match[1]!);
+  return wanted.filter((name) => !found.includes(name));
+}
+
+/** Makes all changes of a function or none, inside or outside of a transaction. */
+export function writeAtomically(database: SqlRunner, write: () => void): void {
+  database.exec("SAVEPOINT muon");
+  try {
+    write();
+    database.exec("RELEASE muon");
+  } catch (error) {
+    try {
+      database.exec("ROLLBACK TO muon; RELEASE muon");
+    } catch {
+      // SQLite has already rolled back, for example because the disk is full.
+    }
+    throw error;
+  }
+}
+
 /** Kind of a database error. */
 export type SqlFailure = "locked" | "full" | "damaged" | "readonly" | "missing" | "other";
 

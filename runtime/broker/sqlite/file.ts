@@ -12,6 +12,7 @@ import type { System } from "../../system/platform.ts";
 import { Changes } from "../changes.ts";
 import { DISK_RETENTION, nextRetention, type Role } from "../retention.ts";
 import { History } from "./history.ts";
+import { Repairs } from "./repairs.ts";
 import { prepareTables, type Sql, statementsOf } from "./schema.ts";
 import { shrink } from "./space.ts";
 import { EventStore } from "./store.ts";
@@ -46,6 +47,8 @@ export interface OpenFile {
   readonly store: EventStore;
   /** Reads and deletes events. */
   readonly history: History;
+  /** Restores what other programs have removed. */
+  readonly repairs: Repairs;
   /** Its statements. */
   readonly sql: Sql;
   /** Counts the files that this process has opened. Positions and ids are those of one file. */
@@ -158,9 +161,10 @@ export class EventsFile implements AsyncDisposable {
     return replacedError(this.#path ?? "events.db");
   }
 
-  /** Reads from the file. Turns errors of SQLite into errors that users understand. */
+  /** Reads from the file, which it repairs first. Turns errors of SQLite into errors that users understand. */
   try<T>(read: () => T): T {
     try {
+      this.#opened?.repairs.runUnlessLocked();
       return read();
     } catch (error) {
       throw fileError(error, this.#path ?? "events.db");
@@ -215,23 +219,28 @@ export class EventsFile implements AsyncDisposable {
       mode: 0o700,
     });
     const database = await platform.openDatabase!(path);
+    const sql = statementsOf(database);
+    const repairs = new Repairs({ database, sql, path, log });
     try {
       for (const until = clock.now() + OPENING;;) {
         try {
           prepareTables(database, path);
+          repairs.run();
           break;
         } catch (error) {
           if (sqlFailure(error) !== "locked" || clock.now() >= until) throw error;
           await sleep(clock, 1 + 10 * random.next());
         }
       }
-      const sql = statementsOf(database);
       const store = new EventStore(sql);
       const writer = new Writer({
         database,
         path,
         system,
-        began: () => store.begin(),
+        began: () => {
+          repairs.run();
+          store.begin();
+        },
         committed: () => {
           this.changes.wake();
           try {
@@ -244,7 +253,7 @@ export class EventsFile implements AsyncDisposable {
       this.#database = database;
       this.#sweepIn(SWEEP / 10 * random.next());
       for (const topics of Object.values(this.#retained)) topics.clear();
-      return this.#opened = { store, writer, history: new History(sql), sql, number: ++this.#files };
+      return this.#opened = { store, writer, history: new History(sql), repairs, sql, number: ++this.#files };
     } catch (error) {
       database.close();
       throw error;

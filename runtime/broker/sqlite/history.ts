@@ -15,6 +15,14 @@ const NAMELESS_TTL = 7 * 86_400_000;
 /** How long a queue without subscribers, or a dead letter, is kept, in ms. */
 const ABANDONED_TTL = 30 * 86_400_000;
 
+/** How far a reader has come. */
+export interface Progress {
+  /** The last position that it has passed. */
+  readonly position: number;
+  /** No event that it has passed is later than this time, in ms since the epoch. */
+  readonly time: number;
+}
+
 /** Reads and deletes events. Call methods that change something inside a transaction. */
 export class History {
   readonly #sql: Sql;
@@ -57,8 +65,13 @@ export class History {
     }
     const time = Number(from.time);
     if (time <= deleted.time) throw this.#gone(topic, `since ${new Date(time).toISOString()}`);
+    return this.#positionAt(topic, time);
+  }
+
+  /** Returns the position after which a topic's remaining events are from a time on, in ms since the epoch. */
+  #positionAt(topic: string, time: number): number {
     // Binary search: positions and times grow together.
-    let [low, high] = [deleted.position, this.head];
+    let [low, high] = [this.#deleted(topic).position, this.head];
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
       const next = this.#next(topic, middle);
@@ -66,6 +79,23 @@ export class History {
       else low = Number(next.position);
     }
     return low;
+  }
+
+  /** Returns the time of a topic's last event up to a position, in ms since the epoch; 0 if there is none. */
+  timeUpTo(topic: string, position: number): number {
+    const last = this.#sql(
+      "SELECT time FROM event WHERE topic=? AND position<=? ORDER BY position DESC LIMIT 1",
+    );
+    return Number(last.get(topic, position)?.time ?? 0);
+  }
+
+  /**
+   * Returns the position after which a reader goes on. That is the position it has reached, unless the tables were emptied
+   * since, so that new events get positions that it has passed.
+   */
+  resume(topic: string, { position, time }: Progress): number {
+    const isReused = this.timeUpTo(topic, position) > time;
+    return Math.min(position, isReused ? this.#positionAt(topic, time + 1) : this.head);
   }
 
   /** Returns the stored retention of a topic, in ms. */

@@ -28,23 +28,22 @@ const VERSION = 1;
  * dead: dead letters.
  * deleted: the last event of each topic that retention has deleted.
  */
-const TABLES = `
-CREATE TABLE event(position INTEGER PRIMARY KEY AUTOINCREMENT, topic TEXT NOT NULL, id TEXT NOT NULL, key TEXT,
+const ORIGINAL = `
+CREATE TABLE IF NOT EXISTS event(position INTEGER PRIMARY KEY AUTOINCREMENT, topic TEXT NOT NULL, id TEXT NOT NULL, key TEXT,
   header TEXT NOT NULL, body BLOB NOT NULL, time INTEGER NOT NULL);
-CREATE INDEX event_topic ON event(topic, position);
-CREATE TABLE queue(id INTEGER PRIMARY KEY AUTOINCREMENT, topic TEXT NOT NULL, name TEXT, next INTEGER NOT NULL,
+CREATE INDEX IF NOT EXISTS event_topic ON event(topic, position);
+CREATE TABLE IF NOT EXISTS queue(id INTEGER PRIMARY KEY AUTOINCREMENT, topic TEXT NOT NULL, name TEXT, next INTEGER NOT NULL,
   last INTEGER NOT NULL DEFAULT 0, seen INTEGER NOT NULL, UNIQUE(topic, name));
-CREATE TABLE member(id INTEGER PRIMARY KEY, queue INTEGER NOT NULL, until INTEGER NOT NULL);
-CREATE INDEX member_queue ON member(queue);
-CREATE TABLE work(queue INTEGER NOT NULL, position INTEGER NOT NULL, key TEXT, due INTEGER, attempt INTEGER NOT NULL,
+CREATE TABLE IF NOT EXISTS member(id INTEGER PRIMARY KEY, queue INTEGER NOT NULL, until INTEGER NOT NULL);
+CREATE INDEX IF NOT EXISTS member_queue ON member(queue);
+CREATE TABLE IF NOT EXISTS work(queue INTEGER NOT NULL, position INTEGER NOT NULL, key TEXT, due INTEGER, attempt INTEGER NOT NULL,
   owner INTEGER NOT NULL, PRIMARY KEY(queue, position)) WITHOUT ROWID;
-CREATE INDEX work_due ON work(queue, due) WHERE due IS NOT NULL;
-CREATE INDEX work_key ON work(queue, key, position) WHERE key IS NOT NULL;
-CREATE TABLE dead(id INTEGER PRIMARY KEY AUTOINCREMENT, queue INTEGER NOT NULL, topic TEXT NOT NULL, name TEXT,
+CREATE INDEX IF NOT EXISTS work_due ON work(queue, due) WHERE due IS NOT NULL;
+CREATE INDEX IF NOT EXISTS work_key ON work(queue, key, position) WHERE key IS NOT NULL;
+CREATE TABLE IF NOT EXISTS dead(id INTEGER PRIMARY KEY AUTOINCREMENT, queue INTEGER NOT NULL, topic TEXT NOT NULL, name TEXT,
   position INTEGER NOT NULL, attempts INTEGER NOT NULL, reason TEXT NOT NULL, time INTEGER NOT NULL);
-CREATE INDEX dead_position ON dead(position);
-CREATE TABLE deleted(topic TEXT PRIMARY KEY, position INTEGER NOT NULL, time INTEGER NOT NULL) WITHOUT ROWID;
-PRAGMA user_version=${VERSION};`;
+CREATE INDEX IF NOT EXISTS dead_position ON dead(position);
+CREATE TABLE IF NOT EXISTS deleted(topic TEXT PRIMARY KEY, position INTEGER NOT NULL, time INTEGER NOT NULL) WITHOUT ROWID;`;
 
 /*
  * Tables that a file of this version may lack. Programs that do not know them leave them alone.
@@ -58,6 +57,11 @@ CREATE TABLE IF NOT EXISTS later(number INTEGER PRIMARY KEY, topic TEXT NOT NULL
   at INTEGER NOT NULL, header TEXT NOT NULL, body BLOB NOT NULL, UNIQUE(topic, id));
 CREATE INDEX IF NOT EXISTS later_at ON later(at);`;
 
+/** Creates the tables that a file lacks. */
+export const TABLES: string = ORIGINAL + ADDED;
+/** Also marks the format of the file. */
+export const FILE_TABLES: string = `${TABLES}\nPRAGMA user_version=${VERSION};`;
+
 /**
  * Creates the tables if the file is new.
  *
@@ -69,7 +73,7 @@ export function prepareTables(database: SqlDatabase, path: string): void {
     database.exec("PRAGMA auto_vacuum=INCREMENTAL");
   }
   createTables(database, {
-    create: TABLES,
+    create: FILE_TABLES,
     version: VERSION,
     what: `the events in "${path}"`,
   });

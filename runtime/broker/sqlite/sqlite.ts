@@ -90,19 +90,25 @@ export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
 
     join(topic, options) {
       checkSequence(options.from, "sqlite");
-      return joinFile(file, { ...options, topic, lease, system });
+      return joinFile(file, { ...options, topic, lease, system, log });
     },
 
     async *read(topic, { from = "first", follow = false, signal }) {
       checkSequence(from, "sqlite");
       const open = await file.open();
       if (follow) file.listen();
-      for (let after = file.try(() => open.history.start(topic, from)); !signal.aborted;) {
+      let progress = { position: file.try(() => open.history.start(topic, from)), time: Infinity };
+      while (!signal.aborted) {
         const seen = file.changes.count;
         if (!file.isCurrent(open)) throw file.replaced();
+        const after = file.try(() => open.history.resume(topic, progress));
         const found = file.try(() => open.history.read(topic, after));
         if (found.length === 0 && !follow) return;
-        after = Number(found.at(-1)?.position ?? after);
+        const position = Number(found.at(-1)?.position ?? after);
+        progress = {
+          position,
+          time: found.at(-1)?.time ?? file.try(() => open.history.timeUpTo(topic, position)),
+        };
         yield* found;
         await (found.length > 0 ? file.turn() : file.changes.after(seen, { signal }));
       }

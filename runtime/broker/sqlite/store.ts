@@ -149,13 +149,20 @@ export class EventStore {
   look({ queue, topic, id }: Place, now: number): {
     readonly ready: boolean;
     readonly due: number;
+    /** The last event that the queue has started on; `undefined`: the queue is gone. */
+    readonly next: number | undefined;
     /** Whether others should go first, because this subscription took the last event and is not the only one. */
     readonly yield: boolean;
   } {
     const row = this.#sql.look.get(queue, topic, now);
     const due = Number(row?.due ?? Infinity);
     const ready = due <= now || row?.more === 1;
-    return { ready, due, yield: ready && row?.last === id && Number(row.members) > 1 };
+    return {
+      ready,
+      due,
+      next: row && Number(row.next),
+      yield: ready && row?.last === id && Number(row.members) > 1,
+    };
   }
 
   /**
@@ -315,7 +322,10 @@ function prepare(sql: Sql) {
 
     queue: sql("SELECT * FROM queue WHERE topic=? AND name=?"),
     byId: sql("SELECT * FROM queue WHERE id=?"),
-    addQueue: sql("INSERT INTO queue(topic, name, next, seen) VALUES(?, ?, ?, ?) RETURNING *"),
+    // Ids follow the clock, so that no queue gets the id of one that was lost together with the sequence.
+    addQueue: sql(`INSERT INTO queue(id, topic, name, next, seen) VALUES(max(CAST(?4 * 1000 AS INTEGER),
+      coalesce((SELECT seq FROM sqlite_sequence WHERE name='queue'), 0), coalesce((SELECT max(id) FROM queue), 0)) + 1,
+      ?1, ?2, ?3, ?4) RETURNING *`),
     advance: sql("UPDATE queue SET next=?, last=? WHERE id=?"),
     seen: sql("UPDATE queue SET seen=? WHERE id=?"),
     dropQueue: sql("DELETE FROM queue WHERE id=?"),
@@ -327,7 +337,7 @@ function prepare(sql: Sql) {
     removeMember: sql("DELETE FROM member WHERE id=?"),
 
     // One statement, as each one outside of a transaction takes and frees a lock on the file.
-    look: sql(`SELECT last, (SELECT min(due) FROM work WHERE queue=?1 AND due IS NOT NULL) AS due,
+    look: sql(`SELECT last, next, (SELECT min(due) FROM work WHERE queue=?1 AND due IS NOT NULL) AS due,
       EXISTS(SELECT 1 FROM event WHERE topic=?2 AND position>next) AS more,
       (SELECT count(*) FROM member WHERE queue=?1 AND until>?3) AS members FROM queue WHERE id=?1`),
     due: sql(

@@ -71,6 +71,8 @@ export class Writer {
   readonly #commit;
   #waiting: Write[] = [];
   #scheduled = false;
+  /** When the last transaction began. Time that a write waits behind others of this process is no wait for a lock. */
+  #began = -Infinity;
   /** The current wait for the disk, and the next one. */
   #syncing: Promise<void> | undefined;
   #nextSync: Promise<void> | undefined;
@@ -131,14 +133,16 @@ export class Writer {
     } catch (error) {
       if (sqlFailure(error) !== "locked") return this.#fail(this.#waiting.splice(0), error);
       const now = clock.now();
-      const late = this.#waiting.filter(({ until }) => until <= now);
-      this.#waiting = this.#waiting.filter(({ until }) => until > now);
+      const isLate = ({ until }: Write): boolean => Math.max(until, this.#began + LOCKED) <= now;
+      const late = this.#waiting.filter(isLate);
+      this.#waiting = this.#waiting.filter((write) => !isLate(write));
       this.#fail(late, error);
       // Another process is writing, which does not take long.
       this.#scheduled = true;
       clock.after(1 + 4 * random.next(), () => this.#flush(), { background: false });
       return;
     }
+    this.#began = clock.now();
     const batch = this.#waiting.splice(0, BATCH);
     const results: unknown[] = [];
     try {

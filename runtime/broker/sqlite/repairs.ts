@@ -1,0 +1,93 @@
+/**
+ * Keeps the events file usable after another program has dropped or emptied tables in it.
+ *
+ * @module
+ */
+
+import { missingTables, type SqlDatabase, sqlFailure, writeAtomically } from "../../system/database.ts";
+import type { Logger } from "../../system/log.ts";
+import { type Sql, TABLES } from "./schema.ts";
+
+/** `drawn`: the last position that was given. `kept`: the last one that is stored, or that retention has deleted. */
+const POSITIONS = `
+SELECT coalesce((SELECT seq FROM sqlite_sequence WHERE name='event'), 0) AS drawn,
+  max(coalesce((SELECT max(position) FROM event), 0), coalesce((SELECT max(position) FROM deleted), 0)) AS kept,
+  max(coalesce((SELECT max(next) FROM queue), 0), coalesce((SELECT max(position) FROM dead), 0)) AS passed`;
+
+/** Options of {@link Repairs}. */
+export interface RepairsOptions {
+  /** The open file. */
+  readonly database: SqlDatabase;
+  /** Its statements. */
+  readonly sql: Sql;
+  /** Its path, for the log. */
+  readonly path: string;
+  /** Logs what was lost. */
+  readonly log: Logger;
+}
+
+/** Creates tables that are missing, and keeps new positions ahead of those that queues have passed. */
+export class Repairs {
+  readonly #options: RepairsOptions;
+  /** SQLite's counters of changes when nothing had to be repaired. A repair may be rolled back, so it sets neither. */
+  #dataVersion: unknown;
+  #schemaVersion: unknown;
+  /** The position up to which a loss of events was logged. */
+  #logged = 0;
+
+  constructor(options: RepairsOptions) {
+    this.#options = options;
+  }
+
+  /** Repairs the file, inside or outside of a transaction. It looks only if another connection has written. */
+  run(): void {
+    const version = this.#options.sql("PRAGMA data_version").get()!.data_version;
+    if (version === this.#dataVersion) return;
+    const created = this.#createTables();
+    const advanced = this.#advanceSequence();
+    if (!created && !advanced) this.#dataVersion = version;
+  }
+
+  /** As {@link Repairs.run}, but leaves the repair to the next call if another process is writing. */
+  runUnlessLocked(): void {
+    try {
+      this.run();
+    } catch (error) {
+      if (sqlFailure(error) !== "locked") throw error;
+    }
+  }
+
+  #createTables(): boolean {
+    const { database, sql, path, log } = this.#options;
+    const version = sql("PRAGMA schema_version").get()!.schema_version;
+    if (version === this.#schemaVersion) return false;
+    const tables = missingTables(database, TABLES);
+    if (tables.length === 0) {
+      this.#schemaVersion = version;
+      return false;
+    }
+    writeAtomically(database, () => database.exec(TABLES));
+    log.error("tables of the events file were dropped, and are created again: their rows are lost", {
+      path,
+      tables,
+    });
+    return true;
+  }
+
+  #advanceSequence(): boolean {
+    const { database, sql, path, log } = this.#options;
+    const { drawn, kept, passed } = sql(POSITIONS).get() as Record<"drawn" | "kept" | "passed", number>;
+    const highest = Math.max(drawn, kept, passed);
+    if (highest > kept && highest !== this.#logged) {
+      this.#logged = highest;
+      log.error("events were removed from the events file: those that were not handled are lost", { path });
+    }
+    if (highest === drawn) return false;
+    writeAtomically(database, () => {
+      sql("DELETE FROM sqlite_sequence WHERE name='event' AND seq<?").run(highest);
+      sql(`INSERT INTO sqlite_sequence SELECT 'event', CAST(? AS INTEGER)
+        WHERE NOT EXISTS(SELECT 1 FROM sqlite_sequence WHERE name='event')`).run(highest);
+    });
+    return true;
+  }
+}
