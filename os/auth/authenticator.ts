@@ -91,6 +91,7 @@ export class Authenticator implements Auth, Disposable {
 
   async ready(): Promise<void> {
     await (await this.#context.use(provider)).ready?.();
+    this.#context.use(stores).of(BUCKET).throwIfEmptied();
   }
 
   /** Like `ready`, but only warns of a missing package. */

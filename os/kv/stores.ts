@@ -20,6 +20,7 @@ import { type Recent, recent } from "../recent.ts";
 import { checkKeeps, withAbilityChecks } from "../store/abilities.ts";
 import { withFormatChecks } from "../store/formats.ts";
 import { bucketOf, isUnavailable, type Kv, type KvEntry, type KvOptions, type KvStep } from "../store/kv.ts";
+import { OriginCheck, READ_ORIGIN, type WithOrigin } from "../store/origin.ts";
 import { KV, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
 import { StoreOutbox } from "../outbox/store_outbox.ts";
@@ -115,6 +116,7 @@ export class Store {
   readonly #run: RunInContext;
   #opening: Promise<Kv> | undefined;
   #kv: Kv | undefined;
+  #origin: OriginCheck | undefined;
   readonly #outbox: StoreOutbox;
 
   constructor(context: ResourceContext, url: string, kind: StoreKind = KV) {
@@ -178,6 +180,15 @@ export class Store {
       throw isUnavailable(error?.cause) ? error.cause : error;
     });
     const { clock } = this.#context.system;
+    // On the edge, a store is open for only one request.
+    if (READ_ORIGIN in opened && this.#context.isolate === undefined) {
+      this.#origin = new OriginCheck(opened as Kv & WithOrigin, {
+        url: this.url,
+        clock,
+        log: this.#context.log,
+        closing: this.#closing.signal,
+      });
+    }
     // Only durable entries outlast the version that wrote them.
     const kv = withAbilityChecks(
       opened.can.durable
@@ -260,13 +271,24 @@ export class Store {
     }
   }
 
-  /** Resolves if the store responds, and is fit to keep a bucket. */
+  /** Resolves if the store responds, is fit to keep a bucket, and has not lost its entries. */
   async ready(bucket = ""): Promise<void> {
     await this.use(async (kv, options) => {
       checkKeeps(kv, `${bucket}/`);
       // A program's own store may have another member of this name.
-      await (kv.can.evicts && kv.ready !== undefined ? kv.ready() : kv.get("muon.ready", options));
+      const responding = kv.can.evicts && kv.ready !== undefined ? kv.ready() : kv.get("muon.ready", options);
+      await Promise.all([responding, this.#origin?.refresh()]);
     });
+    this.throwIfEmptied();
+  }
+
+  /**
+   * For readiness checks. It does not ask the store, so it passes while the store is only away.
+   *
+   * @throws {MuonError} `data_loss`, if the store's tables were emptied or dropped while this process ran.
+   */
+  throwIfEmptied(): void {
+    this.#origin?.throwIfLost();
   }
 
   async close(): Promise<void> {

@@ -86,6 +86,15 @@ export function buildIndex(database: SqlRunner, table: string, field: string): b
   return next === undefined;
 }
 
+/** Drops the indexes that are tables. If `kv` is dropped, they keep their rows and lose their triggers. */
+export function dropIndexTables(database: SqlRunner): void {
+  const tables = database.prepare(
+    "SELECT name FROM sqlite_master WHERE type='table' AND name GLOB 'kv/*/rows'",
+  );
+  for (const { name } of tables.all()) database.exec(`DROP TABLE "${name}"`);
+  database.exec("DROP TABLE IF EXISTS indexing");
+}
+
 /** Returns the statements that create an empty index as a table. */
 function asTable(name: string, table: string, expression: string): string {
   const of = (row: "old" | "new") => expression.replaceAll(JSON_TEXT, `CAST(${row}.value AS TEXT)`);

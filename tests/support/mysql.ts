@@ -263,7 +263,7 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
         const url = database.url.replace("root", "app:hunter2");
         const says = (what: RegExp) => ({ message }: Error) =>
           what.test(message) && !message.includes("hunter");
-        await assert.rejects(start(url), says(/CREATE command denied.*once with an account that may/));
+        await assert.rejects(start(url), says(/CREATE command denied.*muon sql store --dialect mysql/));
         await assert.rejects(start(url.replace("hunter2", "hunter3")), says(/Access denied for user 'app'/));
         await assert.rejects(start(`${database.url}x`), says(/Unknown database/));
         await using owner = await openStore(database.url);

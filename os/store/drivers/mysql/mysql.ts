@@ -21,9 +21,20 @@ import {
   type KvStep,
   LAST,
 } from "../../kv.ts";
+import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches } from "../../watches.ts";
 import { MysqlSearch } from "./search.ts";
-import { ALIVE, COLUMNS, entryOf, KEY, type Limits, prepareTable, type Row, tableOf } from "./table.ts";
+import {
+  ALIVE,
+  COLUMNS,
+  entryOf,
+  KEY,
+  type Limits,
+  prepareTable,
+  readOrigin,
+  type Row,
+  tableOf,
+} from "./table.ts";
 import { MysqlWatches } from "./watch.ts";
 import { becomeWriter, MysqlWriter } from "./writer.ts";
 
@@ -44,7 +55,7 @@ export interface MysqlKvOptions {
 }
 
 /** A store in MySQL or MariaDB. */
-export class MysqlKv implements Db {
+export class MysqlKv implements Db, WithOrigin {
   readonly name = "mysql";
   readonly #options: MysqlKvOptions;
   /** Reads, writes, polls and builds of indexes have their own, so that no renewal of a lock waits behind a search. */
@@ -128,6 +139,10 @@ export class MysqlKv implements Db {
     }
   }
 
+  [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+    return this.#reader.run((query) => readOrigin(query, this.#options.table, create));
+  }
+
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     return (await this.#search.select<Row>(COLUMNS, query, options)).map(entryOf);
   }
@@ -177,7 +192,7 @@ export class MysqlKv implements Db {
   ): MysqlLink<Limits & More> {
     const { mysql, address, table, clock, log } = this.#options;
     const prepare = async (query: Query) => {
-      const limits = await prepareTable(query, table);
+      const limits = await prepareTable(query, table, address.text);
       for (const warning of limits.warnings.filter((warning) => !this.#warned.has(warning))) {
         this.#warned.add(warning);
         log.warn(warning, { store: "mysql", server: address.text });

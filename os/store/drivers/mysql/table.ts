@@ -7,6 +7,7 @@
  * @module
  */
 
+import { creationAdvice, MissingTablesError } from "../../../../runtime/engine/errors.ts";
 import { codeOf, type Query } from "../../../../runtime/engine/mysql.ts";
 import { NOW } from "../../../../runtime/engine/mysql_literal.ts";
 import { checkFormat, markerIn } from "../../../../runtime/model/stored_format.ts";
@@ -23,6 +24,9 @@ export const KEY = "`key`";
 export const ALIVE: string = `value IS NOT NULL AND (expires IS NULL OR expires > ${NOW})`;
 /** The columns of a {@link Row}. */
 export const COLUMNS: string = `${KEY}, value, revision, expires - ${NOW} AS remaining`;
+
+/** The errors of an insert if another process was faster, or if the account or the server only reads. */
+const NOT_ADDED: readonly string[] = ["1062", "1142", "1290", "1792", "1836"];
 
 /** An entry that is alive. */
 export interface Row {
@@ -63,7 +67,7 @@ export async function positionsIn(query: Query, table: string): Promise<Map<numb
 }
 
 /** Checks the table, and creates it if it is missing. It checks first, so that an account needs no right to create. */
-export async function prepareTable(query: Query, table: string): Promise<Limits> {
+export async function prepareTable(query: Query, table: string, server: string): Promise<Limits> {
   const [found] = await query<{ comment: string | null; packet: number; flush: number }[]>(
     `SELECT @@max_allowed_packet AS packet, @@innodb_flush_log_at_trx_commit AS flush, (SELECT table_comment
       FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${table}') AS comment`,
@@ -76,13 +80,13 @@ export async function prepareTable(query: Query, table: string): Promise<Limits>
     checkFormat(`the table ${table}`, markerIn(comment), VERSION);
     return { packet, warnings };
   }
-  // Every collation of texts takes some different keys for the same, and the type JSON rewrites values.
-  await query(`CREATE TABLE IF NOT EXISTS ${table} (
-    ${KEY} VARBINARY(1536) NOT NULL PRIMARY KEY, writer INT NOT NULL DEFAULT 0, revision BIGINT NOT NULL DEFAULT 0,
-    expires BIGINT, value LONGBLOB, fields LONGBLOB, INDEX changes (writer, revision), INDEX expires (expires)
-  ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC COMMENT = 'muon_format_${VERSION}'`).catch((error) => {
-    if (codeOf(error) === "1142") error.message += ". Use the store once with an account that may create it";
-    throw error;
+  await query(tableSql(table)).catch((cause) => {
+    if (codeOf(cause) !== "1142") throw cause;
+    throw new MissingTablesError(creationAdvice("store", "mysql"), {
+      engine: "MySQL",
+      servers: server,
+      cause,
+    });
   });
   await query(viewSql(table)).catch((error) => {
     if (codeOf(error) === "1142") warnings.push(`this account may not create a view. Run: ${viewSql(table)}`);
@@ -91,9 +95,34 @@ export async function prepareTable(query: Query, table: string): Promise<Limits>
   return { packet, warnings };
 }
 
+/** Returns the store's origin. Its row is a deleted entry that is never removed, since it does not expire. */
+export async function readOrigin(query: Query, table: string, create: boolean): Promise<number | undefined> {
+  const [found] = await query<Pick<Row, "revision">[]>(`SELECT revision FROM ${table} WHERE ${KEY} = ''`);
+  if (found !== undefined || !create) return found?.revision;
+  await query(`INSERT INTO ${table} (${KEY}, revision) VALUES ('', -1 - FLOOR(RAND() * 1e15))`).catch(
+    (error) => {
+      if (!NOT_ADDED.includes(codeOf(error))) throw error;
+    },
+  );
+  return await readOrigin(query, table, false);
+}
+
+/** Returns the statements that create the table if it is missing, and the view. */
+export function storeSql(table: string): string {
+  return `${tableSql(table)};\n${viewSql(table, "CREATE OR REPLACE")};`;
+}
+
+/** Every collation of texts takes some different keys for the same, and the type JSON rewrites values. */
+function tableSql(table: string): string {
+  return `CREATE TABLE IF NOT EXISTS ${table} (
+  ${KEY} VARBINARY(1536) NOT NULL PRIMARY KEY, writer INT NOT NULL DEFAULT 0, revision BIGINT NOT NULL DEFAULT 0,
+  expires BIGINT, value LONGBLOB, fields LONGBLOB, INDEX changes (writer, revision), INDEX expires (expires)
+) ENGINE = InnoDB ROW_FORMAT = DYNAMIC COMMENT = 'muon_format_${VERSION}'`;
+}
+
 /** muon's own entries are left out: some are secrets. */
-function viewSql(table: string): string {
-  return `CREATE VIEW ${table}_entries AS SELECT ${KEY}, ` +
+function viewSql(table: string, verb = "CREATE"): string {
+  return `${verb} VIEW ${table}_entries AS SELECT ${KEY}, ` +
     `CONVERT(SUBSTRING_INDEX(${KEY}, '/', 1) USING utf8mb4) AS bucket, ` +
     `CONVERT(SUBSTRING(${KEY}, LOCATE('/', ${KEY}) + 1) USING utf8mb4) AS name, ` +
     "CONVERT(value USING utf8mb4) AS value, revision, " +

@@ -23,8 +23,9 @@ import {
   type KvStep,
   LAST,
 } from "../../kv.ts";
+import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches } from "../../watches.ts";
-import { indexField, type Link, migrate, missingIndex, prepareTables } from "./schema.ts";
+import { indexField, type Link, migrate, missingIndex, prepareTables, readOrigin } from "./schema.ts";
 import { findRows } from "./search.ts";
 import { ALIVE, DIALECT } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
@@ -48,7 +49,7 @@ export interface PostgresKvOptions {
 }
 
 /** A store in PostgreSQL. */
-export class PostgresKv implements Db {
+export class PostgresKv implements Db, WithOrigin {
   readonly name = "postgres";
   readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
   readonly #options: PostgresKvOptions;
@@ -123,6 +124,10 @@ export class PostgresKv implements Db {
       }
       if (rows.length < PAGE) return;
     }
+  }
+
+  [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+    return this.#reader.run((session) => readOrigin(session, create));
   }
 
   async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {

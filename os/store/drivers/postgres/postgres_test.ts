@@ -69,12 +69,16 @@ describe("the store postgres", { skip }, () => {
     assert.doesNotMatch(server.output, /deadlock/);
     psql({ url }, "SELECT setval('muon_kv_revisions', 1)");
     assert.ok((await one.kv.commit(put("lost")))! > Math.max(...revisions.flat()), "after a loss of data");
+    psql({ url }, "DROP SEQUENCE muon_kv_revisions");
+    assert.ok((await one.kv.commit(put("lost")))! > Math.max(...revisions.flat()), "without its sequence");
   });
 
   test("a store of format 1 keeps it until it is migrated, and running processes follow", async () => {
     const database = newDatabase();
     const fixture = readFileSync(join(ROOT, "tests/stored/d510b07/store_postgres.jsonl"), "utf8");
     psql(database, fixture.trimEnd().split("\n").slice(1).map((line) => JSON.parse(line)).join("\n"));
+    // Even if the row with the format is lost.
+    psql(database, "TRUNCATE muon_kv_head");
     await using running = await openStore(database.url);
     await using tool = await openStore(database.url);
     const values = await mirror(running.kv, "notes/");

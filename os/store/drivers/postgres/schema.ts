@@ -5,13 +5,18 @@
  */
 
 import type { PostgresLink, PostgresSession } from "../../../../runtime/engine/postgres.ts";
-import { findPlace, type PlaceOptions, SCHEMA_LOCK } from "../../../../runtime/engine/postgres_place.ts";
+import {
+  explainDenial,
+  findPlace,
+  type PlaceOptions,
+  SCHEMA_LOCK,
+} from "../../../../runtime/engine/postgres_place.ts";
 import { checkFormat } from "../../../../runtime/model/stored_format.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
 import { columnsOf, inTable } from "../../sql_search.ts";
 import type { KvMigrateOptions, KvMigration } from "../../kv.ts";
-import { DIALECT, END_OF_FORMAT_1, TABLES, VERSION, writingSql, WRITTEN } from "./sql.ts";
+import { ADD_HEAD, DIALECT, END_OF_FORMAT_1, storeSql, VERSION, writingSql, WRITTEN } from "./sql.ts";
 
 /** How long the creation of an index may take, in ms. */
 const INDEXING = 3_600_000;
@@ -21,6 +26,16 @@ const SMALL = 2 ** 19;
 const BUILDING = 500;
 /** A change of a table that waits for its lock makes all later statements wait, too. */
 const LOCK_TIMEOUT = "SET LOCAL lock_timeout = '1s'";
+
+const HEAD =
+  `SELECT version, to_regclass('muon_kv_revisions') IS NOT NULL AND to_regproc('muon_kv_next') IS NOT NULL AND
+  to_regproc('muon_kv_write') IS NOT NULL AS writable FROM muon_kv_head`;
+
+interface Head {
+  readonly version: number;
+  /** Whether the sequence and the functions of format 2 exist. */
+  readonly writable: boolean;
+}
 
 /** What a process knows of the tables. */
 export interface Tables {
@@ -49,10 +64,32 @@ export async function prepareTables(
     what: "store",
     holds: "writes and locks",
   });
-  if (!exists) await session.query(`${SCHEMA_LOCK}; ${TABLES} ${writingSql(schema)}`);
-  const [head] = await session.query<{ version: number }>("SELECT version FROM muon_kv_head");
+  const create = (): Promise<unknown> =>
+    session.query(`${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch((error) => {
+      throw explainDenial(session, error, { part: "store", schema });
+    });
+  if (!exists) await create();
+  let [head] = await session.query<Head>(HEAD);
+  if (head === undefined) {
+    await session.query(`${SCHEMA_LOCK}; ${ADD_HEAD}`);
+    [head] = await session.query<Head>(HEAD);
+  }
   checkFormat("the table muon_kv", String(head?.version), VERSION);
+  if (head!.version > 1 && !head!.writable) await create();
   return { version: head!.version, schema, warnings };
+}
+
+/** Returns the store's origin. Its row is a deleted entry that is never removed, since it does not expire. */
+export async function readOrigin(session: PostgresSession, create: boolean): Promise<number | undefined> {
+  const [found] = await session.query<{ origin: string | null; allowed: boolean }>(
+    "SELECT (SELECT revision FROM muon_kv WHERE key = '') AS origin, has_table_privilege('muon_kv', 'INSERT') AS allowed",
+  );
+  if (found!.origin !== null) return Number(found!.origin);
+  if (!create || !found!.allowed || session.readOnly) return undefined;
+  await session.query(
+    "INSERT INTO muon_kv(key, revision) VALUES ('', -1 - random() * 1e15) ON CONFLICT DO NOTHING",
+  );
+  return await readOrigin(session, false);
 }
 
 /** What the functions below need. The link has one connection, which nothing else uses. */

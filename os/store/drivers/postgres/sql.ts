@@ -30,8 +30,13 @@ const MICROS = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
 /** How far revisions may lag behind the wall clock, in µs. */
 const LAG = 100_000;
 
+/** Adds the row of `muon_kv_head`, if it is missing. The functions tell the format. */
+export const ADD_HEAD: string = `INSERT INTO muon_kv_head
+  SELECT CASE WHEN to_regproc('muon_kv_write') IS NULL THEN 1 ELSE ${VERSION} END, (SELECT greatest(max(revision), 0) FROM muon_kv)
+  WHERE NOT EXISTS (TABLE muon_kv_head)`;
+
 /** The tables of a new store, and the functions for queries. */
-export const TABLES: string = `
+const TABLES = `
 CREATE TABLE IF NOT EXISTS muon_kv_head AS SELECT ${VERSION} AS version, 0::bigint AS revision;
 ALTER TABLE muon_kv_head REPLICA IDENTITY FULL;
 CREATE TABLE IF NOT EXISTS muon_kv(
@@ -55,6 +60,15 @@ BEGIN
   RETURN CASE jsonb_typeof(part) WHEN 'string' THEN part #>> '{}' ELSE '' END;
 EXCEPTION WHEN data_exception THEN RETURN '';
 END $$;`;
+
+/**
+ * Returns the statements that create what is missing of a store. They keep all rows.
+ *
+ * @param schema The quoted name of the schema, which must be the first of the search path.
+ */
+export function storeSql(schema: string): string {
+  return `${TABLES}\n${writingSql(schema)}`;
+}
 
 /**
  * Returns what writes in format 2.

@@ -9,7 +9,7 @@ import { fileError, type FileKind, replacedError, Writer } from "../../../../run
 import { MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
-import { type SqlDatabase, sqlFailure } from "../../../../runtime/system/database.ts";
+import { missingTables, type SqlDatabase, sqlFailure } from "../../../../runtime/system/database.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
 import type { Db, DbFilter, DbQuery } from "../../db.ts";
 import { buildIndex, findIndex } from "../../sqlite_index.ts";
@@ -23,7 +23,8 @@ import {
   type KvStep,
   NO_STORE_HERE,
 } from "../../kv.ts";
-import { ALIVE, KvTable, PAGE, prepareTables } from "./table.ts";
+import { ALIVE, KvTable, PAGE, prepareTables, TABLES } from "./table.ts";
+import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches, type WatchSession } from "../../watches.ts";
 import { fileIn } from "../../../../runtime/system/namespace.ts";
 
@@ -52,7 +53,7 @@ interface OpenFile {
 }
 
 /** A store in an SQLite file. */
-export class SqliteKv implements Db {
+export class SqliteKv implements Db, WithOrigin {
   readonly name = "sqlite";
   readonly can = { steps: 10_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
   readonly #path: string;
@@ -125,6 +126,17 @@ export class SqliteKv implements Db {
       if (page.length < PAGE) return;
       after = page.at(-1)!.key;
     }
+  }
+
+  async [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+    const { database, table, writer } = this.#current() ?? await this.#open();
+    const read = (): number | undefined => table.get("", 0)?.revision;
+    const origin = this.#read(read);
+    if (origin !== undefined || !create) return origin;
+    return await writer.write(() => {
+      database.exec("INSERT OR IGNORE INTO kv VALUES('', -1 - abs(random() % 1000000000000000), NULL, x'')");
+      return read();
+    });
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
@@ -288,12 +300,12 @@ export class SqliteKv implements Db {
     }, { background: false });
   }
 
-  /** Returns the open file, unless it was deleted or replaced: reads would be stale, and writes would be lost. */
+  /** Returns the open file, unless it or its tables are gone: reads would be stale, and writes would be lost. */
   #current(): OpenFile | undefined {
     const now = this.#system.clock.now();
     if (now - this.#checked >= CHECK) {
       this.#checked = now;
-      if (this.#opened?.database.replaced()) this.#forget(this.#opened);
+      if (this.#opened !== undefined && isGone(this.#opened.database)) this.#forget(this.#opened);
     }
     return this.#opened;
   }
@@ -316,6 +328,17 @@ export class SqliteKv implements Db {
 
   #wake(): void {
     for (const done of [...this.#waiting]) done();
+  }
+}
+
+/** Whether the file was deleted or replaced, or has lost a table. */
+function isGone(database: SqlDatabase): boolean {
+  if (database.replaced()) return true;
+  try {
+    return missingTables(database, TABLES).length > 0;
+  } catch {
+    // The operation reports why the file cannot be read.
+    return false;
   }
 }
 

@@ -6,6 +6,7 @@ import { after, test } from "node:test";
 import { openSqlite } from "../../../../adapters/node/sqlite.ts";
 import { VirtualClock } from "../../../../testing.ts";
 import { manualWall } from "../../../../tests/support/stores.ts";
+import { compile } from "../../query.ts";
 import { SqliteKv } from "./sqlite.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-kv-"));
@@ -84,4 +85,21 @@ test("a dump has the entries of one moment", async () => {
   const seen = [];
   for await (const { value } of store.dump()) if (seen.push(value[0]) === 1) await store.commit(all(2));
   assert.deepEqual(seen, Array(600).fill(1));
+});
+
+test("the index of a large file is built again after the entries were dropped", async () => {
+  const path = join(folder, "dropped.db");
+  const value = new TextEncoder().encode('{"cents":1}');
+  for (const length of [5_001, 1]) {
+    await using store = new SqliteKv(path, manualWall().system);
+    await store.commit(
+      Array.from({ length }, (_, n) => ({ key: n === 0 ? `sales/${length}` : `other/${n}`, value })),
+    );
+    await store.index("sales", "cents");
+    const found = await store.find(compile("sales", { where: { cents: 1 }, limit: 10 }));
+    assert.deepEqual(found.map(({ key }) => key), [`sales/${length}`]);
+    const database = openSqlite(path);
+    database.exec("DROP TABLE kv");
+    database.close();
+  }
 });

@@ -6,11 +6,14 @@
 
 import {
   createTables,
+  missingTables,
   type SqlDatabase,
   type SqlRunner,
   type SqlStatement,
+  writeAtomically,
 } from "../../../../runtime/system/database.ts";
 import { byUtf8, type KvChange, type KvEntry, type KvStep, LAST, nextRevision } from "../../kv.ts";
+import { dropIndexTables } from "../../sqlite_index.ts";
 
 /** Version of the tables, stored in the file's `user_version`. */
 const VERSION = 1;
@@ -31,11 +34,14 @@ const SWEEP = 100;
  * forgotten: the last change that is no longer in `change`.
  */
 export const TABLES = `
-CREATE TABLE kv(key TEXT NOT NULL UNIQUE, revision INTEGER NOT NULL, expires REAL, value BLOB NOT NULL);
-CREATE INDEX kv_expires ON kv(expires) WHERE expires IS NOT NULL;
-CREATE TABLE change(revision INTEGER NOT NULL, key TEXT NOT NULL, PRIMARY KEY(revision, key)) WITHOUT ROWID;
-CREATE TABLE forgotten(revision INTEGER NOT NULL);
-INSERT INTO forgotten VALUES(0);`;
+CREATE TABLE IF NOT EXISTS kv(key TEXT NOT NULL UNIQUE, revision INTEGER NOT NULL, expires REAL, value BLOB NOT NULL);
+CREATE INDEX IF NOT EXISTS kv_expires ON kv(expires) WHERE expires IS NOT NULL;
+CREATE TABLE IF NOT EXISTS change(revision INTEGER NOT NULL, key TEXT NOT NULL, PRIMARY KEY(revision, key)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS forgotten(revision INTEGER NOT NULL);
+INSERT INTO forgotten SELECT 0 WHERE NOT EXISTS(SELECT 1 FROM forgotten);`;
+
+/** Creates the tables that a file lacks, and marks its format. */
+export const FILE_TABLES: string = `${TABLES}\nPRAGMA user_version=${VERSION};`;
 
 /** The condition for entries that have not expired at the time of its parameter. */
 export const ALIVE = "(expires IS NULL OR expires>?)";
@@ -76,13 +82,13 @@ export class KvTable {
     this.#since = database.prepare("SELECT DISTINCT key FROM change WHERE revision>? ORDER BY revision");
     this.#expired = database.prepare("SELECT key FROM kv WHERE expires<=? LIMIT 1000");
     this.#nextExpiry = database.prepare("SELECT min(expires) AS expires FROM kv WHERE expires IS NOT NULL");
-    this.#forgotten = database.prepare("SELECT revision FROM forgotten");
+    this.#forgotten = database.prepare("SELECT coalesce(max(revision), 0) AS revision FROM forgotten");
     this.#oldest = database.prepare(
       `SELECT revision FROM change ORDER BY revision DESC LIMIT 1 OFFSET ${REMEMBERED}`,
     );
     this.#forget = [
       database.prepare("DELETE FROM change WHERE revision<=?"),
-      database.prepare("UPDATE forgotten SET revision=?"),
+      database.prepare("REPLACE INTO forgotten(rowid, revision) VALUES(1, ?)"),
     ];
   }
 
@@ -178,14 +184,19 @@ export class KvTable {
 }
 
 /**
- * Creates the tables if the file is new.
+ * Creates the tables if the file is new, or if they were dropped.
  *
  * @throws {MuonError} `failed_precondition`, if a later version of muon has created them.
  */
 export function prepareTables(database: SqlDatabase, path: string): void {
   createTables(database, {
-    create: `${TABLES} PRAGMA user_version=${VERSION};`,
+    create: FILE_TABLES,
     version: VERSION,
     what: `the entries in "${path}"`,
+  });
+  if (missingTables(database, TABLES).length === 0) return;
+  writeAtomically(database, () => {
+    if (missingTables(database, TABLES).includes("kv")) dropIndexTables(database);
+    database.exec(TABLES);
   });
 }
