@@ -32,6 +32,12 @@ test("topics and queues with different names have different names on the server"
   assert.deepEqual(names.map(textOfName), ["user.created", "user_created", "user=5Fcreated", "größe", "a b"]);
 });
 
+test("a server without JetStream is recognized with another version of the client's core, too", async () => {
+  const cause = Object.assign(new Error(), { name: "NoResponders" });
+  const connection = { request: () => Promise.reject(new Error("", { cause })), options: {} };
+  await assert.rejects(openJetStream({ connection, servers: "nats" }), /has no JetStream/);
+});
+
 describe("jetstream broker", () => {
   /** Runs a test with a broker, and with the server's own API. */
   const run = (

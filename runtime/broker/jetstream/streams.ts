@@ -102,13 +102,23 @@ export async function openJetStream(nats: Nats, namespace?: string): Promise<Jet
     const manager = await patiently(() => library.jetstreamManager(nats.connection));
     return { layout: layoutOf(namespace), client: library.jetstream(nats.connection), manager };
   } catch (cause) {
-    if (!/not enabled/i.test(messageOf(cause))) throw nats.error("open JetStream", cause);
+    if (!hasNoResponders(cause) && !/not enabled/i.test(messageOf(cause))) {
+      throw nats.error("open JetStream", cause);
+    }
     throw new StartError(
       `The server at ${nats.servers} has no JetStream, which stores the events: start it with "nats-server -js", or ` +
         "choose a broker that does not store them, such as --broker nats",
       { cause },
     );
   }
+}
+
+/**
+ * Whether nobody serves a request. The package for JetStream does not recognize this error if it has another version of
+ * `@nats-io/nats-core` than the connection.
+ */
+function hasNoResponders(error: unknown): boolean {
+  return isError(error) && isError(error.cause) && error.cause.name === "NoResponders";
 }
 
 /** Repeats a request that got no response: the server may restart, or elect a leader, while a process starts. */
