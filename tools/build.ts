@@ -53,6 +53,16 @@ const BROWSER = "toolkit/browser/mod.js";
 
 /** Is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");
+/** Its routers are bundled, so that the routes of methods match alike whichever release of Hono a project has. */
+const HONO = join(ROOT, "node_modules", "hono");
+
+/** The modules of other packages that the build contains. */
+const BUNDLED: Record<string, string> = {
+  "cbor-x/encode": join(CBOR_X, "encode.js"),
+  "hono/router/reg-exp-router": join(HONO, "dist", "router", "reg-exp-router", "index.js"),
+  "hono/router/smart-router": join(HONO, "dist", "router", "smart-router", "index.js"),
+  "hono/router/trie-router": join(HONO, "dist", "router", "trie-router", "index.js"),
+};
 
 /** The doc comments of members, which the declarations have, too, and the names of merged chunks. */
 const COMMENTS = /^ *\/\*\*(?:[^*]|\*(?!\/))*\*\/\n|^\/\/ (?:renamed:)?chunks\/.*\n/gm;
@@ -89,6 +99,7 @@ if (built) {
   await putTogether();
   await pruneDeclarations(out, library.map((file) => file.replace(/\.js$/, ".d.ts")));
   await copyFile(join(CBOR_X, "LICENSE"), join(out, "cbor-x.LICENSE"));
+  await copyFile(join(HONO, "LICENSE"), join(out, "hono.LICENSE"));
 }
 process.exit(built ? 0 : 1);
 
@@ -171,7 +182,7 @@ async function split() {
     bundle: true,
     // Shared code exists only once, so that `instanceof` works across entries.
     splitting: true,
-    alias: { "cbor-x/encode": join(CBOR_X, "encode.js") },
+    alias: BUNDLED,
     metafile: true,
   });
   return { folder, metafile: metafile! };
@@ -197,7 +208,7 @@ async function buildForEdge(): Promise<void> {
     chunkNames: "chunks/[name]-[hash]",
     bundle: true,
     splitting: true,
-    alias: { "cbor-x/encode": join(CBOR_X, "encode.js") },
+    alias: BUNDLED,
     plugins: [forEdge(out)],
     metafile: true,
   });

@@ -105,7 +105,6 @@ export class PubSubLink implements AsyncDisposable {
     const { PubSub, v1 } = await loadPackage<typeof Package>("@google-cloud/pubsub", {
       neededBy: "Google Cloud Pub/Sub",
       load: () => import("@google-cloud/pubsub").catch(rethrow),
-      version: "5",
     });
     try {
       const client = new PubSub({

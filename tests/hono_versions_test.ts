@@ -1,0 +1,83 @@
+/** A project uses the middleware and applications of its own Hono in the packed package, whichever release it has. */
+// test: once
+// test: installs
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { ROOT } from "../tools/runtimes.ts";
+import { builtPackage, copySources } from "./support/package.ts";
+import { blockWith, Project } from "./support/project.ts";
+
+const TSC = join(ROOT, "node_modules", "typescript", "bin", "tsc");
+
+const PROGRAM = `
+import { createService, jsonLogger, Method, type RouteEnv, Service } from "@muon/muon";
+import { edge } from "@muon/muon/edge";
+import { Hono } from "hono";
+import { cors } from "hono/cors";
+import { HTTPException } from "hono/http-exception";
+import { z } from "zod";
+
+@Service("shop")
+class Shop {
+  @Method({ input: z.object({ id: z.string() }), output: z.string(), http: "GET /c++/:id" })
+  item({ id }: { id: string }) {
+    return id;
+  }
+}
+
+const routes = () =>
+  new Hono<RouteEnv>()
+    .get("/peer", (c) => c.text(typeof c.env.peer.address))
+    .get("/refused", () => { throw new HTTPException(418, { message: "tea" }); })
+    .get("/broken", () => { throw new Error("broken"); });
+
+const lines: string[] = [];
+const log = jsonLogger((line) => void lines.push(line));
+const service = createService({ registry: "memory", broker: "memory", address: "127.0.0.1:0", log })
+  .handle(Shop)
+  .app((app) => app.use("*", cors()).route("/sub", routes()))
+  .app(new Hono().route("/whole", routes()));
+await service.start();
+const paths = ["/sub", "/whole"].flatMap((app) => [app + "/peer", app + "/refused", app + "/broken"]);
+for (const path of paths) {
+  const response = await fetch("http://" + service.address + path);
+  console.log(response.status + " " + response.headers.get("access-control-allow-origin"), await response.text());
+}
+console.log("logged: " + lines.filter((line) => line.includes("a route failed")).length);
+await service.stop();
+
+// The router of Hono 4.0 does not match this path.
+const item = await edge([Shop], { log }).fetch(new Request("https://shop.example/c++/7"));
+console.log(await item.text());
+`;
+
+const OF_ROUTES = "200 * string\n418 * tea\n500 * Internal Server Error\n";
+const EXPECTED = `${OF_ROUTES}${OF_ROUTES}logged: 2\n"7"\n`;
+
+for (
+  const [version, install, run] of [
+    ["4.0", "npm install", "deno run -A"],
+    ["4.6", "bun add", "bun"],
+    ["4", "pnpm add", "bun"],
+    ["5", "npm install", "deno run -A"],
+  ]
+) {
+  test(`with Hono ${version} by ${install}, routes have the right types and responses`, async () => {
+    await using project = await Project.of("greeter");
+    await project.sh(`${install} ${(await builtPackage()).tarball} hono@${version} zod @types/node@24`);
+    await project.write("tsconfig.json", await blockWith("docs/start.md", "// tsconfig.json"));
+    await project.write("routes.ts", PROGRAM);
+    await project.sh(`node "${TSC}"`);
+    assert.equal(await project.sh(`${run} routes.ts`), EXPECTED);
+  });
+}
+
+test("a Deno project that links a clone gives it its own Hono", async () => {
+  await using project = await Project.of("greeter", "{}");
+  await copySources(join(project.parent, "muon"));
+  const config = await blockWith("docs/guides/install.md", '"scopes"');
+  await project.write("deno.json", config.replaceAll("/path/to/muon", "../muon"));
+  await project.write("routes.ts", PROGRAM);
+  assert.equal(await project.sh("deno run -A --check routes.ts"), EXPECTED);
+});
