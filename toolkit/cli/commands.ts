@@ -74,6 +74,7 @@ export const COMMANDS: readonly CommandEntry[] = [
   { name: "gen", group: "Build", aliases: [], load: () => import("./commands/gen.ts") },
   { name: "proto", group: "Build", aliases: [], load: () => import("./commands/proto.ts") },
   { name: "check", group: "Build", aliases: [], load: () => import("./commands/check.ts") },
+  { name: "sql", group: "Build", aliases: [], load: () => import("./commands/sql.ts") },
   { name: "api", group: "Serve", aliases: [], load: () => import("./commands/api.ts") },
   { name: "sidecar", group: "Serve", aliases: [], load: () => import("./commands/sidecar.ts") },
   { name: "bot", group: "Serve", aliases: [], load: () => import("./commands/bot.ts") },

@@ -1,0 +1,104 @@
+/** `muon sql` */
+import { type Dialect, outboxTables } from "../../../os/outbox/tables.ts";
+import { storeSql as mysqlStore, tableOf } from "../../../os/store/drivers/mysql/table.ts";
+import { storeSql as postgresStore } from "../../../os/store/drivers/postgres/sql.ts";
+import { FILE_TABLES as SQLITE_STORE } from "../../../os/store/drivers/sqlite/table.ts";
+import { brokerSql as postgresBroker } from "../../../runtime/broker/postgres/schema.ts";
+import { FILE_TABLES as SQLITE_BROKER } from "../../../runtime/broker/sqlite/schema.ts";
+import { schemaOf } from "../../../runtime/engine/postgres_place.ts";
+import { defineCommand, wrongUse } from "../command.ts";
+import { jsonLine } from "../view/json.ts";
+
+const PARTS: readonly string[] = ["outbox", "broker", "store"];
+const DIALECTS: readonly Dialect[] = ["postgres", "mysql", "sqlite"];
+const EXAMPLE = "sql outbox broker store --dialect postgres";
+
+/** Where the tables belong. */
+interface Target {
+  readonly dialect: Dialect;
+  readonly schema: string | undefined;
+  readonly namespace: string | undefined;
+}
+
+export default defineCommand({
+  summary: "Prints the SQL that creates muon's tables",
+  usage: "outbox|broker|store...",
+  words: [],
+  examples: [EXAMPLE, "sql broker store --dialect postgres --schema muon", "sql outbox --dialect mysql"],
+  flags: {
+    dialect: { type: "string", help: "The database: postgres, mysql or sqlite" },
+    schema: { type: "string", help: "The schema in PostgreSQL (default: public, or that of --namespace)" },
+  },
+  details:
+    "It needs no connection. Let the owner of the database run the SQL, or add it to your migrations.\n" +
+    "The SQL keeps tables that exist, and their rows.",
+  needs: "nothing",
+  run(io, { words, flags, options: { namespace } }) {
+    const parts = [...new Set(words)];
+    if (parts.length === 0 || !parts.every((part) => PARTS.includes(part))) {
+      throw wrongUse("Write outbox, broker or store after sql", `muon ${EXAMPLE}`);
+    }
+    const dialect = DIALECTS.find((name) => name === flags.dialect);
+    if (dialect === undefined) {
+      throw wrongUse(
+        "--dialect must be postgres, mysql or sqlite",
+        `muon sql ${parts.join(" ")} --dialect postgres`,
+      );
+    }
+    const target = { dialect, schema: flags.schema, namespace: namespace || undefined };
+    checkTarget(parts, target);
+    const scripts = parts.map((part) => ({ part, sql: sqlOf(part, target).trim() }));
+    io.out(
+      io.json
+        ? scripts.map((script) => `${jsonLine(script)}\n`).join("")
+        : scripts.map(({ part, sql }) => `-- muon's ${part}\n${sql}\n`).join("\n"),
+    );
+    return Promise.resolve(0);
+  },
+});
+
+function checkTarget(parts: readonly string[], { dialect, schema }: Target): void {
+  if (schema !== undefined && (dialect !== "postgres" || !/^[\p{L}\p{N}_ .-]{1,63}$/u.test(schema))) {
+    throw wrongUse(
+      "--schema needs --dialect postgres, and a name of letters, digits, spaces, _, . and -",
+      "--dialect postgres --schema muon",
+    );
+  }
+  if (dialect === "mysql" && parts.includes("broker")) {
+    throw wrongUse("There is no broker for MySQL", "muon sql outbox store --dialect mysql");
+  }
+  if (dialect === "sqlite" && parts.length > 1) {
+    throw wrongUse(
+      "In SQLite, each part has a file of its own: name one",
+      "muon sql outbox --dialect sqlite",
+    );
+  }
+}
+
+function sqlOf(part: string, { dialect, schema, namespace }: Target): string {
+  if (part === "outbox") {
+    // All namespaces share an outbox, which is among the program's own tables.
+    const sql = outboxTables(dialect).map((statement) => `${statement};`).join("\n");
+    return schema === undefined ? sql : inSchema(schema, () => sql);
+  }
+  switch (dialect) {
+    case "postgres":
+      return inSchema(
+        schema ?? schemaOf(namespace) ?? "public",
+        part === "store" ? postgresStore : postgresBroker,
+      );
+    case "mysql":
+      return mysqlStore(tableOf(namespace));
+    case "sqlite":
+      return part === "store" ? SQLITE_STORE : SQLITE_BROKER;
+  }
+}
+
+/** `CREATE SCHEMA IF NOT EXISTS` would need a privilege on the database even if the schema exists. */
+function inSchema(name: string, sqlIn: (schema: string) => string): string {
+  const schema = `"${name}"`;
+  return `DO $$ BEGIN IF to_regnamespace('${schema}') IS NULL THEN CREATE SCHEMA ${schema}; END IF; END $$;
+SET search_path = ${schema};
+${sqlIn(schema).trim()}
+RESET search_path;`;
+}

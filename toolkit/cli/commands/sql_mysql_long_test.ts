@@ -1,0 +1,4 @@
+// test: once
+import { testPrintedMysql } from "../../../tests/support/printed_sql.ts";
+
+testPrintedMysql("mysql");
