@@ -100,8 +100,9 @@ describe("rabbitmq broker", { skip }, () => {
     await until(() => broker.deadLetters.total === 1);
     assert.deepEqual(got.map(({ topic, attempt }) => [topic, attempt]), [["a.b.c", 1], ["a.b.c", 2]]);
     assert.deepEqual(got[1].message, got[0].message);
-    const { id, header, body } = got[0].message;
+    const { id, header: { "muon-occurrence": occurrence, ...header }, body } = got[0].message;
     assert.match(id, /^\w{32}$/);
+    assert.match(occurrence, /^\/\w{16}$/);
     assert.equal(text(body), "9007199254740993");
     assert.deepEqual(header, {
       count: "7",
