@@ -103,7 +103,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     this.#log = options.log;
     this.#owner = options.owner;
     if (isPostgres3(pool)) {
-      trackTransactions(pool);
+      trackTransactions(pool, options.platform);
       this.#log.warn(
         "after a lost connection, the package postgres 3 may commit your rows without their events, or end the process; " +
           "install postgres 4",

@@ -153,7 +153,8 @@ export abstract class SqlOutbox implements OutboxStore, Samples {
   readonly #sql: Expressions;
   readonly #mark: string;
   #adopted = false;
-  #prepared = false;
+  /** The last check of the tables, unless something has failed since. */
+  #prepared: Promise<void> | undefined;
   /** When the tables were last inspected, on the steady clock. */
   #inspected: number;
 
@@ -201,11 +202,11 @@ export abstract class SqlOutbox implements OutboxStore, Samples {
     marks: { readonly lane: string; readonly after: string; readonly due: string },
   ): Promise<unknown>;
 
-  async prepare(): Promise<void> {
-    if (this.#prepared) return;
-    await this.repair();
-    this.losses.found([]);
-    this.#prepared = true;
+  prepare(): Promise<void> {
+    return this.#prepared ??= this.repair().then(() => this.losses.found([]), (error) => {
+      this.#prepared = undefined;
+      throw error;
+    });
   }
 
   async look(broker: string): ReturnType<OutboxStore["look"]> {
@@ -213,15 +214,15 @@ export abstract class SqlOutbox implements OutboxStore, Samples {
     try {
       if (inspects) {
         this.#inspected = this.#clock.now();
-        await this.repair();
-        this.losses.found([]);
+        this.#prepared = undefined;
+        await this.prepare();
       }
       const found = await this.#findLanes(broker);
       if (inspects || this.losses.isOutdated(found.next)) await this.losses.check(broker);
       return found;
     } catch (error) {
       // The tables may be gone.
-      this.#prepared = false;
+      this.#prepared = undefined;
       throw error;
     }
   }

@@ -27,6 +27,8 @@ export function snippetsOf(markdown: string): Snippet[] {
     const [whole, language, code = ""] = block;
     // The files of other test runners run in test_recipes_test.ts.
     if (language !== "ts" || /^\/\/ \w+\.(test|config)\.ts\n/.test(code)) continue;
+    // The files of database layers need more packages, and run in layers/recipes_test.ts.
+    if (code.startsWith("// db/")) continue;
     const next = blocks[index + 1];
     const between = markdown.slice(block.index + whole.length, next?.index);
     found.push({

@@ -5,6 +5,7 @@
  */
 
 import { execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
@@ -73,6 +74,26 @@ export function fromNpm(spec: string): string {
     run("npm", ["install", `--prefix=${folder}`, "--ignore-scripts", "--no-audit", "--no-fund", spec]);
   });
   return join(prefix, "node_modules");
+}
+
+/** Installs several packages of npm side by side, without their scripts. Returns the folder that has their `node_modules`. */
+export function npmProject(dependencies: Readonly<Record<string, string>>): string {
+  const manifest = JSON.stringify({ type: "module", dependencies });
+  return cached(
+    `npm-project-${createHash("sha256").update(manifest).digest("hex").slice(0, 12)}`,
+    (folder) => {
+      mkdirSync(folder);
+      writeFileSync(join(folder, "package.json"), manifest);
+      run("npm", [
+        "install",
+        `--prefix=${folder}`,
+        "--ignore-scripts",
+        "--legacy-peer-deps",
+        "--no-audit",
+        "--no-fund",
+      ]);
+    },
+  );
 }
 
 function coordinates(artifact: string): string {

@@ -1,0 +1,285 @@
+/** The outbox with each database layer, on real servers. `recipes_test.ts` runs the layers on the other runtimes. */
+// test: installs
+// test: slow, on node
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { event, outbox } from "../../os/mod.ts";
+import { without } from "../../tools/programs.ts";
+import { currentRuntime } from "../../tools/runtimes.ts";
+import { startServer } from "../../tools/servers/server.ts";
+import { inSql } from "../support/outbox/storages.ts";
+import { DAY, start } from "../support/outbox/world.ts";
+import { cuttingProxy } from "./cutting_proxy.ts";
+import { generatePrisma, installClients } from "./packages.ts";
+
+const installed = installClients();
+after(() => installed[Symbol.dispose]());
+const { CLIENTS, ...packages } = await import(installed.url);
+const outboxIn = (open) => outbox({ name: "sql", open, close() {} });
+
+/** Starts a process whose outbox uses a client, in a database without tables. */
+async function startShop(server, connect) {
+  const stack = new AsyncDisposableStack();
+  const isPostgres = server.url.startsWith("postgres");
+  const admin = stack.adopt(
+    (isPostgres ? CLIENTS.postgres.pg : CLIENTS.mariadb.mysql2)(server.url),
+    ({ close }) => close(),
+  );
+  const query = (sql) => admin.database.query(sql).then((result) => result.rows ?? result[0]);
+  await query("DROP TABLE IF EXISTS orders, muon_outbox, muon_handled, muon_outbox_locks");
+  await query("CREATE TABLE orders (id text)");
+  const proxy = stack.use(await cuttingProxy(server.url));
+  const client = stack.adopt(await connect(proxy.url), ({ close }) => close());
+  const events = outboxIn(() => client.database);
+  const world = stack.use(
+    await start(() => inSql({ events, transact: client.transact, query, pause: () => query("SELECT 1") })),
+  );
+  const shop = await world.process("a");
+  await shop.state();
+  return {
+    ...world,
+    shop,
+    client,
+    proxy,
+    outbox: shop.mesh.use(events),
+    [Symbol.asyncDispose]: () => stack.disposeAsync(),
+  };
+}
+
+function layerTests(startWorld) {
+  test("events, timers and ids are kept after a commit, and not after a rollback", async () => {
+    await using world = await startWorld();
+    const { outbox, shop } = world;
+    const word = `ü ' " \\ $1 ? ${"x".repeat(5_000)}`;
+    await shop.write("a", "canceled", { id: "old", delay: DAY });
+    async function work(open) {
+      await outbox.publishAll(open, [
+        event("a", word, { key: "$2?" }),
+        event("a", "replaced", { id: "new", delay: 5 }),
+      ]);
+      await outbox.publish(open, "a", "timer", { id: "new", delay: 50 });
+      const canceled = [
+        await outbox.cancelEvent(open, "a", "old"),
+        await outbox.cancelEvent(open, "a", "old"),
+      ];
+      return [...canceled, await outbox.first(open, "1"), await outbox.first(open, "1")];
+    }
+    await assert.rejects(
+      world.transact((open) => work(open).then(() => assert.fail("no money"))),
+      /no money/,
+    );
+    assert.deepEqual(await world.transact(work), [true, false, true, false]);
+    world.clock.block(2 * DAY);
+    await world.until(async () => (await world.column("SELECT id FROM muon_outbox")).length === 0);
+    assert.deepEqual([shop.heard, shop.messages[0].key], [[word, "timer"], "$2?"]);
+    assert.equal(world.logged(/events wait|"level":"error"/), 0);
+  });
+
+  test("neither the database nor a transaction that has ended takes an event", async () => {
+    await using world = await startWorld();
+    const { layer, database } = world.client;
+    let ended;
+    await world.transact((open) => Promise.resolve(void (ended = open)));
+    for (const given of [layer ?? database, ended]) {
+      await assert.rejects(
+        async () => await world.outbox.publish(given, "a", "x", { delay: DAY }),
+        /transaction/i,
+      );
+    }
+    assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), []);
+  });
+
+  test("a rollback between any two statements of the outbox leaves nothing behind", async () => {
+    await using world = await startWorld();
+    const { outbox, client } = world;
+    await world.shop.write("a", "x", { id: "kept", delay: DAY });
+    const rows = () =>
+      Promise.all(["muon_outbox", "muon_handled"].map((table) => world.query(`SELECT * FROM ${table}`)));
+    const before = await rows();
+    const calls = [
+      (open) => outbox.publish(open, "a", "moved", { id: "kept", delay: DAY }),
+      (open) => outbox.cancelEvent(open, "a", "kept"),
+      (open) => outbox.first(open, "1"),
+    ];
+    for (const call of calls) {
+      for (let statements = 0, outcome; outcome !== "complete"; statements++) {
+        let calling;
+        const failing = world.transact(async (open) => {
+          calling = call(open).then(() => "complete", () => "interrupted");
+          for (let sent = 0; sent < statements; sent++) await client.run(open, "DELETE FROM orders");
+          throw new Error("no money");
+        });
+        await assert.rejects(failing, /no money/);
+        outcome = await calling;
+        assert.deepEqual(await rows(), before);
+        assert.ok(statements > 0 || outcome === "interrupted");
+      }
+    }
+    assert.equal(await world.shop.cancel("a", "kept"), true);
+  });
+
+  test("a connection that is cut before or after any statement leaves an order with its event, or neither", async () => {
+    await using world = await startWorld();
+    const { outbox, client, proxy } = world;
+    let cuts = 0;
+    for (let wasCut = true; wasCut; cuts++) {
+      // The pool gets a connection first, and the relay's statements are no part of the count.
+      await world.until(() => world.first(world.shop.mesh, "warm").then(() => true, () => false), 0);
+      const id = String(cuts);
+      proxy.passes = cuts;
+      await world.transact(async (open) => {
+        await client.run(open, `INSERT INTO orders VALUES ('${id}')`);
+        await outbox.publish(open, "a", id, { id, delay: DAY });
+      }).catch((error) => assert.ok(proxy.passes < 0, error));
+      wasCut = proxy.passes < 0;
+      proxy.passes = Infinity;
+    }
+    const orders = await world.column("SELECT id FROM orders ORDER BY id");
+    assert.deepEqual(await world.column("SELECT id FROM muon_outbox ORDER BY id"), orders);
+    assert.ok(orders.length >= 2 && cuts - orders.length >= 10, `${orders.length} orders after ${cuts} cuts`);
+  });
+
+  test("a transaction publishes after the tables were dropped", async () => {
+    await using world = await startWorld();
+    await world.query("DROP TABLE muon_outbox, muon_handled");
+    await world.shop.write("a", "after");
+    await world.until(() => world.shop.heard.length === 1);
+    assert.equal(world.logged(/were dropped/), 1);
+  });
+}
+
+function postgresTests(startWith) {
+  const nested = (database) => (work) => database.transaction((open) => open.transaction(work));
+  const ways = {
+    "a transaction": (sql) => (work) => sql.begin(work),
+    "a savepoint of Drizzle": (sql) => nested(packages.drizzleOnPostgres(sql)),
+  };
+  for (const [name, way] of Object.entries(ways)) {
+    test(`with postgres 3, ${name} that has lost its connection adds nothing to the next transaction, nor ends it`, async () => {
+      await using world = await startWith((url) => CLIENTS.postgres["postgres 3"](`${url}?max=1`));
+      const transact = way(world.client.database);
+      const publish = (open, id) => world.outbox.publish(open, "a", id, { id, delay: DAY });
+      const reconnected = Promise.withResolvers();
+      let late;
+      const dead = transact(async (open) => {
+        late = reconnected.promise.then(() => publish(open, "dead"));
+        await world.query(
+          "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction'",
+        );
+        await late;
+      });
+      await assert.rejects(dead);
+      await world.until(() => world.client.database`SELECT 1`.catch(() => false), 0);
+      await transact(async (open) => {
+        reconnected.resolve();
+        await assert.rejects(late, { status: "aborted" });
+        await publish(open, "alive");
+      });
+      assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), ["alive"]);
+      assert.equal(world.logged(/install postgres 4/), 1);
+    });
+  }
+
+  test("with postgres 3, the other forms of begin and savepoint keep working", async () => {
+    await using world = await startWith(CLIENTS.postgres["postgres 3"]);
+    const results = await world.client.database.begin("read only", (open) => [
+      open`SHOW transaction_read_only`,
+      open.savepoint`SELECT ${"x"} AS value`,
+    ]);
+    assert.deepEqual(results.map(([row]) => Object.values(row)), [["on"], ["x"]]);
+  });
+
+  test("postgres 4 gets no warning, and a single client of pg is no database", async () => {
+    await using world = await startWith(CLIENTS.postgres["postgres 4"]);
+    assert.equal(world.logged(/install postgres/), 0);
+    assert.throws(() => world.shop.mesh.use(outboxIn(() => new packages.pg.Client())), /a Pool of pg/);
+  });
+}
+
+function mysqlTests(startWith) {
+  for (const name of ["Kysely", "Prisma 7"]) {
+    test(`the database of ${name} is refused, with the advice to pass a pool`, async () => {
+      await using world = await startWith(CLIENTS.mariadb[name]);
+      assert.throws(() => world.shop.mesh.use(outboxIn(() => world.client.layer)), /a pool of mysql2/);
+    });
+  }
+}
+
+for (
+  const [engine, database, moreTests] of [["postgres", "postgresql", postgresTests], [
+    "mariadb",
+    "mysql",
+    mysqlTests,
+  ]]
+) {
+  describe(`on ${engine}`, { skip: without(engine) }, () => {
+    let server;
+    before(async () => {
+      generatePrisma(join(installed.path, database), { database, generator: "prisma-client-js" });
+      server = await startServer(engine);
+    }, { timeout: 120_000 });
+    after(() => server[Symbol.asyncDispose]());
+
+    for (const [name, connect] of Object.entries(CLIENTS[engine])) {
+      describe(`with ${name}`, () => layerTests(() => startShop(server, connect)));
+    }
+    moreTests((connect) => startShop(server, connect));
+
+    test("a database that opens asynchronously is opened again after it has failed", async () => {
+      await using world = await startShop(server, CLIENTS[engine].TypeORM);
+      let isAway = true;
+      const events = outboxIn(() =>
+        isAway ? Promise.reject(new Error("away")) : Promise.resolve(world.client.database)
+      );
+      const late = await world.process("b", undefined, { open: (mesh) => mesh.use(events) });
+      await world.until(() => world.logged(/events wait.*away/), 0);
+      isAway = false;
+      const outbox = late.mesh.use(events);
+      const results = await world.transact((open) =>
+        Promise.all([
+          outbox.publish(open, "a", "x", { id: "1" }),
+          outbox.first(open, "1"),
+          outbox.cancelEvent(open, "a", "1"),
+        ])
+      );
+      await world.until(() => late.heard.length === 1);
+      assert.deepEqual([results, await late.reassign("old", "new"), (await late.state()).refused], [
+        ["1", true, false],
+        0,
+        0,
+      ]);
+    });
+  });
+}
+
+const SQLITE = {
+  Drizzle(client) {
+    const database = packages.drizzleOnSqlite(client);
+    return { events: outboxIn(() => database), transact: async (work) => await database.transaction(work) };
+  },
+  Kysely(database) {
+    const layer = new packages.Kysely({ dialect: new packages.SqliteDialect({ database }) });
+    return { events: outboxIn(() => database), transact: (work) => layer.transaction().execute(work) };
+  },
+};
+
+// Programs on Deno and Bun use their runtime's own client.
+for (const [name, connect] of currentRuntime() === "node" ? Object.entries(SQLITE) : []) {
+  test(`${name} on better-sqlite3 publishes after a commit, and not after a rollback`, async () => {
+    await using world = await start(() => inSql(connect(new packages.BetterSqlite(":memory:"))));
+    const shop = await world.process("a");
+    const failing = world.transact((open) => {
+      shop.mesh.use(world.events).publish(open, "a", "rolled back");
+      throw new Error("no money");
+    });
+    await assert.rejects(failing, /no money/);
+    for (const word of ["replaced", "timer"]) await shop.write("a", word, { id: "1", delay: 50 });
+    await world.clock.advance(6_000);
+    assert.deepEqual([shop.heard, await world.first(shop.mesh, "open"), world.logged(/events wait/)], [
+      ["timer"],
+      false,
+      0,
+    ]);
+  });
+}
