@@ -5,7 +5,7 @@
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
@@ -24,6 +24,18 @@ export interface Unpacked<Commit extends string = string> {
   openStore(url: string): Promise<{ readonly kv: Kv } & AsyncDisposable>;
 }
 
+/** Lets a folder use the checkout's packages. Deno loads only the versions that the folder's manifests allow. */
+function linkPackages(folder: string): void {
+  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
+  const path = join(folder, "package.json");
+  const { devDependencies } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
+  writeFileSync(path, JSON.stringify({ ...JSON.parse(readFileSync(path, "utf8")), devDependencies }));
+  const config = join(folder, "deno.json");
+  const installed = (specifier: string, name: string): string =>
+    name in devDependencies ? `"npm:${name}@${devDependencies[name]}"` : specifier;
+  writeFileSync(config, readFileSync(config, "utf8").replace(/"npm:([^"]+)@[\d.]+"/g, installed));
+}
+
 /** Unpacks a commit until the file's last test has run. */
 export function release<Commit extends string>(commit: Commit): Unpacked<Commit> {
   const skip = without("git") ||
@@ -33,7 +45,7 @@ export function release<Commit extends string>(commit: Commit): Unpacked<Commit>
   if (!skip) {
     execFileSync("git", ["archive", "-o", join(folder, "source.tar"), commit], { cwd: ROOT });
     execFileSync("tar", ["-xf", "source.tar"], { cwd: folder });
-    symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
+    linkPackages(folder);
   }
   const load = (path: string) => import(pathToFileURL(join(folder, path)).href);
   return {
