@@ -5,7 +5,9 @@ import { test } from "node:test";
 import { openSqlite } from "../../../adapters/node/sqlite.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { directory, fileClock, open } from "../../../tests/support/sqlite_brokers.ts";
-import { lineLogger } from "../../system/log.ts";
+import { lineLogger, SILENT } from "../../system/log.ts";
+import { Repairs } from "./repairs.ts";
+import { FILE_TABLES, statementsOf } from "./schema.ts";
 
 const TABLES = ["event", "queue", "member", "work", "dead", "deleted", "topic", "later"];
 
@@ -64,14 +66,34 @@ test("a process starts on a file whose tables were dropped, with a position from
   assert.deepEqual(got, ["2"]);
 });
 
-test("a repair waits while another program writes", async () => {
+test("a reader repairs the file, but not while another program writes", async () => {
   using at = directory();
-  await using broker = open(at.path, fileClock());
+  const lines: string[] = [];
+  await using broker = open(at.path, fileClock(), { log: lineLogger((line) => lines.push(line)) });
   await broker.publish("t", messageOf("1"));
   const other = openSqlite(join(at.path, "events.db"));
   other.exec("DROP TABLE work; BEGIN IMMEDIATE");
-  assert.deepEqual(await broker.scheduled!(), []);
+  await broker.scheduled!();
+  assert.equal(lines.length, 0);
   other.close();
-  assert.deepEqual(await broker.queues!(), []);
-  await broker.subscribe("t", () => {});
+  await broker.scheduled!();
+  assert.equal(lines.length, 1);
+  assert.match(lines[0]!, /were dropped.*work/);
+});
+
+test("a repair that is rolled back with its transaction is made again", () => {
+  for (const damage of ["DROP TABLE work", "INSERT INTO deleted VALUES('t', 7, 0)"]) {
+    const database = openSqlite(":memory:");
+    const sql = statementsOf(database);
+    const state = `SELECT (SELECT count(*) FROM sqlite_master WHERE name='work') AND
+      (SELECT position FROM deleted) IS (SELECT seq FROM sqlite_sequence) AS whole`;
+    const repairs = new Repairs({ database, sql, path: "events.db", log: SILENT });
+    database.exec(`${FILE_TABLES} ${damage}; BEGIN`);
+    repairs.run();
+    database.exec("ROLLBACK");
+    assert.equal(sql(state).get()!.whole, 0);
+    repairs.run();
+    assert.equal(sql(state).get()!.whole, 1);
+    database.close();
+  }
 });
