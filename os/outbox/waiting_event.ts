@@ -151,6 +151,6 @@ export function eventFrom(fields: Readonly<Record<string, unknown>>): WaitingEve
 function withOccurrenceOfOldTimer(event: WaitingEvent): WaitingEvent {
   if (event.header[OCCURRENCE_HEADER] !== undefined) return event;
   const until = event.header["Micro-Outbox"]?.split(" until ")[1];
-  const due = event.at ?? Date.parse(until ?? "");
+  const due = event.at ?? new Date(until ?? NaN).getTime();
   return Number.isNaN(due) ? event : withOccurrence(event, occurrenceOf(due));
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { PublishOptions } from "../../../runtime/model/call.ts";
 import { z } from "zod";
 import { MuonError, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";
@@ -15,6 +16,7 @@ import type { Run } from "./run.ts";
 export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   "a dead letter waits": (run) => leaveDeadLetters(run, 1),
   "21 dead letters wait": (run) => leaveDeadLetters(run, 21),
+  "two dead letters share an id": (run) => leaveDeadLetters(run, 2, { id: "reminder", delay: 0 }),
   "events are stored"(run) {
     const time = run.shop.clock.wall();
     const times: Record<string, number[]> = { "order.placed": [-7_200_000, -2_000], "order.paid": [-60_000] };
@@ -92,7 +94,7 @@ function useStoringBroker(run: Run, members: object): void {
   };
 }
 
-async function leaveDeadLetters({ shop }: Run, count: number): Promise<void> {
+async function leaveDeadLetters({ shop }: Run, count: number, options?: PublishOptions): Promise<void> {
   const mailer = await shop.start(
     (service) =>
       service.subscribe("order.placed", () => ({ deadLetter: "the mail server is down" }), {
@@ -100,6 +102,6 @@ async function leaveDeadLetters({ shop }: Run, count: number): Promise<void> {
       }),
     { name: "shop.mailer" },
   );
-  for (let i = 0; i < count; i++) await mailer.publish("order.placed", { id: "o1" });
+  for (let i = 0; i < count; i++) await mailer.publish("order.placed", { id: "o1" }, options);
   await eventually(() => mailer.deadLetters.size === count);
 }
