@@ -8,6 +8,7 @@ import type { MysqlLink, Query } from "../../../../runtime/engine/mysql.ts";
 import { literal, NOW } from "../../../../runtime/engine/mysql_literal.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import { byUtf8, type KvOptions, type KvStep } from "../../kv.ts";
+import { isTransient } from "../../transient_keys.ts";
 import { fieldsOf } from "./search.ts";
 import { ALIVE, KEY, type Limits, positionsIn, REMEMBERED } from "./table.ts";
 
@@ -195,8 +196,9 @@ function expiryOf(ttl: number | undefined): string {
 }
 
 /** `expires` comes first: an assignment sees those before it. */
-function changeOf({ value, ttl, keepTtl }: KvStep): string {
-  if (!value) return `expires = ${NOW}, value = NULL, fields = NULL`;
+function changeOf({ key, value, ttl, keepTtl }: KvStep): string {
+  // The next sweep removes an entry that seems to be deleted long ago.
+  if (!value) return `expires = ${isTransient(key) ? 0 : NOW}, value = NULL, fields = NULL`;
   const expires = keepTtl ? `IF(${ALIVE}, expires, ${expiryOf(ttl)})` : expiryOf(ttl);
   return `expires = ${expires}, value = ${literal(value)}, fields = ${literal(fieldsOf(value))}`;
 }

@@ -11,6 +11,7 @@ import { untilAborted } from "../../../../runtime/util/async.ts";
 import { toBase64 } from "../../../../runtime/util/bytes.ts";
 import { LOCKS } from "../../fence.ts";
 import { bucketOf, isUnavailable, type KvOptions, type KvStep } from "../../kv.ts";
+import { isTransient } from "../../transient_keys.ts";
 import type { Link } from "./schema.ts";
 import { CHANNEL, FORMATS, WRITE_ONE } from "./sql.ts";
 
@@ -22,6 +23,9 @@ const ANNOUNCE = 50;
 const SWEEP = 100;
 const NOTIFY =
   `SELECT pg_notify('${CHANNEL}', left(bucket, 256)) FROM jsonb_array_elements_text($1::text::jsonb) bucket`;
+/** It waits for no lock, so it cannot deadlock with a commit. Its plan is not kept, as the table may be small at first. */
+const REMOVE_DELETED = `DELETE FROM muon_kv WHERE key = ANY(ARRAY(SELECT key FROM muon_kv
+  WHERE key = ANY(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb))) AND value IS NULL FOR UPDATE SKIP LOCKED))`;
 
 interface Commit extends PromiseWithResolvers<number | undefined>, KvOptions {
   readonly steps: readonly KvStep[];
@@ -94,6 +98,7 @@ export class PostgresWriter implements AsyncDisposable {
         if (version > 1) this.#note(wanted, session);
         const rows = await writing;
         wanted.forEach(({ resolve }, n) => resolve(rows[n]?.revision ? Number(rows[n].revision) : undefined));
+        await removeTransient(wanted, session);
       }, { writes: true });
     } catch (error) {
       for (const commit of batch) {
@@ -144,4 +149,13 @@ export class PostgresWriter implements AsyncDisposable {
     this.#changed.clear();
     this.#quiet = this.#clock.after(ANNOUNCE, () => this.#announce());
   }
+}
+
+/** If this fails, the rows are removed when they expire, as those of other keys are. */
+async function removeTransient(commits: readonly Commit[], session: PostgresSession): Promise<void> {
+  const deleted = commits.flatMap(({ steps }) => steps).filter(({ key, value }) =>
+    value === null && isTransient(key)
+  );
+  if (deleted.length === 0) return;
+  await session.query(REMOVE_DELETED, [JSON.stringify(deleted.map(({ key }) => key))]).catch(() => {});
 }

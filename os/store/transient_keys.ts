@@ -1,0 +1,16 @@
+/**
+ * The keys whose deletion no watch needs to see.
+ *
+ * @module
+ */
+
+/** The events of the store's outbox, and their index by time. */
+const TRANSIENT = /^muon\.outbox(?:\.for|\.later|\.due)?\//;
+
+/**
+ * Whether a store that keeps deleted entries for its watches should remove this one early. Each event of the outbox has a
+ * new key, and each list of the relay would otherwise read past all events of the last minutes.
+ */
+export function isTransient(key: string): boolean {
+  return TRANSIENT.test(key);
+}
