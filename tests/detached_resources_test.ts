@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, SILENT } from "../mod.ts";
-import { config, eventHistory, lock, table } from "../os/mod.ts";
+import { config, eventHistory, kv, lock, table } from "../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../testing.ts";
 import { elapse } from "./support/elapse.ts";
 
 const OPERATIONS: Readonly<Record<string, (ctx: Context) => Promise<unknown>>> = {
+  "a bucket": (ctx) => ctx.use(kv("notes", z.string())).set("a", "b"),
   "a table": (ctx) => ctx.use(table("rows", z.object({ id: z.string() }))).get("a"),
   "a lock": (ctx) => ctx.use(lock("turn")).holder(),
   "a config": (ctx) => ctx.use(config("shop", z.object({}))).get(),

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { counted } from "../../runtime/client/detachment.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
@@ -50,7 +51,7 @@ export function kv<S extends StandardSchemaV1>(
     open: ({ use }) =>
       new BucketCore({ name, schema, store: use(stores).of(name), locks: use(stores).of(LOCKS) }),
     ready: (bucket) => bucket.ready(),
-    bind: (bucket, context) => bucket.within(context),
+    bind: (bucket, context) => counted(bucket.within(context), context),
     report: (bucket) => bucket.report(),
   };
   return resource as AnyResource;

@@ -6,6 +6,7 @@
  * @module
  */
 
+import { counted } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import type { Topic } from "../../runtime/model/context.ts";
@@ -132,7 +133,7 @@ export function outbox(database: Resource<unknown>, layer?: PostgresLayer<never>
     open: (context) => openEvents(database, layer, context),
     ready: (events) => events.store.prepare(),
     close: (events) => events.close(),
-    bind: (events, context) => events.within(context as ServerCall),
+    bind: (events, context) => counted(events.within(context as ServerCall), context),
   };
   return resource;
 }

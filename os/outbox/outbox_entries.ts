@@ -16,6 +16,7 @@
  * @module
  */
 
+import { OCCURRENCE_HEADER, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
 import { eventFrom, type WaitingEvent } from "./waiting_event.ts";
@@ -84,8 +85,12 @@ export function brokerIn(key: string): string {
 
 /** Returns the step that adds an event to the lane of its broker. */
 export function stepOf(event: WaitingEvent): KvStep {
-  const { now, unseen } = keysOf(event.broker ?? ANY_BROKER, event);
-  return { key: event.at === undefined ? now : unseen, value: valueOf(event) };
+  const { topic, header, at } = event;
+  // A timer that is due must not replace an earlier setting that still waits for the broker.
+  const isDueTimer = at === undefined && header[OCCURRENCE_HEADER] !== undefined;
+  const id = isDueTimer ? uniqueIdOf(topic, event)! : event.id;
+  const { now, unseen } = keysOf(event.broker ?? ANY_BROKER, { topic, id });
+  return { key: at === undefined ? now : unseen, value: valueOf(event) };
 }
 
 /** Encodes an event. */

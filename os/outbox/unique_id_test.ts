@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { notBeforeOf, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
 import { inKv, inSqlite } from "../../tests/support/outbox/storages.ts";
-import { start } from "../../tests/support/outbox/world.ts";
+import { down, start } from "../../tests/support/outbox/world.ts";
 
 const countEvents = (messages) => new Set(messages.map((message) => uniqueIdOf("a", message))).size;
 
@@ -18,6 +18,19 @@ for (const [name, storage] of Object.entries({ "a store": inKv, SQLite: inSqlite
     }
     assert.equal(countEvents(shop.messages), 3);
     assert.equal(notBeforeOf(shop.messages[0]), due);
+  });
+
+  test(`in ${name}, a timer that is due stays when it is set again while the broker is away`, async () => {
+    await using world = await start(storage);
+    let away = true;
+    const shop = await world.process("a", () => away ? down() : undefined);
+    for (const word of ["first", "second"]) {
+      await shop.write("a", word, { id: "7", delay: 300 });
+      await world.clock.advance(20_000);
+    }
+    away = false;
+    await world.clock.advance(20_000);
+    assert.deepEqual(shop.heard, ["first", "second"]);
   });
 
   test(`in ${name}, an event that is repeated with its id is the same event`, async () => {

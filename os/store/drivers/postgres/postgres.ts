@@ -89,7 +89,8 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT ${PAGE}`;
+    // A limit that the planner cannot read makes it prefer an index scan. A bitmap scan would visit removed rows again and again.
+    const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT ${PAGE})`;
     for (let from = after;;) {
       const rows = await this.#reader.run(
         (session) => session.prepared<Row>(query, [from, prefix, prefix + LAST]),
