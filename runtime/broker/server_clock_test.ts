@@ -24,7 +24,7 @@ for (const name of ["postgres", "redis"] as const) {
         system: { ...machine, clock },
       });
       const at = Date.now() + HOUR;
-      await mesh.broker.publish("delayed", messageOf("1"), { at: clock.wall() + HOUR, delay: HOUR });
+      await mesh.publish("delayed", 1, { delay: HOUR });
       await mesh.publish("timed", 1, { at: new Date(at) });
       const [delayed, timed] = await mesh.broker.scheduled!();
       assert.equal(timed?.next, at);

@@ -359,7 +359,11 @@ export class Publisher {
         `event for ${name}, as its subscribers would read it,`,
       );
     }
-    const receipt = await broker.publish(name, message, at === undefined ? { signal } : { signal, at });
+    const receipt = await broker.publish(
+      name,
+      message,
+      at === undefined ? { signal } : { signal, at, delay: options.delay },
+    );
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",
