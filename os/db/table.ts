@@ -106,6 +106,9 @@ export function table<T extends object>(
   return resource as AnyResource;
 }
 
+/** Time between two looks at the indexes of a table, in ms. Readiness is checked far more often. */
+const INDEX_CHECK = 60_000;
+
 /** What all handlers of a table share. */
 export interface SharedTable extends BucketOptions {
   /** The fields with an index. */
@@ -114,6 +117,8 @@ export interface SharedTable extends BucketOptions {
   readonly context?: Pick<ResourceContext, "log" | "system">;
   /** Whether queries no longer wait for the indexes. */
   indexed?: boolean;
+  /** Until when readiness checks take the indexes for complete, in ms on the steady clock. */
+  trustedUntil?: number;
   /** The reasons for missing indexes that were logged. */
   warned?: Set<string>;
 }
@@ -135,10 +140,13 @@ export class TableCore extends BucketCore {
 
   /** Creates the indexes, also if the store has lost them. */
   override async ready(): Promise<void> {
-    const { name, index } = this.#shared;
+    const { name, index, context, trustedUntil = 0 } = this.#shared;
+    const clock = context?.system.clock;
     await this.#use("index", async (db, options) => {
       await db.find({ table: name, where: [], limit: 1 }, options);
+      if (clock !== undefined && clock.now() < trustedUntil) return;
       for (const field of index) await db.index(name, field).catch((error) => this.#refused(db, error));
+      if (clock !== undefined) this.#shared.trustedUntil = clock.now() + INDEX_CHECK;
     });
     this.#shared.indexed = true;
     this.#shared.store.throwIfEmptied();

@@ -202,3 +202,26 @@ test("pages grow while they are slow", async () => {
   assert.equal(new Set(await Array.fromAsync(mesh.use(orders).find(), ({ key }) => key)).size, 2_000);
   assert.deepEqual(limits, [256, 512, 1_024, 1_024]);
 });
+
+test("readiness checks look at the indexes once a minute", async () => {
+  const clock = new VirtualClock();
+  let looks = 0;
+  class Counting extends MemoryKv {
+    override index(): Promise<void> {
+      looks++;
+      return super.index();
+    }
+  }
+  const create = ({ system }: PluginContext) => new Counting(system, new KvMemory(system));
+  await using service = createService({
+    ...withStore({ db: "counting:" }, createVirtualSystem({ clock })),
+    plugins: [definePlugin({ kind: "db", name: "counting", create })],
+    name: "shop",
+    uses: [orders],
+  });
+  await service.start();
+  await clock.advance(50_000);
+  assert.equal(looks, 1);
+  await clock.advance(20_000);
+  assert.equal(looks, 2);
+});
