@@ -44,3 +44,26 @@ test("nodes are asked once a second however many pages are open, and not at all 
   assert.equal(await seconds(60), 0);
   await service.stop();
 });
+
+test("pages get the failing check of a node with its reason, and not as a label", async () => {
+  const clock = new VirtualClock();
+  const system = createVirtualSystem({ clock });
+  const checks = { database: () => Promise.reject(new Error("no such database")) };
+  await using service = createService({
+    system,
+    name: "greeter",
+    broker: "memory",
+    logLevel: "error",
+    checks,
+  });
+  await service.subscribe("a", () => {}).start();
+  await using line = await readCommandLine([], { flags: {}, system, code: { broker: "memory" } });
+  await using monitor = new Monitor(line);
+  const first = Promise.withResolvers<string>();
+  using _page = monitor.listen(first.resolve);
+  const { nodes }: Update = JSON.parse(await first.promise);
+  assert.deepEqual(nodes!.map(({ unready, labels }) => [unready, labels]), [[
+    "database: no such database",
+    {},
+  ]]);
+});

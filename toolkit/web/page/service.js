@@ -141,7 +141,7 @@ const STATES = { ok: "ok", down: "does not respond", plain: "ok, no statistics",
 
 /** @param {{ node: State["nodes"][number] }} props */
 function NodeState({ node: { state, error, unready } }) {
-  if (unready !== undefined) return html`<td class="broken unready">not ready: ${unready}</td>`;
+  if (unready !== undefined) return html`<td class="broken">not ready</td>`;
   return html`<td class=${state === "down" ? "broken" : ""} title=${error}>${STATES[state]}</td>`;
 }
 
@@ -185,6 +185,9 @@ function Nodes({ state, name }) {
           )}
         </tbody>
       </table>
+      ${nodes.filter(({ unready }) => unready !== undefined).map(({ id, short, unready }) =>
+        html`<p key=${id} class="broken failing"><code>${short}</code> is not ready: ${unready}</p>`
+      )}
     </section>
   `;
 }
