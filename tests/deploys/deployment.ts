@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, type MeshOptions, SILENT } from "../../mod.ts";
+import { connect, type Mesh, type MeshOptions, SILENT } from "../../mod.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../processes.ts";
 import { until } from "../support/registries.ts";
@@ -95,10 +95,15 @@ export class Deployment implements AsyncDisposable {
     return this.#stack.use(spawnOn(currentRuntime(), script, { args, cwd: root, env: this.#env }));
   }
 
+  /** Connects this process. */
+  async connect(): Promise<Mesh> {
+    return this.#stack.use(await connect({ ...this.#engines, log: SILENT }));
+  }
+
   /** Begins to publish, and to call directly and through a gateway. */
   async load(): Promise<void> {
     const [api] = await this.muon(["api", "--api_address", "127.0.0.1:0"]).ready(/http:\/\/[\d.:]+/);
-    const mesh = this.#stack.use(await connect({ ...this.#engines, log: SILENT }));
+    const mesh = await this.connect();
     this.#repeat(() => mesh.call("billing", "Billing.Charge", {}));
     this.#repeat(() => mesh.publish("orders", { order: this.#published++ }));
     this.#repeat(async () => {
