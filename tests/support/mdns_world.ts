@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { deflateSync, inflateSync } from "node:zlib";
 import { lineLogger } from "../../runtime/system/log.ts";
 import type { DatagramSource } from "../../runtime/system/platform.ts";
-import { decodeDns, type DnsMessage, encodeDns } from "../../runtime/registry/mdns/dns.ts";
+import { decodeDns, type DnsMessage, encodeDns } from "../../runtime/util/dns_message.ts";
 import { GROUP } from "../../runtime/registry/mdns/form.ts";
 import { createMdnsRegistry, type MdnsRegistryOptions } from "../../runtime/registry/mdns/mdns.ts";
 import type { Zlib } from "../../runtime/registry/mdns/payload.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { DnsMessage } from "./dns.ts";
+import type { DnsMessage } from "../../util/dns_message.ts";
 
 /** The domain that all names are in. */
 export const DOMAIN = "micro";

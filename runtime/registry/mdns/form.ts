@@ -14,7 +14,14 @@
 
 import type { ServiceRecord } from "../../model/record.ts";
 import { formatSocketAddress, isLoopbackIp, isNobodysIp, parseSocketAddress } from "./address.ts";
-import { type DnsMessage, type DnsRecord, encodeDns, nameLength, type Question, TYPE } from "./dns.ts";
+import {
+  type DnsMessage,
+  type DnsRecord,
+  encodeDns,
+  nameLength,
+  type Question,
+  TYPE,
+} from "../../util/dns_message.ts";
 import { DOMAIN, swapDomain, swapDomains } from "./domain.ts";
 
 /** The group and port of multicast DNS. */

@@ -16,7 +16,7 @@ import { RecordHub } from "../hub.ts";
 import { checkDeregistration, checkRegistration, SHARED_ID } from "../registration.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "../registry.ts";
 import { formatSocketAddress } from "./address.ts";
-import type { DnsMessage } from "./dns.ts";
+import type { DnsMessage } from "../../util/dns_message.ts";
 import {
   checkEntry,
   type Entry,

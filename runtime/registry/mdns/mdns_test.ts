@@ -10,7 +10,7 @@ import { seeded } from "../../system/random.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { applyEvent } from "../hub.ts";
 import type { Registry, RegistryEvent } from "../registry.ts";
-import { type DnsMessage, type DnsRecord, encodeDns, TYPE } from "./dns.ts";
+import { type DnsMessage, type DnsRecord, encodeDns, TYPE } from "../../util/dns_message.ts";
 import { isServiceName, LIST, query } from "./form.ts";
 import { createMdnsRegistry } from "./mdns.ts";
 import { encodePayload } from "./payload.ts";

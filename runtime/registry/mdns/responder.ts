@@ -7,7 +7,7 @@
 import type { DatagramSource } from "../../system/platform.ts";
 import type { Random } from "../../system/random.ts";
 import { below } from "../../system/random.ts";
-import { type DnsMessage, TYPE } from "./dns.ts";
+import { type DnsMessage, TYPE } from "../../util/dns_message.ts";
 import {
   announcement,
   answerTo,

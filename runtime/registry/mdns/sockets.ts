@@ -7,7 +7,7 @@
 import { messageOf, MuonError } from "../../model/errors.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Datagrams, DatagramSocket, DatagramSource } from "../../system/platform.ts";
-import { decodeDns, type DnsMessage, encodeDns } from "./dns.ts";
+import { decodeDns, type DnsMessage, encodeDns } from "../../util/dns_message.ts";
 import { swapDomains } from "./domain.ts";
 import { GROUP } from "./form.ts";
 import type { Outgoing } from "./responder.ts";

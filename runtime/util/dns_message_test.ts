@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { utf8 } from "../../util/bytes.ts";
-import { seeded } from "../../system/random.ts";
-import { decodeDns, type DnsMessage, encodeDns, MAX_MESSAGE, nameLength, TYPE } from "./dns.ts";
+import { utf8 } from "./bytes.ts";
+import { seeded } from "../system/random.ts";
+import { decodeDns, type DnsMessage, encodeDns, MAX_MESSAGE, nameLength, TYPE } from "./dns_message.ts";
 
 const name = "greeter-1.greeter.micro";
 const answer: DnsMessage = {

@@ -7,7 +7,7 @@
  * @module
  */
 
-import { text, utf8 } from "../../util/bytes.ts";
+import { text, utf8 } from "./bytes.ts";
 
 /** Types of records and questions. */
 export const TYPE = { A: 1, PTR: 12, TXT: 16, AAAA: 28, SRV: 33, ANY: 255 } as const;
