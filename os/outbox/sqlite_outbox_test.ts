@@ -104,6 +104,25 @@ for (const [action, undone] of [["ABORT", "its statement"], ["ROLLBACK", "the wh
   });
 }
 
+test("timers are sampled when they appear and checked when they vanish, and not at each round", async () => {
+  await using world = await start(inSqlite);
+  let checks = 0;
+  transformRows(world, (row) => (checks += Number("sample" in row || "1" in row), row));
+  const shop = await world.process("a");
+  async function checksWithin(ms) {
+    await world.clock.advance(0);
+    checks = 0;
+    await world.clock.advance(ms);
+    return checks;
+  }
+  assert.equal(await checksWithin(1_000), 0);
+  await shop.write("a", "later", { delay: DAY });
+  assert.equal(await checksWithin(1_000), 0);
+  await world.query("DELETE FROM muon_outbox");
+  await world.clock.advance(1_000);
+  assert.equal(world.logged(/was emptied/), 1);
+});
+
 test("an idle relay takes no write lock and prepares no statement", async () => {
   await using world = await start(inSqlite);
   const shop = await world.process("a");
