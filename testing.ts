@@ -55,4 +55,5 @@ export {
 export { VirtualNetwork } from "./testing/virtual_network.ts";
 export { type Random, seeded } from "./runtime/system/random.ts";
 export { type BreakingChange, breakingChanges } from "./runtime/model/breaking_changes.ts";
+export { type DataChange, type DataChanges, dataChanges } from "./runtime/model/data_changes.ts";
 export type { Description } from "./runtime/server/debug.ts";

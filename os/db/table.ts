@@ -5,6 +5,7 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
+import { declareBucket } from "../../runtime/model/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
@@ -103,6 +104,7 @@ export function table<T extends object>(
     bind: (table, call) => counted(table.within(call), call),
     report: (table) => table.report(),
   };
+  declareBucket(resource, { kind: "table", name, schema });
   return resource as AnyResource;
 }
 

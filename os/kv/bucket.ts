@@ -8,6 +8,7 @@ import { counted } from "../../runtime/client/detachment.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
+import { declareBucket } from "../../runtime/model/declared_buckets.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
@@ -54,6 +55,7 @@ export function kv<S extends StandardSchemaV1>(
     bind: (bucket, context) => counted(bucket.within(context), context),
     report: (bucket) => bucket.report(),
   };
+  declareBucket(resource, { kind: "bucket", name, schema });
   return resource as AnyResource;
 }
 

@@ -118,7 +118,7 @@ function ofErrors({ errors: old = {} }: DescribedEndpoint, { errors = {} }: Desc
 }
 
 /** Whether a schema describes anything. */
-function isDescribed(schema: JsonSchemaObject): boolean {
+export function isDescribed(schema: JsonSchemaObject): boolean {
   return Object.keys(schema).some((name) => name !== "$schema");
 }
 

@@ -6,6 +6,7 @@
  * @module
  */
 
+import { type BucketDescription, type DeclaredBucket, declaredBuckets } from "../model/declared_buckets.ts";
 import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/definition.ts";
 import { describeEndpoint, type EndpointDescription } from "../model/description.ts";
 import type { Context } from "../model/context.ts";
@@ -182,12 +183,16 @@ export interface Description {
   }[];
   /** Names of the resources in its `uses`. @default {none} */
   readonly uses?: readonly string[];
+  /** The buckets and tables that its process had declared at the start. Missing if an earlier release responds. */
+  readonly buckets?: readonly BucketDescription[];
 }
 
 /**
  * Creates the `Debug` endpoints of a service. They are not in its record, and interceptors do not run for them.
  */
 export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<[string, TableEntry]> {
+  // Buckets that handlers declare later may have the names of customers, and any caller may read the description.
+  const buckets = declaredBuckets(service.definition.uses);
   const responses: Record<string, (input: unknown, context: Context) => unknown> = {
     Health: (): Health => {
       const deaf = info.deaf?.() ?? {};
@@ -201,7 +206,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Ready: async () => ({ failing: { ...await info.failing?.(), ...info.deaf?.() } }),
     Work: () => ({ work: info.work?.(service.definition.name) ?? [] }),
     Stats: () => stats(service, info),
-    Describe: () => ({ ...describeService(service.definition), node: nodeId(service, info) }),
+    Describe: () => ({ ...describeService(service.definition, buckets), node: nodeId(service, info) }),
     Recent: async (input, context) => {
       const records = await recordsFor(context, { service, info });
       return records.recent(recentRequest(input), AbortSignal.any([context.signal, context.stopping]));
@@ -328,7 +333,10 @@ function trafficOf(service: string, { traffic }: DebugInfo): Traffic {
 }
 
 /** Describes a service as `Debug.Describe` does, without a node. */
-export function describeService(definition: ServiceDefinition): Omit<Description, "node"> {
+export function describeService(
+  definition: ServiceDefinition,
+  buckets: readonly DeclaredBucket[] = declaredBuckets(definition.uses),
+): Omit<Description, "node"> {
   return {
     name: definition.name,
     version: definition.version,
@@ -339,5 +347,10 @@ export function describeService(definition: ServiceDefinition): Omit<Description
       event: jsonSchema(subscription.input, "input").schema,
     })),
     ...(definition.uses === undefined ? {} : { uses: definition.uses.map(({ name }) => name) }),
+    buckets: buckets.map(({ kind, name, schema }) => ({
+      kind,
+      name,
+      value: jsonSchema(schema, "input").schema,
+    })),
   };
 }

@@ -40,11 +40,12 @@ import { readSettings, type Settings, withSettings } from "../config/flags.ts";
 import { checkOwn } from "../config/check_flags.ts";
 import { withShortcuts } from "../server/shortcuts.ts";
 import { flagAsked, formatAsked, giveUp } from "./startup_failure.ts";
-import { type Handled, type Subscribed } from "../server/served.ts";
+import { type Handled, servedBy, type Subscribed } from "../server/served.ts";
 import { unobservedErrors } from "../mesh/mesh_core.ts";
 import { SERVICE_OPTIONS, type ServiceOptions } from "../config/options.ts";
 import { ServiceRuntime } from "./service_runtime.ts";
 import { isConfigured } from "../plugin/plugin.ts";
+import { Origins } from "../config/setting_source.ts";
 import { UsageError } from "../config/usage_error.ts";
 import type { Routes } from "./routes.ts";
 import { checkWaiting } from "./wait_for.ts";
@@ -216,9 +217,14 @@ export class ServiceCore implements Service {
     }
     if (asksForDescription(platform.args)) {
       const { describeService } = await import("../server/debug.ts");
-      const services = mergeDefinitions(this.#handled.map(({ definition }) => definition)).map(
-        describeService,
+      // A service without a class may get its name from a flag, and flags are not read here.
+      const isNamed = this.#handled.length > 0 || this.#options.name !== undefined;
+      const served = !isNamed ? [] : servedBy(
+        { handled: this.#handled, subscribed: this.#subscribed },
+        { ...this.#options, named: undefined, origins: new Origins() },
       );
+      const services = mergeDefinitions(served.map(({ definition }) => definition))
+        .map((definition) => describeService(definition));
       platform.write(`${JSON.stringify(services)}\n`);
       return platform.exit(0);
     }

@@ -39,6 +39,9 @@ export async function describeNodes(
       ({ topic, queue }) => JSON.stringify([topic, queue]),
     ),
     ...(uses.length === 0 ? {} : { uses }),
+    buckets: parts.every(({ buckets }) => buckets !== undefined)
+      ? firstOfEach(parts.flatMap(({ buckets = [] }) => buckets), (bucket) => JSON.stringify(bucket))
+      : undefined,
   };
   return { description, isComplete };
 }

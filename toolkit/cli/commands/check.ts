@@ -1,6 +1,7 @@
 /** `muon check` */
 import type { CommandLine, Description, Stats } from "../../process/command_line.ts";
 import { breakingChanges, type EndpointDescription, type ServiceRecord } from "../../../plugin.ts";
+import { type DataChange, dataChanges } from "../../../runtime/model/data_changes.ts";
 import { isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
@@ -19,10 +20,13 @@ interface Pair {
   readonly after: Described;
 }
 
-/** A change that breaks callers. */
+/** A change that breaks callers or stored data. */
 interface Finding {
   readonly service: string;
+  /** The endpoint, or what holds the data: `topic renewal.due`. */
   readonly endpoint: string;
+  /** Set if the change breaks stored data. */
+  readonly data?: Omit<DataChange, "reason">;
   /** What changed: `input.note is required now`. */
   readonly what: string;
   /** Versions of the service, the old and the new one. */
@@ -32,13 +36,16 @@ interface Finding {
 }
 
 export default defineCommand({
-  summary: "Says whether a new version of a service would break its callers",
+  summary: "Says whether a new version of a service would break callers or stored data",
   usage: "FILE|SERVICE",
   words: ["service"],
-  examples: ["check orders.ts", "check shop.orders"],
+  examples: ["check orders.ts", "check shop.orders", "check orders.ts --accept order.placed"],
+  flags: {
+    accept: { type: "string", help: "Topics, buckets and tables whose changes are intended, with commas" },
+  },
   details:
     "A file is compared with the versions of its services that are running: it is started with --describe, which\n" +
-    "prints its methods. Of a service, the running versions are compared with each other.",
+    "prints its schemas. Of a service, the running versions are compared with each other.",
   needs: "mesh",
   async run(io, line) {
     const [word, extra] = line.words;
@@ -51,9 +58,17 @@ export default defineCommand({
     const { pairs, alone } = namesFile(io, word)
       ? await pairsOfFile(io, line, word)
       : await pairsOfService(io, line, word);
-    const findings = await findingsIn(io, line, pairs);
-    if (io.json) io.out(`${jsonLine(findings)}\n`);
-    else report(io, { pairs, alone, findings });
+    const accepted = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
+    const findings = [
+      ...await findingsIn(io, line, pairs),
+      ...pairs.flatMap((pair) => dataFindings(pair, accepted)),
+    ];
+    if (io.json) {
+      io.out(`${jsonLine(findings)}\n`);
+      for (const pair of pairs) {
+        for (const warning of warningsOf(pair, accepted)) io.err(`! ${titleOf(pair)}: ${clean(warning)}\n`);
+      }
+    } else report(io, { pairs, alone, findings, accepted });
     return findings.length === 0 ? 0 : 1;
   },
 });
@@ -113,6 +128,49 @@ async function findingsIn(io: Io, line: Line, pairs: readonly Pair[]): Promise<r
   return found.map((one) => ({ ...one, callers: callers.get(`${one.service} ${one.endpoint}`) ?? [] }));
 }
 
+function dataFindings({ before, after }: Pair, accepted: readonly string[]): readonly Finding[] {
+  const changes = dataChanges(before, after).breaking.filter(({ name }) => !accepted.includes(name));
+  return changes.map(({ reason, ...data }): Finding => ({
+    service: after.name,
+    endpoint: `${data.kind} ${data.name}`,
+    data,
+    what: reason,
+    versions: [before.version, after.version],
+    callers: [],
+  }));
+}
+
+/** Returns what the user should know, although it does not fail the check. */
+function warningsOf(pair: Pair, accepted: readonly string[]): readonly string[] {
+  const { breaking, warnings } = dataChanges(pair.before, pair.after);
+  return [
+    ...Array.from(notCompared(pair), (value) => `${value} is not compared: it has no JSON Schema`),
+    ...warnings,
+    ...breaking.filter(({ name }) => accepted.includes(name))
+      .map(({ kind, name, reason }) => `${kind} ${name}: ${reason} (accepted)`),
+  ];
+}
+
+/** Says how to make a change safely. */
+function adviceFor({ data }: Finding): string {
+  if (data === undefined) {
+    return "keep what callers use, or run both versions until they have moved: docs/guides/versions.md";
+  }
+  if (data.effect === "unreadable") {
+    const stored = data.kind === "topic"
+      ? "waiting events would become dead letters"
+      : "reads of stored values would fail";
+    return `${stored}: let the schema take the old form too, with a default or a union`;
+  }
+  return data.kind === "topic"
+    ? "keep the old subscription until muon events shows nothing in its queue or for later"
+    : "keep the old name, or declare both names until you have copied the values";
+}
+
+function titleOf({ before, after }: Pair): string {
+  return `${clean(after.name)} ${clean(before.version)} → ${clean(after.version)}`;
+}
+
 /** Routes for plain HTTP that are gone, or have another path. */
 function changedRoutes(before: Described, after: Described) {
   return before.endpoints.flatMap(({ name, http }) => {
@@ -157,7 +215,10 @@ async function callersOf(io: Io, line: Line): Promise<ReadonlyMap<string, readon
 
 function report(
   io: Io,
-  { pairs, alone, findings }: Compared & { readonly findings: readonly Finding[] },
+  { pairs, alone, findings, accepted }: Compared & {
+    readonly findings: readonly Finding[];
+    readonly accepted: readonly string[];
+  },
 ): void {
   const { green, red, yellow, dim } = styleOf(io);
   for (const { name, version } of alone) {
@@ -166,23 +227,24 @@ function report(
     );
   }
   for (const { before, after } of pairs) {
-    const title = `${clean(after.name)} ${clean(before.version)} → ${clean(after.version)}`;
+    const title = titleOf({ before, after });
     const own = findings.filter(({ service, versions: [from, to] }) =>
       service === after.name && from === before.version && to === after.version
     );
     if (own.length === 0) io.out(`${green("✓")} ${title}: breaks no caller\n`);
     else io.out(`${red("✗")} ${title}\n`);
-    for (const { endpoint, what, callers } of own) {
+    for (const { endpoint, data, what, callers } of own) {
       const by = callers.length === 0 ? "" : dim(`  called by ${clean(callers.join(", "))}`);
-      io.out(`    ${clean(endpoint)} ${clean(what)}${by}\n`);
+      io.out(`    ${clean(endpoint)}${data === undefined ? "" : ":"} ${clean(what)}${by}\n`);
     }
-    for (const value of notCompared({ before, after })) {
-      io.out(`    ${yellow("!")} ${clean(value)} is not compared: it has no JSON Schema\n`);
+    for (const warning of warningsOf({ before, after }, accepted)) {
+      io.out(`    ${yellow("!")} ${clean(warning)}\n`);
     }
   }
-  if (findings.length > 0) {
-    io.err(
-      "    → keep what callers use, or run both versions until they have moved: docs/guides/versions.md\n",
-    );
+  for (const advice of new Set(findings.map(adviceFor))) io.err(`    → ${advice}\n`);
+  const names = new Set(findings.flatMap(({ data }) => data?.name ?? []));
+  if (names.size > 0) {
+    const list = clean([...accepted, ...names].join(","));
+    io.err(`    → once no such data is left, add --accept ${list}: docs/guides/versions.md#stored-data\n`);
   }
 }

@@ -4,7 +4,8 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
-import { createService, Method, Service, SILENT } from "../../../mod.ts";
+import { createService, Method, Service, SILENT, topic } from "../../../mod.ts";
+import { kv, table } from "../../../os/mod.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { runMuon } from "../../../tests/support/run_muon.ts";
 
@@ -59,4 +60,49 @@ test("a file is compared with the running versions of its services", async () =>
     await service.stop();
     await rm(folder, { recursive: true });
   }
+});
+
+const NEW_BILLING = `
+import { z } from "zod";
+import { createService, topic } from "../../mod.ts";
+import { kv, table } from "../../os/mod.ts";
+
+const Due = z.object({ account: z.string(), currency: z.string() });
+kv("plans", Due);
+table("invoices", Due);
+await createService({ name: "billing", version: "1.1.0" })
+  .subscribe(topic("renewal.due", Due), () => {}, { queue: "renewals" })
+  .run();
+`;
+
+test("events of subscribe() and buckets outside of uses are compared, and --accept passes what it names", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const folder = await mkdtemp(join(ROOT, "toolkit", ".scratch-check-"));
+  cleanup.defer(() => rm(folder, { recursive: true }));
+  const options = { registry: "file", registryAddress: join(folder, "registry"), broker: "memory" } as const;
+  const Due = z.object({ account: z.string() });
+  kv("plans", Due);
+  table("invoices", Due);
+  await using service = createService({ ...options, name: "billing", version: "1.0.0", log: SILENT });
+  await service.subscribe(topic("renewal.due", Due), () => {}, { queue: "billing" }).start();
+  kv("of.one.customer", Due);
+  const file = join(folder, "billing.ts");
+  await writeFile(file, NEW_BILLING);
+  const check = (accepted: string) =>
+    runMuon(["check", file, "--timeout=30s", "--accept", accepted], { code: options });
+
+  const { text, code } = await check("plans");
+  assert.equal(code, 1, text);
+  assert.deepEqual(text.trim().split(/\n */), [
+    "✗ billing 1.0.0 → 1.1.0",
+    "topic renewal.due: the queue billing is replaced by renewals, which does not get its waiting events",
+    "topic renewal.due: event.currency is a new required field",
+    "table invoices: value.currency is a new required field",
+    "! bucket plans: value.currency is a new required field (accepted)",
+    "→ keep the old subscription until muon events shows nothing in its queue or for later",
+    "→ waiting events would become dead letters: let the schema take the old form too, with a default or a union",
+    "→ reads of stored values would fail: let the schema take the old form too, with a default or a union",
+    "→ once no such data is left, add --accept plans,renewal.due,invoices: docs/guides/versions.md#stored-data",
+  ]);
+  assert.equal((await check("plans,renewal.due,invoices")).code, 0);
 });

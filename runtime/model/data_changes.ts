@@ -1,0 +1,162 @@
+/**
+ * Compares two versions of a service for the data that outlives a deploy: events that wait in a queue or for later, and
+ * values in buckets and tables. Such data fits the old schema, and the new version parses it as an input.
+ *
+ * @module
+ */
+
+import { isDescribed } from "./breaking_changes.ts";
+import type { BucketDescription } from "./declared_buckets.ts";
+import { below, Comparison, type JsonSchemaObject } from "./schema_comparison.ts";
+
+/** The parts of a response of `Debug.Describe` that are about stored data. */
+export interface DescribedData {
+  /** Subscriptions of the service. */
+  readonly subscriptions: readonly {
+    readonly topic: string;
+    readonly queue?: string | undefined;
+    readonly event: JsonSchemaObject;
+  }[];
+  /** Its buckets and tables. @default {they are unknown} */
+  readonly buckets?: readonly BucketDescription[] | undefined;
+}
+
+/** A change after which the new version cannot read stored data, or no longer looks for it. */
+export interface DataChange {
+  /** What holds the data. */
+  readonly kind: "topic" | "bucket" | "table";
+  /** Name of the topic, bucket or table. */
+  readonly name: string;
+  /** `unreadable`: the data may not fit the new schema. `abandoned`: the new version no longer reads its queue or name. */
+  readonly effect: "unreadable" | "abandoned";
+  /** Description of the change: `event.currency is a new required field`. */
+  readonly reason: string;
+}
+
+/** Result of {@link dataChanges}. */
+export interface DataChanges {
+  /** The changes that break stored data. */
+  readonly breaking: DataChange[];
+  /** What could not be compared, and changes that are harmless in most programs. */
+  readonly warnings: string[];
+}
+
+type Subscriptions = DescribedData["subscriptions"];
+
+/**
+ * Returns what a new version does to waiting events and stored values. It compares descriptions, and reads no data.
+ *
+ * @example
+ * ```ts
+ * for (const { kind, name, reason } of dataChanges(old, now).breaking) console.log(`${kind} ${name}: ${reason}`);
+ * // topic renewal.due: event.currency is a new required field
+ * ```
+ */
+export function dataChanges(old: DescribedData, now: DescribedData): DataChanges {
+  const changes: DataChanges = { breaking: [], warnings: [] };
+  for (const [name, before] of Map.groupBy(old.subscriptions, ({ topic }) => topic)) {
+    compareTopic(name, { before, after: now.subscriptions.filter(({ topic }) => topic === name) }, changes);
+  }
+  if (old.buckets !== undefined && now.buckets !== undefined) {
+    compareBuckets(old.buckets, now.buckets, changes);
+  } else {
+    const side = old.buckets === undefined ? "old" : "new";
+    const known = (old.buckets ?? now.buckets)?.map(({ kind, name }) => `${kind} ${name} is`);
+    for (const subject of known ?? ["buckets and tables are"]) {
+      changes.warnings.push(
+        `${subject} not compared: the muon of the ${side} version does not describe stored values`,
+      );
+    }
+  }
+  return { breaking: withoutRepeats(changes.breaking), warnings: withoutRepeats(changes.warnings) };
+}
+
+function compareTopic(
+  name: string,
+  { before, after }: { readonly before: Subscriptions; readonly after: Subscriptions },
+  { breaking, warnings }: DataChanges,
+): void {
+  const oldQueues = queuesOf(before);
+  const newQueues = queuesOf(after);
+  const added = newQueues.filter((queue) => !oldQueues.includes(queue));
+  for (const queue of oldQueues.filter((queue) => !newQueues.includes(queue))) {
+    const reason = added.length === 0
+      ? `the subscription with the queue ${queue} is gone, so its waiting events are not handled`
+      : `the queue ${queue} is replaced by ${added.join(", ")}, which does not get its waiting events`;
+    breaking.push({ kind: "topic", name, effect: "abandoned", reason });
+  }
+  if (after.length === 0 && oldQueues.length === 0) {
+    warnings.push(
+      `topic ${name}: the subscription is gone. It had no queue, but events for later may still wait`,
+    );
+  }
+  const written = before.map(({ event }) => event).filter(isDescribed);
+  for (const { event } of after) {
+    if (written.length === 0 || !isDescribed(event)) {
+      warnings.push(`topic ${name} is not compared: it has no JSON Schema`);
+      continue;
+    }
+    // Each old handler got every event of the topic, so an event that was handled fits all old schemas.
+    for (const reason of shortest(written.map((from) => misfits("event", from, event)))) {
+      breaking.push({ kind: "topic", name, effect: "unreadable", reason });
+    }
+  }
+}
+
+function compareBuckets(
+  before: readonly BucketDescription[],
+  after: readonly BucketDescription[],
+  { breaking, warnings }: DataChanges,
+): void {
+  const added = after.map(({ name }) => name).filter((name) => !before.some((old) => old.name === name));
+  for (const { kind, name, value } of before) {
+    // During a migration, a program declares one name with several schemas.
+    const readers = after.filter((bucket) => bucket.name === name);
+    if (readers.length === 0) {
+      if (added.length === 0) {
+        warnings.push(`${kind} ${name} is no longer declared. Its values stay in the store`);
+      } else {
+        const reason = `seems to be renamed to ${added.join(" or ")}, but its values keep the old name`;
+        breaking.push({ kind, name, effect: "abandoned", reason });
+      }
+      continue;
+    }
+    if (readers.every((reader) => reader.kind !== kind)) {
+      warnings.push(
+        `${kind} ${name} is a ${
+          readers[0]!.kind
+        } now. It keeps its values only if --kv and --db name one store`,
+      );
+    }
+    const schemas = readers.map((reader) => reader.value).filter(isDescribed);
+    if (schemas.length === 0 || !isDescribed(value)) {
+      warnings.push(`${kind} ${name} is not compared: it has no JSON Schema`);
+      continue;
+    }
+    const reasons = shortest(schemas.map((to) => misfits("value", value, to)));
+    for (const reason of reasons) breaking.push({ kind, name, effect: "unreadable", reason });
+    if (reasons.length === 0 && schemas.every((from) => misfits("value", from, value).length > 0)) {
+      warnings.push(
+        `${kind} ${name}: old nodes may not read what the new version writes, during the deploy or after a rollback`,
+      );
+    }
+  }
+}
+
+function queuesOf(subscriptions: Subscriptions): readonly string[] {
+  return withoutRepeats(subscriptions.map(({ queue }) => queue).filter((queue) => queue !== undefined));
+}
+
+/** Returns why data that was written with the schema `from` may not fit the schema `to`. */
+function misfits(root: string, from: JsonSchemaObject, to: JsonSchemaObject): readonly string[] {
+  const differences = new Comparison({ side: "input", from, to }).run();
+  return below(root, differences).map(({ path, reason }) => `${path} ${reason}`);
+}
+
+function shortest(lists: readonly (readonly string[])[]): readonly string[] {
+  return lists.reduce((best, list) => list.length < best.length ? list : best);
+}
+
+function withoutRepeats<T>(items: readonly T[]): T[] {
+  return [...new Map(items.map((item) => [JSON.stringify(item), item])).values()];
+}
