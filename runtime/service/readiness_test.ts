@@ -1,6 +1,7 @@
 /** Calls prefer the nodes that are ready. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { edge, type EdgeOptions } from "../../edge.ts";
 import { byLabel, type Context, type Decision, Method, Service } from "../../mod.ts";
 import { BillingNodes, broken, working } from "../../tests/support/billing_nodes.ts";
@@ -39,8 +40,8 @@ for (const kind of ["records", "addresses"] as const) {
   test(`${kind}: the edge prefers ready nodes, without a question for each request`, async () => {
     @Service("front")
     class Front {
-      @Method({ http: "GET /who" })
-      who(_: unknown, ctx: Context): Promise<string> {
+      @Method({ http: "GET /who", output: z.string() })
+      who(_: void, ctx: Context): Promise<string> {
         return ctx.call("billing", "Billing.Who");
       }
     }
@@ -72,7 +73,7 @@ for (const kind of ["records", "addresses"] as const) {
 test("a filter and a method that only one node has come before readiness, a weight and a strategy after it", async () => {
   @Service("billing", { handler: "Refunds" })
   class Refunds {
-    @Method()
+    @Method({ output: z.string() })
     refund(): string {
       return "b";
     }
@@ -104,6 +105,8 @@ test("a check that flaps keeps its node out, and changes the record once", async
   node.check = () => node.checked % 3 !== 2;
   await nodes.pass(12_000);
   assert.deepEqual(written, [undefined, "database"]);
+  node.check = broken;
+  await nodes.pass(1_000);
   node.check = working;
   await nodes.pass(3_000);
   assert.deepEqual(written, [undefined, "database", undefined]);

@@ -5,6 +5,7 @@
  */
 
 import { setImmediate } from "node:timers";
+import { z } from "zod";
 import {
   connect,
   createService,
@@ -64,7 +65,7 @@ export class BillingNodes implements AsyncDisposable {
   ): Promise<BillingNode> {
     @Service("billing")
     class Billing {
-      @Method({ http: "GET /who" })
+      @Method({ http: "GET /who", output: z.string() })
       who(): string {
         return id;
       }

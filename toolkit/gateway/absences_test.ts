@@ -1,6 +1,7 @@
 /** The gateway while a service is away, or has a node that is not ready. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { createService, Method, MuonError, Service } from "../../mod.ts";
 import { BillingNodes, broken, working } from "../../tests/support/billing_nodes.ts";
 import { within } from "../../tests/support/service_world.ts";
@@ -74,7 +75,7 @@ test("unknown paths get 503 until an expected service has run", async () => {
 test("a running service takes over the route of a service that is away", async () => {
   @Service("renamed")
   class Renamed {
-    @Method({ http: "GET /who" })
+    @Method({ http: "GET /who", output: z.string() })
     who(): string {
       return "renamed";
     }
