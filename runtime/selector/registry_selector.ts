@@ -401,11 +401,7 @@ class RegistrySelector implements Selector {
   #skipped(service: string): SkippedRecords {
     const { registry } = this.#options;
     try {
-      return {
-        expired: registry.expired?.(service),
-        unreadable: registry.unreadable?.(service),
-        whyMissing: registry.whyMissing?.(service),
-      };
+      return { expired: registry.expired?.(service), unreadable: registry.unreadable?.(service) };
     } catch (error) {
       this.#log.debug("expired records cannot be counted", { registry: registry.name, error });
       return {};
