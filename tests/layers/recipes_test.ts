@@ -42,30 +42,6 @@ for (const recipe of recipes) {
 }
 clearInterval(alive);`;
 
-/** What the compiler must accept and refuse beyond the recipes. */
-const TYPES = `
-import type { Context, Resource } from "@muon/muon";
-import { outbox } from "@muon/muon/os";
-import type { MySql2Database } from "drizzle-orm/mysql2";
-import type { NodePgDatabase } from "drizzle-orm/node-postgres";
-import type { Kysely } from "kysely";
-import type pg from "pg";
-import type { QueryRunner } from "typeorm";
-import type { PrismaClient } from "./generated/client.ts";
-declare const ctx: Context, onMysql: Resource<MySql2Database>, onPg: Resource<NodePgDatabase>, client: Resource<pg.Client>;
-declare const kysely: Kysely<object>, prisma: PrismaClient, pool: pg.Pool, runner: QueryRunner;
-const events = ctx.use(outbox(onPg));
-ctx.use(onMysql).transaction((tx): Promise<boolean> => ctx.use(outbox(onMysql)).first(tx, ctx.eventId));
-ctx.use(onPg).transaction((tx): Promise<string[]> => events.publishAll(tx, []));
-events.cancelEvent(runner, "a", "1");
-${
-  ["ctx.use(onPg)", "kysely", "prisma", "pool"].map((wrong) =>
-    `// @ts-expect-error\nevents.first(${wrong}, "1");`
-  ).join("\n")
-}
-// @ts-expect-error
-outbox(client);`;
-
 const COMPILER_OPTIONS = {
   target: "esnext",
   module: "nodenext",
@@ -101,7 +77,7 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
       ...Object.fromEntries(blocks.map(({ path, code }) => [path, code])),
       "db/contract.ts": PRISMA_CONTRACT,
       "db/schema.ts": "export {};",
-      "db/types.ts": TYPES,
+      "db/types.ts": await readFile(new URL("types.ts.txt", import.meta.url), "utf8"),
       "main.js": MAIN,
       "tsconfig.json": JSON.stringify({ compilerOptions: COMPILER_OPTIONS }),
     };
