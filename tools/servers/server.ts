@@ -190,7 +190,8 @@ export class Server implements AsyncDisposable {
     if (!hasEnded(child)) {
       const ended = once(child, "exit");
       child.kill(signal);
-      const timer = setTimeout(() => child.kill("SIGKILL"), STOP);
+      // Deno would not send a second `child.kill`.
+      const timer = setTimeout(() => process.kill(child.pid!, "SIGKILL"), STOP);
       await ended;
       clearTimeout(timer);
     }
