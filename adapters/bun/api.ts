@@ -7,6 +7,8 @@
  * @module
  */
 
+import type { NodeTlsOptions } from "../../runtime/engine/tls_options.ts";
+
 /** A WebSocket that `Bun.serve` accepted. */
 export interface BunServerSocket<Data> {
   /** The data passed to the upgrade, until it is replaced. */
@@ -86,8 +88,8 @@ export interface BunWebSocketOptions {
   readonly perMessageDeflate: boolean;
   /** Headers of the upgrade request. */
   readonly headers: Readonly<Record<string, string>>;
-  /** Authorities, certificate and key in PEM. */
-  readonly tls?: { readonly ca?: string; readonly cert?: string; readonly key?: string };
+  /** Certificates, and the names of the server. */
+  readonly tls?: NodeTlsOptions;
 }
 
 /** Bun's `WebSocket`, with its additional method. */

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { MessageSocket } from "../../runtime/system/host.ts";
 import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
@@ -31,7 +32,7 @@ export function dialBun(
       protocols: protocol === "" ? [] : [protocol],
       perMessageDeflate: false,
       headers: { ...options.headers },
-      ...(options.tls === undefined ? {} : { tls: { ...options.tls } }),
+      ...(options.tls === undefined ? {} : { tls: nodeTlsOptions(new URL(url).hostname, options.tls) }),
     });
     const settle = () => {
       signal?.removeEventListener("abort", abort);

@@ -6,6 +6,7 @@
 
 import type { Socket } from "node:net";
 import process from "node:process";
+import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
 import type { ByteSocket, ByteSocketEvents } from "../../runtime/system/host.ts";
 import type { DialSocketOptions } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
@@ -72,11 +73,8 @@ export async function dialSocket(
   };
   const socket = tls === undefined ? net.connect(to) : process.getBuiltinModule("node:tls").connect({
     ...to,
-    ca: tls.ca,
-    cert: tls.cert,
-    key: tls.key,
+    ...nodeTlsOptions(to.host, tls),
     ...(alpn === undefined ? {} : { ALPNProtocols: [alpn] }),
-    ...(net.isIP(to.host) === 0 ? { servername: to.host } : {}),
   });
   const connected = new Promise((resolve, reject) => {
     socket.once(tls === undefined ? "connect" : "secureConnect", resolve);

@@ -7,6 +7,7 @@
 
 import type { Socket } from "node:net";
 import process from "node:process";
+import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
 import type { MessageSocket } from "../../runtime/system/host.ts";
 import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
@@ -34,9 +35,8 @@ export async function dialWs(url: string, options: DialWebSocketOptions): Promis
       maxPayload: maxMessage,
       generateMask,
       headers: { ...options.headers },
-      ...(options.tls === undefined
-        ? {}
-        : { ca: options.tls.ca, cert: options.tls.cert, key: options.tls.key }),
+      // The types of `ws` have a wrong signature for `checkServerIdentity`.
+      ...(options.tls === undefined ? {} : nodeTlsOptions(new URL(url).hostname, options.tls) as object),
     });
     const settle = () => {
       signal?.removeEventListener("abort", abort);

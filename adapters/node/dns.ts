@@ -1,48 +1,130 @@
 /**
- * A DNS client over `node:dns`.
+ * A DNS client. `node:dns` cannot be told to use TCP, and the runtimes differ in how it treats a server that fails.
  *
  * @module
  */
 
 import process from "node:process";
-import type { Dns } from "../../runtime/system/dns.ts";
+import type { Dns, DnsOptions, SrvRecord } from "../../runtime/system/dns.ts";
+import { toHex } from "../../runtime/util/bytes.ts";
+import { type DnsRecord, type DnsResponse, type Question, TYPE } from "../../runtime/util/dns_message.ts";
+import { dnsError, exchange, type ExchangeOptions } from "./dns_exchange.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.
 const { Resolver } = process.getBuiltinModule("node:dns/promises");
 
-/** How long the first attempt of a question may take, in ms. */
-const TIMEOUT = 1_000;
-/** The types of records. Source: RFC 1035, 3596 and 2782. */
-const TYPES = { 4: 1, 6: 28, srv: 33 } as const;
+/** How long a server may take at the first and the second attempt, in ms. */
+const TIMEOUTS = [1_000, 2_000];
+/** For how long a server is avoided after a timeout, in ms. */
+const AVOIDED = 30_000;
+/** Response codes. Source: RFC 1035 §4.1.1. */
+const CODE = { success: 0, noSuchName: 3, refused: 5 } as const;
 
-/**
- * Creates a client of these servers, each `ip:port`; without any, of the machine's.
- *
- * @param how `hidesFailures`: whether the runtime reports a server's failure as a name that does not exist, as Deno does.
- */
-export function createDns(servers: readonly string[], how: { readonly hidesFailures: boolean }): Dns {
-  const resolver = new Resolver({ timeout: TIMEOUT, tries: 2 });
-  if (servers.length > 0) resolver.setServers([...servers]);
+type Route = Pick<ExchangeOptions, "server" | "over">;
 
-  async function ask<T>(name: string, type: number, resolve: (name: string) => Promise<T[]>): Promise<T[]> {
-    // The final dot keeps the runtimes that would try search domains from doing so.
-    const records = () => resolve(`${name}.`).catch(noneIfAbsent);
-    const found = await records();
-    if (found.length > 0 || !how.hidesFailures) return found;
-    const { hasAnswers } = await import("./dns_status.ts");
-    const asked = servers.length > 0 ? servers : resolver.getServers();
-    return await hasAnswers({ name, type }, { servers: asked, timeout: TIMEOUT }) ? await records() : [];
-  }
-
-  return {
-    services: (name) => ask(name, TYPES.srv, (name) => resolver.resolveSrv(name)),
-    addresses: (name, family) =>
-      ask(name, TYPES[family], (name) => family === 4 ? resolver.resolve4(name) : resolver.resolve6(name)),
-    cancel: () => resolver.cancel(),
-  };
+/** Creates a client of these servers, each `ip:port`; without any, of the machine's. */
+export function createDns(servers: readonly string[], options: DnsOptions = {}): Dns {
+  return new DnsClient(servers.length > 0 ? servers : serversOfMachine(), options);
 }
 
-function noneIfAbsent(error: { readonly code?: string }): never[] {
-  if (error.code === "ENOTFOUND" || error.code === "ENODATA") return [];
-  throw error;
+function serversOfMachine(): readonly string[] {
+  try {
+    return new Resolver().getServers();
+  } catch {
+    // Deno tells them only with --allow-sys.
+    const text = process.getBuiltinModule("node:fs").readFileSync("/etc/resolv.conf", "utf8");
+    return [...text.matchAll(/^nameserver\s+([^\s#;]+)/gm)].map((match) => match[1]!);
+  }
+}
+
+class DnsClient implements Dns {
+  readonly #servers: readonly string[];
+  readonly #options: DnsOptions;
+  /** The time of each server's last timeout. */
+  readonly #timeouts = { udp: new Map<string, number>(), tcp: new Map<string, number>() };
+  #canceling = new AbortController();
+
+  constructor(servers: readonly string[], options: DnsOptions) {
+    this.#servers = servers;
+    this.#options = options;
+  }
+
+  async services(name: string): Promise<readonly SrvRecord[]> {
+    const records = await this.#ask({ name, type: TYPE.SRV });
+    return records.filter((record) => record.type === TYPE.SRV)
+      .map(({ target, port, priority, weight }) => ({ name: target, port, priority, weight }));
+  }
+
+  async addresses(name: string, family: 4 | 6): Promise<readonly string[]> {
+    const type = family === 4 ? TYPE.A : TYPE.AAAA;
+    const records = await this.#ask({ name, type });
+    return records.flatMap((record) => record.type === type ? [textOfIp(record.address)] : []);
+  }
+
+  cancel(): void {
+    this.#canceling.abort(dnsError("ECANCELLED"));
+    this.#canceling = new AbortController();
+  }
+
+  /** Returns the answers of the first server that can tell. */
+  async #ask(question: Question): Promise<readonly DnsRecord[]> {
+    const { signal } = this.#canceling;
+    const rank = (server: string): number => Number(this.#isAvoided({ server, over: "udp" }));
+    const servers = new Set(this.#servers.toSorted((a, b) => rank(a) - rank(b)));
+    let failure: unknown;
+    for (const timeout of TIMEOUTS) {
+      for (const server of servers) {
+        try {
+          return await this.#askServer(question, { server, timeout, signal });
+        } catch (error) {
+          failure = error;
+          if (!isTimeout(error)) servers.delete(server);
+        }
+      }
+    }
+    throw failure ?? dnsError("ENOSERVER");
+  }
+
+  /** Consul cuts a list to three records over UDP, and does not say so. Therefore, each list is read again over TCP. */
+  async #askServer(
+    question: Question,
+    options: Omit<ExchangeOptions, "over">,
+  ): Promise<readonly DnsRecord[]> {
+    const { answers, truncated } = await this.#exchange(question, { ...options, over: "udp" });
+    const tcp = { ...options, over: "tcp" } as const;
+    const isList = answers.length > (question.type === TYPE.SRV ? 0 : 1);
+    if (!truncated && (!isList || this.#isAvoided(tcp))) return answers;
+    try {
+      const whole = await this.#exchange(question, tcp);
+      if (whole.truncated) throw dnsError("EMSGSIZE");
+      return whole.answers;
+    } catch (error) {
+      if (truncated || options.signal.aborted) throw error;
+      this.#options.onUnconfirmed?.(options.server, error);
+      return answers;
+    }
+  }
+
+  async #exchange(question: Question, options: ExchangeOptions): Promise<DnsResponse> {
+    const response = await exchange(question, options).catch((error) => {
+      if (isTimeout(error)) this.#timeouts[options.over].set(options.server, performance.now());
+      throw error;
+    });
+    if (response.code === CODE.success || response.code === CODE.noSuchName) return response;
+    throw dnsError(response.code === CODE.refused ? "EREFUSED" : "ESERVFAIL");
+  }
+
+  #isAvoided({ server, over }: Route): boolean {
+    return performance.now() - (this.#timeouts[over].get(server) ?? -Infinity) < AVOIDED;
+  }
+}
+
+function isTimeout(error: unknown): boolean {
+  return Object(error).code === "ETIMEOUT";
+}
+
+function textOfIp(bytes: Uint8Array): string {
+  if (bytes.length === 4) return bytes.join(".");
+  // A URL has the shortest form of an IPv6 address.
+  return new URL(`http://[${toHex(bytes).match(/.{4}/g)!.join(":")}]`).hostname.slice(1, -1);
 }

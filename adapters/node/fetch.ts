@@ -5,6 +5,7 @@
  * @module
  */
 
+import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
 import { isError } from "../../runtime/model/errors.ts";
 import type {
   Agent,
@@ -17,6 +18,7 @@ import type {
 import type { AgentOptions } from "node:https";
 import process from "node:process";
 import type { DialTlsOptions } from "../../runtime/system/platform.ts";
+import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { bodyOf } from "./http_bridge.ts";
 
@@ -34,7 +36,7 @@ const NO_BODY: ReadonlySet<number> = new Set([204, 205, 304]);
 const MAX_STATUS = 599;
 
 type Fetch = typeof globalThis.fetch;
-type Agents = Readonly<Record<"http:" | "https:", Agent>>;
+type Agents = Readonly<Record<"http:" | "https:", Agent>> & { readonly background: boolean };
 
 /** Cached by certificates, so that connections are reused. */
 const made = new Map<string, Fetch>();
@@ -47,6 +49,7 @@ const made = new Map<string, Fetch>();
  * It does not ask for compression by itself, and decompresses only gzip.
  *
  * @param tls `ca`: authorities to trust instead of the system's. `cert` and `key`: identify this client.
+ * @param how `background`: once a response has begun, its connection does not keep the process alive.
  *
  * @example
  * ```ts
@@ -54,8 +57,11 @@ const made = new Map<string, Fetch>();
  * await fetch("https://10.0.0.1:8443/");
  * ```
  */
-export function fetchWithNode({ ca, cert, key }: DialTlsOptions): Fetch {
-  const name = JSON.stringify([ca, cert, key]);
+export function fetchWithNode(
+  { ca, cert, key, serverNames = [] }: DialTlsOptions,
+  { background = false }: { readonly background?: boolean } = {},
+): Fetch {
+  const name = JSON.stringify([ca, cert, key, serverNames, background]);
   let fetch = made.get(name);
   if (fetch === undefined) {
     const options: AgentOptions = {
@@ -69,15 +75,27 @@ export function fetchWithNode({ ca, cert, key }: DialTlsOptions): Fetch {
     const create = (): Agents => {
       const agents = {
         "http:": new (process.getBuiltinModule("node:http").Agent)(options),
-        "https:": new (process.getBuiltinModule("node:https").Agent)({ ...options, ca, cert, key }),
+        "https:": createHttpsAgent(options, { ca, cert, key, serverNames }),
       };
       for (const agent of Object.values(agents)) agent.getName = nameOf;
-      return agents;
+      return { ...agents, background };
     };
     fetch = (input, init) => fetchBy(agents ??= create(), input, init);
     made.set(name, fetch);
   }
   return fetch;
+}
+
+/** The check of a certificate depends on the host, so each connection gets its own options. */
+function createHttpsAgent(options: AgentOptions, tls: DialTlsOptions): Agent {
+  const agent = new (process.getBuiltinModule("node:https").Agent)(options);
+  const connect = agent.createConnection.bind(agent);
+  agent.createConnection = (to, callback) => {
+    const socket = connect({ ...to, ...nodeTlsOptions(to.host!, tls) }, callback);
+    if ("Deno" in globalThis) socket?.once("secureConnect", () => addBackpressure(socket));
+    return socket;
+  };
+  return agent;
 }
 
 /**
@@ -160,6 +178,7 @@ class ClientStream {
       ? process.getBuiltinModule("node:https")
       : process.getBuiltinModule("node:http");
     this.#request = request(options);
+    if (agents.background) this.#request.once("response", ({ socket }) => socket.unref());
   }
 
   start(): void {

@@ -12,7 +12,7 @@ import process from "node:process";
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
-import type { Datagrams, Platform, System } from "../../runtime/system/platform.ts";
+import type { Datagrams, DialTlsOptions, Platform, System } from "../../runtime/system/platform.ts";
 import type { Random } from "../../runtime/system/random.ts";
 import { parseArgs } from "./args.ts";
 import { machineEntropy, machineRandom } from "./random.ts";
@@ -102,6 +102,12 @@ function machinePlatform(
     openLog: (path) => logFileWriter(path, writeError),
     openDenoKv: async (address) => (await import("./kv.ts")).openNpmKv(address),
     ...own,
+    // `node:https` takes other names for a certificate in the same way on each runtime. Their own `fetch` does not.
+    fetchWith: (tls) =>
+      own.fetchWith === undefined || tls.serverNames?.length
+        ? lazyFetch(tls, { background: false })
+        : own.fetchWith(tls),
+    backgroundFetchWith: (tls) => lazyFetch(tls, { background: true }),
     // Getters, because on Deno each value needs a permission.
     get hostname() {
       return hostname();
@@ -133,8 +139,7 @@ function machinePlatform(
     processes: machineProcesses(procFiles),
     datagrams,
     peers: async () => (await import("./peers.ts")).machinePeers,
-    dns: async (servers) =>
-      (await import("./dns.ts")).createDns(servers, { hidesFailures: own.runtime === "deno" }),
+    dns: async (servers, options) => (await import("./dns.ts")).createDns(servers, options),
     env,
     envNames: own.envNames ?? (() => Object.keys(process.env)),
     parseArgs,
@@ -175,6 +180,15 @@ function machinePlatform(
     exit(code) {
       process.exit(code ?? process.exitCode);
     },
+  };
+}
+
+/** Returns a `fetch` over `node:http`, which is loaded with its first request. */
+function lazyFetch(tls: DialTlsOptions, how: { readonly background: boolean }): typeof globalThis.fetch {
+  let fetch: typeof globalThis.fetch | undefined;
+  return async (input, init) => {
+    fetch ??= (await import("./fetch.ts")).fetchWithNode(tls, how);
+    return await fetch(input, init);
   };
 }
 

@@ -7,6 +7,7 @@
 
 import type { Clock, Timer } from "../system/clock.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
+import { SERVER_NAMES } from "../model/foreign_nodes.ts";
 import { UNKNOWN_PROTOCOL } from "../model/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { RunInContext } from "../system/platform.ts";
@@ -328,5 +329,7 @@ function keyOf({ address, metadata }: Node, transport: Transport): string {
   // its address supports other protocols too.
   const silent = muon === undefined && !protocol ? "silent " : "";
   const name = protocol === "grpc-web" ? protocol : transport.name;
-  return `${name} ${silent}${secure === "true" ? "tls " : ""}${address}`;
+  // A certificate that was accepted for the names of one service says nothing about another service.
+  const tls = secure === "true" ? `tls ${metadata[SERVER_NAMES] ?? ""} ` : "";
+  return `${name} ${silent}${tls}${address}`;
 }

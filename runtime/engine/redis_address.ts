@@ -5,6 +5,7 @@
  */
 
 import type { RedisOptions } from "ioredis";
+import { withServerNames } from "../system/fetch.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import {
   type Address,
@@ -15,6 +16,7 @@ import {
   type Server,
   TEXT,
 } from "./address.ts";
+import { isIpHost, nodeTlsOptions } from "./tls_options.ts";
 
 const FORM: AddressForm = {
   engine: "Redis",
@@ -28,6 +30,7 @@ const FORM: AddressForm = {
     username: TEXT,
     password: TEXT,
     tls: BOOLEAN,
+    servername: TEXT,
     master_name: TEXT,
     sentinel_username: TEXT,
     sentinel_password: TEXT,
@@ -36,7 +39,10 @@ const FORM: AddressForm = {
 };
 
 /** Where a server listens. */
-export type Node = Pick<Server, "host" | "port">;
+export interface Node extends Pick<Server, "host" | "port"> {
+  /** The name that a node of a cluster announces besides its IP address. @default {none} */
+  readonly hostname?: string | undefined;
+}
 
 /** What an address says. */
 export class RedisAddress {
@@ -73,7 +79,8 @@ export class RedisAddress {
   }
 
   /** Returns the settings of `ioredis` for a server. Sentinels have a login of their own. */
-  settingsFor({ host, port }: Node, role: "data" | "sentinel"): RedisOptions {
+  settingsFor(node: Node, role: "data" | "sentinel"): RedisOptions {
+    const { host, port } = node;
     const { options, secure, ...login } = this.#address;
     const username = role === "data"
       ? login.user || options.get("username")
@@ -81,16 +88,15 @@ export class RedisAddress {
     const password = role === "data"
       ? login.password || options.get("password")
       : options.get("sentinel_password");
-    const { ca, cert, key } = this.#tls;
-    // Node sends no name by itself, and refuses an IP address as one.
-    const name = /^[\d.]+$|:/.test(host) ? {} : { servername: host };
+    const isSecure = secure || options.get("tls") === "true" || options.has("servername");
+    const tls = withServerNames(this.#tls, this.#serverNamesOf(node));
     return {
       host,
       port,
       ...(options.has("family") ? { family: Number(options.get("family")) } : {}),
       ...(username ? { username } : {}),
       ...(password ? { password } : {}),
-      ...(secure || options.get("tls") === "true" ? { tls: { ...name, ca, cert, key } } : {}),
+      ...(isSecure ? { tls: nodeTlsOptions(host, tls) } : {}),
       connectionName: "muon",
       disableClientInfo: true,
       lazyConnect: true,
@@ -99,5 +105,14 @@ export class RedisAddress {
       // The callers open the next connection.
       retryStrategy: null,
     };
+  }
+
+  /** Sentinels and clusters give IP addresses, while certificates have names such as those in the address. */
+  #serverNamesOf({ host, hostname }: Node): readonly string[] {
+    const chosen = this.#address.options.get("servername");
+    if (chosen !== undefined) return [chosen];
+    if (!isIpHost(host)) return [];
+    const written = this.nodes.map((node) => node.host).filter((name) => !isIpHost(name));
+    return hostname ? [hostname, ...written] : written;
   }
 }

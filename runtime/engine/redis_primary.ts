@@ -49,7 +49,11 @@ export function askSentinel(name: string): Question {
 
 /** Asks a node of a cluster for the primary that has a key. */
 export function askCluster(key: string): Question {
-  type Range = [first: number, last: number, ...nodes: [host: string | null, port: number][]];
+  type Range = [
+    first: number,
+    last: number,
+    ...nodes: [host: string | null, port: number, id: string, more?: unknown][],
+  ];
   return async (client, asked) => {
     const [info, slot, ranges] = await Promise.all([
       client.call("CLUSTER", "INFO") as Promise<string>,
@@ -57,7 +61,11 @@ export function askCluster(key: string): Question {
       client.call("CLUSTER", "SLOTS") as Promise<Range[]>,
     ]);
     const nodesOf = ([, , ...nodes]: Range) =>
-      nodes.map(([host, port]) => ({ host: host || asked.host, port }));
+      nodes.map(([host, port, , more]) => ({
+        host: host || asked.host,
+        port,
+        hostname: fieldsOf(more).hostname as string | undefined,
+      }));
     const range = ranges.find(([first, last]) => first <= slot && slot <= last);
     if (range === undefined) throw new Error(`CLUSTERDOWN No node serves the slot ${slot}`);
     const epoch = Number(/cluster_current_epoch:(\d+)/.exec(info)?.[1]);

@@ -12,6 +12,9 @@ export const UNLISTED = "muon.unlisted";
 /** The `protocol` of a node for which the registry has no hint. No transport calls it. */
 export const UNKNOWN_PROTOCOL = "unknown";
 
+/** Key of a node's metadata: the names that its certificate may have instead of its address, with commas. */
+export const SERVER_NAMES = "muon_server_names";
+
 /** How the names of the records of databases begin. */
 export const DATABASES = "go.micro.db.";
 

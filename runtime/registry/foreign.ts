@@ -6,7 +6,7 @@
  */
 
 import { BOOLEAN } from "../engine/address.ts";
-import { UNKNOWN_PROTOCOL, UNLISTED } from "../model/foreign_nodes.ts";
+import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../model/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record.ts";
 
 /** The metadata by which transports recognise each protocol. */
@@ -17,10 +17,14 @@ const PROTOCOLS: ReadonlyMap<string, Node["metadata"]> = new Map<string, Node["m
   ["mucp", { protocol: "mucp" }],
 ]);
 
+/** The protocols of such nodes, the preferred protocol first. */
+export const FOREIGN_PROTOCOLS: readonly string[] = [...PROTOCOLS.keys()];
+
 /** Options of an address that say how such nodes are called. */
 export const FOREIGN_OPTIONS: Readonly<Record<string, RegExp>> = {
-  protocol: new RegExp(`^(${[...PROTOCOLS.keys()].join("|")})$`),
+  protocol: new RegExp(`^(${FOREIGN_PROTOCOLS.join("|")})$`),
   secure: BOOLEAN,
+  servername: /^(?![\d.]+$)([\w.-]|\{(service|dashed)\})+$/,
 };
 
 /** What a registry knows of such a node. */
@@ -33,6 +37,8 @@ export interface ForeignNode extends Pick<Node, "id" | "address"> {
   readonly metadata?: Node["metadata"] | undefined;
   /** Words that may name its protocol, the most reliable first. */
   readonly hints: readonly unknown[];
+  /** The names that its certificate may have, unless `?servername=` sets a name. @default {only its address} */
+  readonly serverNames?: readonly string[];
 }
 
 /** Returns the protocol that the first of these words names: `grpc`, or `grpc-orders` as ports are often called. */
@@ -48,12 +54,15 @@ export function protocolIn(hints: readonly unknown[]): string | undefined {
  * @param options The options of the registry's address, for what the node does not say.
  */
 export function foreignRecord(
-  { service, version = "", id, address, metadata = {}, hints }: ForeignNode,
+  { service, version = "", id, address, metadata = {}, hints, serverNames = [] }: ForeignNode,
   options: ReadonlyMap<string, string>,
 ): ServiceRecord {
   const { protocol: _, ...labels } = metadata;
   const protocol = PROTOCOLS.get(protocolIn([...hints, options.get("protocol")]) ?? "");
   const secure = options.get("secure");
+  const names = options.get("servername")?.replaceAll("{service}", service)
+    .replaceAll("{dashed}", service.replaceAll(".", "-")) ?? serverNames.join();
+  const hasNames = (labels.secure ?? secure) === "true" && names !== "";
   return {
     name: service,
     version,
@@ -67,6 +76,7 @@ export function foreignRecord(
         // Without any protocol, it would be called as Go Micro's first generation, though it may be a database.
         ...(labels.muon === undefined ? protocol ?? { protocol: UNKNOWN_PROTOCOL } : {}),
         ...labels,
+        ...(hasNames ? { [SERVER_NAMES]: names } : {}),
       },
     }],
   };

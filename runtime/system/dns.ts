@@ -16,6 +16,12 @@ export interface SrvRecord {
   readonly weight: number;
 }
 
+/** Options of a {@link Dns} client. */
+export interface DnsOptions {
+  /** Called if a list of records is used that the server may have cut, because TCP has failed. @default {nothing} */
+  readonly onUnconfirmed?: (server: string, error: unknown) => void;
+}
+
 /**
  * A DNS client. Names are complete: neither search domains nor the hosts file apply. A name that does not exist, or has
  * no such record, gives an empty list. If no server can tell, methods reject with the system's error.

@@ -40,6 +40,14 @@ export function fetchOf(
   };
 }
 
+/** Adds `serverNames` to TLS options. Certificates are renewed in place, so the result inherits them and has no copy. */
+export function withServerNames(
+  tls: DialTlsOptions | undefined,
+  serverNames: readonly string[],
+): DialTlsOptions {
+  return Object.create(tls ?? null, { serverNames: { value: serverNames } });
+}
+
 const responses = new WeakMap<ReadableStream, Response>();
 
 /**

@@ -10,7 +10,7 @@ import type { SqlDatabase } from "./database.ts";
 import type { Entropy } from "./entropy.ts";
 import type { ByteSocket, Host, HostOptions, MessageSocket } from "./host.ts";
 import type { DenoKvStore } from "./kv_store.ts";
-import type { Dns } from "./dns.ts";
+import type { Dns, DnsOptions } from "./dns.ts";
 import type { Peers } from "./peers.ts";
 import type { Random } from "./random.ts";
 
@@ -153,10 +153,15 @@ export interface DialTlsOptions {
   readonly cert?: string;
   /** Private key of the client certificate. */
   readonly key?: string;
+  /**
+   * Names for which the server's certificate is accepted, besides the host that is dialled. The handshake asks for the
+   * first name. @default {none}
+   */
+  readonly serverNames?: readonly string[];
 }
 
 /** Keys and certificates to check, in PEM. */
-export interface TlsMaterial extends DialTlsOptions {
+export interface TlsMaterial extends Omit<DialTlsOptions, "serverNames"> {
   /** Certificate authorities for client certificates. */
   readonly clientCa?: string;
 }
@@ -242,7 +247,7 @@ export interface Platform {
   /** Loads the sockets and the cipher for gossip. @default {there are none} */
   peers?(): Promise<Peers>;
   /** Creates a client of these DNS servers, each `ip:port`; without any, of the machine's. @default {there is none} */
-  dns?(servers: readonly string[]): Promise<Dns>;
+  dns?(servers: readonly string[], options?: DnsOptions): Promise<Dns>;
   /** Returns an environment variable. */
   env(name: string): string | undefined;
   /** Returns the names of all environment variables; none without the permission to read them all. @default {none} */
@@ -349,6 +354,8 @@ export interface Platform {
    * `fetch`.
    */
   fetchWith?(tls: DialTlsOptions): typeof globalThis.fetch;
+  /** As {@link fetchWith}, for watches: a response that stays open does not keep the process alive. @default {none} */
+  backgroundFetchWith?(tls: DialTlsOptions): typeof globalThis.fetch;
 }
 
 /** The external dependencies of muon. They are passed in, so that tests can replace them. */

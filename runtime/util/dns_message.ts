@@ -1,5 +1,5 @@
 /**
- * DNS messages, as far as the `mdns` registry needs them: questions, and records of the types PTR, SRV, TXT, A and
+ * DNS messages, as far as the registries need them: questions, and records of the types PTR, SRV, TXT, A and
  * AAAA in class IN. Sources: {@link https://www.rfc-editor.org/rfc/rfc1035#section-4 | RFC 1035 §4},
  * {@link https://www.rfc-editor.org/rfc/rfc2782 | RFC 2782} and
  * {@link https://www.rfc-editor.org/rfc/rfc6762#section-18 | RFC 6762 §18}.
@@ -21,6 +21,7 @@ export const MAX_NAME = 255;
 /** The most questions and records that one message may hold. */
 export const MAX_RECORDS = 512;
 
+const FLAG = { response: 0x8000, truncated: 0x0200, recursionDesired: 0x0100, code: 0x000f } as const;
 const IN = 1;
 /** The top bit of a class: "answer by unicast" of a question, "this is all there is" of a record. */
 const CLASS = 0x7fff;
@@ -129,8 +130,43 @@ export function encodeDns(message: DnsMessage): Uint8Array {
  */
 export function decodeDns(data: Uint8Array): DnsMessage | undefined {
   if (data.length < 12 || data.length > MAX_MESSAGE) return undefined;
+  return unlessMalformed(() => new Reader(data).message());
+}
+
+/** What a unicast server has responded. */
+export interface DnsResponse {
+  /** The id of the query. */
+  readonly id: number;
+  /** The response code; 0 is success. */
+  readonly code: number;
+  /** Whether the server says that it has left records out. The answers are not read then. */
+  readonly truncated: boolean;
+  /** The questions that the server repeats. */
+  readonly questions: readonly Question[];
+  /** The valid records of the answer section. */
+  readonly answers: readonly DnsRecord[];
+}
+
+/**
+ * Returns the bytes of a query to a unicast server, which asks for recursion.
+ *
+ * @throws {RangeError} If the name cannot be written.
+ */
+export function encodeQuery(id: number, question: Question): Uint8Array {
+  const sections = { questions: [question], answers: [], authorities: [], additionals: [] };
+  const bytes = encodeDns({ id, response: false, ...sections });
+  new DataView(bytes.buffer).setUint16(2, FLAG.recursionDesired);
+  return bytes;
+}
+
+/** Reads the response of a unicast server. Returns `undefined` if the bytes are no complete response. */
+export function decodeResponse(data: Uint8Array): DnsResponse | undefined {
+  return unlessMalformed(() => new Reader(data).response());
+}
+
+function unlessMalformed<T>(read: () => T): T | undefined {
   try {
-    return new Reader(data).message();
+    return read();
   } catch (error) {
     if (error instanceof Malformed || error instanceof TypeError) return undefined;
     throw error;
@@ -231,24 +267,39 @@ class Reader {
     if ((flags & 0x7a0f) !== 0) return undefined;
     const counts = [this.#uint16(), this.#uint16(), this.#uint16(), this.#uint16()] as const;
     if (counts[0] + counts[1] + counts[2] + counts[3] > MAX_RECORDS) return undefined;
-    const questions: Question[] = [];
-    for (let i = 0; i < counts[0]; i++) {
-      const name = this.#name();
-      const type = this.#uint16();
-      const asked = this.#uint16() & CLASS;
-      if (asked === IN || asked === TYPE.ANY) questions.push({ name, type });
-    }
     return {
       id,
       response: (flags & 0x8000) !== 0,
-      questions,
+      questions: this.#questions(counts[0]),
       answers: this.#records(counts[1]),
       authorities: this.#records(counts[2]),
       additionals: this.#records(counts[3]),
     };
   }
 
-  #records(count: number): DnsRecord[] {
+  response(): DnsResponse | undefined {
+    const id = this.#uint16();
+    const flags = this.#uint16();
+    if ((flags & FLAG.response) === 0) return undefined;
+    const counts = [this.#uint16(), this.#uint16(), this.#uint16(), this.#uint16()] as const;
+    const truncated = (flags & FLAG.truncated) !== 0;
+    const questions = this.#questions(counts[0]);
+    const answers = truncated ? [] : this.#records(counts[1], { skipsInvalid: true });
+    return { id, code: flags & FLAG.code, truncated, questions, answers };
+  }
+
+  #questions(count: number): Question[] {
+    const questions: Question[] = [];
+    for (let i = 0; i < count; i++) {
+      const name = this.#name();
+      const type = this.#uint16();
+      const asked = this.#uint16() & CLASS;
+      if (asked === IN || asked === TYPE.ANY) questions.push({ name, type });
+    }
+    return questions;
+  }
+
+  #records(count: number, { skipsInvalid = false }: { readonly skipsInvalid?: boolean } = {}): DnsRecord[] {
     const records: DnsRecord[] = [];
     for (let i = 0; i < count; i++) {
       const name = this.#name();
@@ -258,11 +309,13 @@ class Reader {
       const length = this.#uint16();
       const end = this.#at + length;
       if (end > this.#data.length) throw new Malformed();
-      const record = known ? this.#body({ name, ttl }, type, end) : undefined;
-      if (record !== undefined) {
-        if (this.#at !== end) throw new Malformed();
-        records.push(record);
-      }
+      const read = (): DnsRecord | undefined => {
+        const record = known ? this.#body({ name, ttl }, type, end) : undefined;
+        if (record !== undefined && this.#at !== end) throw new Malformed();
+        return record;
+      };
+      const record = skipsInvalid ? unlessMalformed(read) : read();
+      if (record !== undefined) records.push(record);
       this.#at = end;
     }
     return records;

@@ -88,12 +88,36 @@ describe("dns registry", { skip }, () => {
     ]);
     const cases = {
       "_grpc._tcp.{service}.test?protocol=connect": { protocol: "grpc" },
-      "{service}.test:1?protocol=connect&secure=true": { muon: "connect", secure: "true" },
+      "{service}.test:1?protocol=connect&secure=true": {
+        muon: "connect",
+        secure: "true",
+        muon_server_names: "pay.test",
+      },
     };
     for (const [address, expected] of Object.entries(cases)) {
       await using registry = await server.open(address);
       const { weight: _, ...metadata } = (await registry.getService("pay"))[0].nodes[0].metadata;
       assert.deepEqual(metadata, expected);
+    }
+  });
+
+  test("a certificate may have the name that was looked up, and an SRV target only below that name", async () => {
+    await using server = await serverWith([
+      ...[
+        srv("pay", "a.pay", 1),
+        host("a.pay", "127.0.0.1"),
+        srv("pay", "notpay", 2),
+        host("notpay", "127.0.0.1"),
+      ],
+    ]);
+    const cases = {
+      "": ["pay,pay.test,a.pay.test", "pay,pay.test"],
+      "&servername={service}.example": ["pay.example", "pay.example"],
+    };
+    for (const [option, names] of Object.entries(cases)) {
+      await using registry = await server.open(`_muon._tcp.{service}?search=test&secure=true${option}`);
+      const [{ nodes }] = await registry.getService("pay");
+      assert.deepEqual(nodes.map(({ metadata }) => metadata.muon_server_names), names);
     }
   });
 

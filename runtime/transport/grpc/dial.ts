@@ -9,6 +9,7 @@ import type { Node } from "../../model/record.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import { untilAborted } from "../../util/async.ts";
 import { createMucpTransport } from "../mucp/mucp.ts";
+import { tlsFor } from "../node_tls.ts";
 import type { Connection } from "../transport.ts";
 import { GrpcConnection } from "./connection.ts";
 import { type GrpcContext, ID } from "./context.ts";
@@ -34,7 +35,7 @@ export async function dialGrpc(
   const socket = await platform.dialSocket(authorityOf(node), {
     signal,
     alpn: "h2",
-    tls: secure === "true" ? tls : undefined,
+    tls: secure === "true" ? tlsFor(node, tls) : undefined,
   });
   const connection = new GrpcConnection(socket, { node, context });
   try {

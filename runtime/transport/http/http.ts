@@ -10,6 +10,7 @@ import { fetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
+import { tlsFor } from "../node_tls.ts";
 import type { DialOptions, Transport } from "../transport.ts";
 import { HttpConnection } from "./connection.ts";
 import { HttpServer } from "./server.ts";
@@ -74,7 +75,6 @@ export interface HttpOptions {
 export function createHttpTransport(options: HttpOptions): Transport {
   const { clock, platform } = options.system;
   const limits = limitsOf(options.limits);
-  const fetch: typeof globalThis.fetch = options.fetch ?? fetchOf(platform, options.tls);
   // If the connection is lost before the response, Deno's fetch sends the request again, whatever its method. It cannot
   // do so if the body is a stream.
   const resends = options.fetch === undefined && platform.runtime === "deno";
@@ -83,6 +83,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
     speaks: (node) => (node.metadata.muon ?? "").split(",").some((name) => name.trim() === NAME),
     async dial(node, { signal, headers } = {}) {
       const scheme = node.metadata.secure === "true" ? "https" : "http";
+      const fetch = options.fetch ?? fetchOf(platform, tlsFor(node, options.tls));
       const context = {
         fetch: headers === undefined ? fetch : withHeaders(fetch, headers),
         clock,

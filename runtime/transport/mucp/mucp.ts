@@ -14,6 +14,7 @@ import { type Limits, limitsOf } from "../../model/policy.ts";
 import type { Node } from "../../model/record.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import type { Transport } from "../transport.ts";
+import { tlsFor } from "../node_tls.ts";
 import { LazyProtocol } from "../lazy_protocol.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { isMucpRequest } from "./request_match.ts";
@@ -29,6 +30,8 @@ export interface MucpOptions {
   readonly limits?: Partial<Limits>;
   /** Makes the requests. Your own can trust a private certificate authority. @default {globalThis.fetch} */
   readonly fetch?: typeof globalThis.fetch;
+  /** Returns the `fetch` for one node, whose certificate may have other names. @default {`fetch` for all nodes} */
+  readonly fetchFor?: (node: Node) => typeof globalThis.fetch;
 }
 
 /**
@@ -68,7 +71,7 @@ export function createMucpTransport(options: MucpOptions): Transport {
       return new MucpConnection({
         peer,
         url,
-        fetch,
+        fetch: options.fetchFor?.(node) ?? fetch,
         maxMessage,
         maxMetadata,
         clock,
@@ -108,5 +111,5 @@ export default definePlugin({
   name: "mucp",
   takesAddress: false,
   create: ({ system, limits, tls }) =>
-    createMucpTransport({ system, limits, fetch: fetchOf(system.platform, tls) }),
+    createMucpTransport({ system, limits, fetchFor: (node) => fetchOf(system.platform, tlsFor(node, tls)) }),
 });

@@ -11,6 +11,7 @@ import { asksForSocket } from "../../system/protocol_router.ts";
 import type { DialTlsOptions } from "../../system/platform.ts";
 import { SLACK } from "../muon_v1/limits.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
+import { tlsFor } from "../node_tls.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 
@@ -66,7 +67,7 @@ export function createWsTransport(options: WsOptions): Transport {
         protocol: NAME,
         maxMessage,
         signal,
-        tls,
+        tls: tlsFor(node, tls),
         ...(headers === undefined ? {} : { headers }),
       });
       return maker.dialled(socket, { peer: { address: node.address }, accept });

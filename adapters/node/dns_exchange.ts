@@ -1,0 +1,110 @@
+/**
+ * Asks one DNS server one question, over UDP or TCP. Source: RFC 1035 §4.2.
+ *
+ * @module
+ */
+
+import process from "node:process";
+import { untilAborted } from "../../runtime/util/async.ts";
+import {
+  decodeResponse,
+  type DnsResponse,
+  encodeQuery,
+  type Question,
+} from "../../runtime/util/dns_message.ts";
+
+// Not static imports: in a bundled program, those would load the modules at startup, needed or not.
+const { Buffer } = process.getBuiltinModule("node:buffer");
+const { randomInt } = process.getBuiltinModule("node:crypto");
+const { createSocket } = process.getBuiltinModule("node:dgram");
+const { connect } = process.getBuiltinModule("node:net");
+
+/** Options of {@link exchange}. */
+export interface ExchangeOptions {
+  /** `ip` or `ip:port`. */
+  readonly server: string;
+  /** The transport. */
+  readonly over: "udp" | "tcp";
+  /** How long the server may take, in ms. */
+  readonly timeout: number;
+  /** Ends the wait. */
+  readonly signal: AbortSignal;
+}
+
+interface Query {
+  readonly host: string;
+  readonly port: number;
+  readonly bytes: Uint8Array;
+  readonly receive: (message: Uint8Array) => void;
+  readonly fail: (error: unknown) => void;
+}
+
+/** Returns an error with a `code` in the style of `node:dns`. */
+export function dnsError(code: string): Error {
+  return Object.assign(new Error(`DNS query failed: ${code}`), { code });
+}
+
+/**
+ * Returns the server's response, whatever its code is.
+ *
+ * @throws {Error} With the `code` `ETIMEOUT`, or that of the socket's error.
+ */
+export async function exchange(
+  question: Question,
+  { server, over, timeout, signal }: ExchangeOptions,
+): Promise<DnsResponse> {
+  signal.throwIfAborted();
+  const [, bracketed, plain, port = 53] = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(server) ?? [];
+  const host = bracketed ?? plain ?? server;
+  const id = randomInt(0x10000);
+  const { promise, resolve, reject } = Promise.withResolvers<DnsResponse>();
+  const isAsked = ({ name, type }: Question): boolean =>
+    type === question.type && name.toLowerCase() === question.name.toLowerCase();
+  const close = (over === "udp" && mayUseUdp(host) ? sendUdp : sendTcp)({
+    host,
+    port: Number(port),
+    bytes: encodeQuery(id, question),
+    receive(message) {
+      const response = decodeResponse(message);
+      if (response?.id === id && response.questions.every(isAsked)) resolve(response);
+    },
+    fail: reject,
+  });
+  const timer = setTimeout(() => reject(dnsError("ETIMEOUT")), timeout);
+  try {
+    // With a signal for each exchange, Node does not warn of many listeners on the shared signal.
+    return await untilAborted(promise, AbortSignal.any([signal]));
+  } finally {
+    clearTimeout(timer);
+    close();
+  }
+}
+
+/** On Deno, a UDP socket needs the permission for its local address. Without that, the query goes over TCP. */
+function mayUseUdp(server: string): boolean {
+  const host = server.includes(":") ? "[::]" : "0.0.0.0";
+  return !("Deno" in globalThis) || Deno.permissions.querySync({ name: "net", host }).state === "granted";
+}
+
+/** The socket is connected, so that it takes datagrams only from the server. Returns a function that closes it. */
+function sendUdp({ host, port, bytes, receive, fail }: Query): () => void {
+  const socket = createSocket(host.includes(":") ? "udp6" : "udp4");
+  socket.on("error", fail).on("message", receive).on("connect", () => socket.send(bytes));
+  socket.connect(port, host);
+  return () => void socket.close();
+}
+
+/** Over TCP, two bytes with its length precede each message. Returns a function that closes the connection. */
+function sendTcp({ host, port, bytes, receive, fail }: Query): () => void {
+  const socket = connect({ host, port });
+  let received = Buffer.alloc(0);
+  socket.on("error", fail).on("close", () => fail(dnsError("ECONNRESET")));
+  socket.on("data", (part: Uint8Array) => {
+    received = Buffer.concat([received, part]);
+    if (received.length < 2 || received.length < 2 + received.readUInt16BE(0)) return;
+    receive(received.subarray(2));
+    socket.destroy();
+  });
+  socket.write(Uint8Array.of(bytes.length >> 8, bytes.length & 0xff, ...bytes));
+  return () => void socket.destroy();
+}

@@ -1,0 +1,47 @@
+/**
+ * Options for `node:tls`, which the adapters and the clients of engines use.
+ *
+ * @module
+ */
+
+import type { DialTlsOptions } from "../system/platform.ts";
+
+/** The options of `tls.connect` that muon sets. */
+export interface NodeTlsOptions {
+  /** The authorities. */
+  readonly ca: string | undefined;
+  /** The client's certificate chain. */
+  readonly cert: string | undefined;
+  /** The client's key. */
+  readonly key: string | undefined;
+  /** The name that the handshake asks for. */
+  readonly servername?: string;
+  /** Replaces the check of the certificate's names. The runtime still checks its authority and its dates. */
+  readonly checkServerIdentity?: (name: string, certificate: object) => Error | undefined;
+}
+
+/** Whether a host is an IP address, not a name. */
+export function isIpHost(host: string): boolean {
+  return /^[\d.]+$|:/.test(host);
+}
+
+/** Returns options that accept a certificate for the host, or for any of `serverNames`. IPv6 may have brackets. */
+export function nodeTlsOptions(
+  host: string,
+  { ca, cert, key, serverNames = [] }: DialTlsOptions,
+): NodeTlsOptions {
+  const accepted = [...serverNames, host.replace(/^\[|\]$/g, "")];
+  // Node sends no name by itself, and refuses an IP address as one.
+  const servername = accepted.find((name) => !isIpHost(name));
+  const options = { ca, cert, key, ...(servername === undefined ? {} : { servername }) };
+  if (serverNames.length === 0) return options;
+  // deno-lint-ignore muon/globals no-process-global -- every runtime that takes these options has it
+  const { checkServerIdentity: check } = process.getBuiltinModule("node:tls");
+  return {
+    ...options,
+    checkServerIdentity(_, certificate) {
+      const errors = accepted.map((name) => check(name, certificate as Parameters<typeof check>[1]));
+      return errors.includes(undefined) ? undefined : errors[0];
+    },
+  };
+}

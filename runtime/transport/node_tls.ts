@@ -1,0 +1,16 @@
+/**
+ * TLS to a node whose record has names for its certificate.
+ *
+ * @module
+ */
+
+import { SERVER_NAMES } from "../model/foreign_nodes.ts";
+import type { Node } from "../model/record.ts";
+import { withServerNames } from "../system/fetch.ts";
+import type { DialTlsOptions } from "../system/platform.ts";
+
+/** Returns the TLS options for a node. Without names in its record, that is `tls` itself. */
+export function tlsFor({ metadata }: Node, tls: DialTlsOptions | undefined): DialTlsOptions | undefined {
+  const names = metadata[SERVER_NAMES];
+  return names ? withServerNames(tls, names.split(",")) : tls;
+}
