@@ -4,16 +4,18 @@
  * @module
  */
 
-import { fetchOf } from "../system/fetch.ts";
+import { fetchOf, withServerNames } from "../system/fetch.ts";
 import type { DialTlsOptions, System } from "../system/platform.ts";
 import { toBase64, utf8 } from "../util/bytes.ts";
 import { type Address, type AddressForm, parseAddress, type Server, TEXT } from "./address.ts";
 import type { EngineError, Failure } from "./errors.ts";
-import { fileOfVariable } from "./files.ts";
+import { type Environment, fileOfVariable } from "./files.ts";
 import { HttpCluster, type HttpRequest, type HttpResponse } from "./http.ts";
 
 /** How long a blocking query waits, in ms. A silent agent is noticed only after that. */
 const WAIT = 5_000;
+/** Reads and writes at once. All processes of a host share the 200 connections that an agent allows an address. */
+const CONNECTIONS = 4;
 
 const FORM: AddressForm = {
   engine: "Consul",
@@ -25,7 +27,7 @@ const FORM: AddressForm = {
 
 /** Returns the parts of an address, or of `CONSUL_HTTP_ADDR` without one. */
 function addressOf({ address, system: { platform }, options }: ConsulOptions): Address {
-  const form = { ...FORM, options: { dc: TEXT, ...options } };
+  const form = { ...FORM, options: { dc: TEXT, connections: /^[1-9]\d?$/, ...options } };
   return parseAddress(address ?? (platform.env("CONSUL_HTTP_ADDR") || "127.0.0.1"), form);
 }
 
@@ -39,6 +41,8 @@ export interface ConsulOptions {
   readonly address?: string | undefined;
   /** More options that the address may have, with their values. @default {none} */
   readonly options?: Readonly<Record<string, RegExp>>;
+  /** Reads and writes at once, unless the address has `?connections=`. @default {4} */
+  readonly connections?: number;
   /** Certificates, unless Consul's variables name others. @default {the system's authorities} */
   readonly tls?: DialTlsOptions | undefined;
   /** Clock, variables and files. */
@@ -56,6 +60,8 @@ export interface ConsulResponse<T> {
 interface Setup {
   readonly servers: readonly Server[];
   readonly headers: Readonly<Record<string, string>>;
+  readonly token: () => Promise<string | undefined>;
+  readonly concurrency: number;
   readonly options: ReadonlyMap<string, string>;
   readonly fetch: typeof globalThis.fetch;
   readonly clock: System["clock"];
@@ -69,13 +75,16 @@ export class ConsulClient {
   readonly #setup: Setup;
 
   private constructor(setup: Setup) {
-    const { servers, fetch, clock } = this.#setup = setup;
+    const { servers, concurrency, fetch, clock } = this.#setup = setup;
     this.options = setup.options;
     this.#cluster = new HttpCluster({
       engine: "Consul",
       servers,
       ping: "/v1/status/leader",
       judge,
+      concurrency,
+      adviceIfClosed:
+        ". If the agent closes connections, this host may have reached its limits.http_max_conns_per_client",
       fetch,
       clock,
     });
@@ -92,25 +101,22 @@ export class ConsulClient {
     const parsed = addressOf(options);
     const secure = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
     const servers = parsed.servers.map((server) => ({ ...server, secure: secure || server.secure }));
-    const [tokenFile, ca, cert, key] = await Promise.all(
-      ["HTTP_TOKEN_FILE", "CACERT", "CLIENT_CERT", "CLIENT_KEY"].map((name) =>
-        fileOfVariable(`CONSUL_${name}`, platform)
-      ),
+    const [ca, cert, key] = await Promise.all(
+      ["CACERT", "CLIENT_CERT", "CLIENT_KEY"].map((name) => fileOfVariable(`CONSUL_${name}`, platform)),
     );
-    const token = platform.env("CONSUL_HTTP_TOKEN") || tokenFile?.trim();
+    const token = await tokenSource(platform);
     const login = parsed.user + parsed.password === ""
       ? platform.env("CONSUL_HTTP_AUTH")
       : `${parsed.user}:${parsed.password}`;
-    const headers = {
-      ...(token ? { "x-consul-token": token } : {}),
-      ...(login ? { authorization: `Basic ${toBase64(utf8(login))}` } : {}),
-    };
+    const headers: Setup["headers"] = login ? { authorization: `Basic ${toBase64(utf8(login))}` } : {};
     // muon's own certificates are renewed in place, so they are not copied without need.
     const certificates = (ca ?? cert) === undefined
       ? tls
       : { ca: ca ?? tls?.ca, cert: cert ?? tls?.cert, key: key ?? tls?.key };
-    const fetch = fetchOf(platform, certificates);
-    return new ConsulClient({ servers, headers, options: parsed.options, fetch, clock });
+    const serverName = platform.env("CONSUL_TLS_SERVER_NAME");
+    const fetch = fetchOf(platform, serverName ? withServerNames(certificates, [serverName]) : certificates);
+    const concurrency = Number(parsed.options.get("connections") ?? options.connections ?? CONNECTIONS);
+    return new ConsulClient({ servers, headers, token, concurrency, options: parsed.options, fetch, clock });
   }
 
   /** The agents' URLs, for messages. */
@@ -123,9 +129,19 @@ export class ConsulClient {
     return this.#setup.servers.map((server) => new ConsulClient({ ...this.#setup, servers: [server] }));
   }
 
+  /** Returns a client that closes its connection after each request, so that a load balancer chooses an agent again. */
+  reconnecting(): ConsulClient {
+    return new ConsulClient({ ...this.#setup, headers: { ...this.#setup.headers, connection: "close" } });
+  }
+
+  /** Returns the token that the next request would have. */
+  token(): Promise<string | undefined> {
+    return this.#setup.token();
+  }
+
   /** Reads. */
   async get<T>(path: string, signal?: AbortSignal): Promise<ConsulResponse<T>> {
-    return this.#resultOf(await this.#cluster.read(this.#request(path, { signal })));
+    return this.#resultOf(await this.#cluster.read(await this.#request(path, { signal })));
   }
 
   /** Reads as soon as the result has passed an index, or after some seconds. The path must have a query. */
@@ -133,18 +149,20 @@ export class ConsulClient {
     path: string,
     { index, signal }: { readonly index: number; readonly signal: AbortSignal },
   ): Promise<ConsulResponse<T>> {
-    const request = this.#request(`${path}&index=${index}&wait=${WAIT}ms`, { signal });
+    const request = await this.#request(`${path}&index=${index}&wait=${WAIT}ms`, { signal });
     return this.#resultOf(await this.#cluster.poll(request, WAIT));
   }
 
   /** Writes, at most once. Its failure is `unknown` if it may have happened. */
   async put<T>(path: string, body: unknown, signal?: AbortSignal): Promise<ConsulResponse<T>> {
-    return this.#resultOf(await this.#cluster.write(this.#request(path, { method: "PUT", body, signal })));
+    return this.#resultOf(
+      await this.#cluster.write(await this.#request(path, { method: "PUT", body, signal })),
+    );
   }
 
   /** Sends a write that may run twice, and whose response has no body. Returns `false` if its subject is unknown. */
   async tell(path: string, body?: unknown): Promise<boolean> {
-    return (await this.#cluster.read(this.#request(path, { method: "PUT", body }))).status === 200;
+    return (await this.#cluster.read(await this.#request(path, { method: "PUT", body }))).status === 200;
   }
 
   /** Returns an error that names the agents. */
@@ -152,12 +170,14 @@ export class ConsulClient {
     return this.#cluster.error(failure, reason);
   }
 
-  #request(path: string, rest: Omit<HttpRequest, "path">): HttpRequest {
+  async #request(path: string, rest: Omit<HttpRequest, "path">): Promise<HttpRequest> {
+    const token = await this.#setup.token();
+    const headers = { ...this.#setup.headers, ...(token ? { "x-consul-token": token } : {}) };
     const dc = this.options.get("dc");
     const datacenter = dc === undefined
       ? ""
       : `${path.includes("?") ? "&" : "?"}dc=${encodeURIComponent(dc)}`;
-    return { ...rest, path: `/v1/${path}${datacenter}`, headers: this.#setup.headers };
+    return { ...rest, path: `/v1/${path}${datacenter}`, headers };
   }
 
   #resultOf<T>(response: HttpResponse): ConsulResponse<T> {
@@ -166,6 +186,22 @@ export class ConsulClient {
       index: Number(response.headers.get("x-consul-index")) || 1,
     };
   }
+}
+
+/** Returns a function that gives the current token. Tools such as Vault replace the file, so each request reads it. */
+async function tokenSource(platform: Environment): Promise<Setup["token"]> {
+  const read = async (): Promise<string | undefined> =>
+    (await fileOfVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim();
+  let token = await read();
+  const fixed = platform.env("CONSUL_HTTP_TOKEN");
+  if (fixed || token === undefined) return () => Promise.resolve(fixed);
+  let reading: Promise<string | undefined> | undefined;
+  return async () => {
+    reading ??= read().finally(() => reading = undefined);
+    // While the file is replaced, it may be missing or empty. Without a token, Consul would list no nodes.
+    token = await reading.catch((): undefined => undefined) || token;
+    return token;
+  };
 }
 
 function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {

@@ -17,10 +17,7 @@ const TIMEOUT = 5_000;
 const SLOW = 500;
 /** How long a response shows that a member is fit for writes, in ms. */
 const FRESH = 1_000;
-/**
- * Requests at once; more wait. With the streams, they must stay below the 200 connections that Consul allows an address,
- * and the 256 of `fetch`.
- */
+/** Requests at once; more wait. With the streams, they must stay below the 256 connections of `fetch`. */
 const CONCURRENCY = 64;
 
 /** A request. */
@@ -35,6 +32,8 @@ export interface HttpRequest {
   readonly body?: unknown;
   /** A body of several values, which is sent as lines of JSON. @default {none} */
   readonly lines?: readonly unknown[];
+  /** Sends this request. @default {that of the cluster} */
+  readonly fetch?: typeof globalThis.fetch | undefined;
   /** Ends the wait. @default {none} */
   readonly signal?: AbortSignal | undefined;
 }
@@ -64,6 +63,10 @@ export interface HttpClusterOptions {
   readonly judge: (response: HttpResponse) => readonly [Failure, string] | undefined;
   /** Sends the requests. */
   readonly fetch: typeof globalThis.fetch;
+  /** Reads and writes at once; more wait. Each takes a connection, which then stays open. @default {64} */
+  readonly concurrency?: number;
+  /** Added to the error if a member accepts a connection, and closes it without a response. @default {nothing} */
+  readonly adviceIfClosed?: string;
   /** Clock, for timeouts. */
   readonly clock: Clock;
 }
@@ -174,7 +177,7 @@ export class HttpCluster {
 
   async #inTurn<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
     signal?.throwIfAborted();
-    if (this.#running < CONCURRENCY) this.#running++;
+    if (this.#running < (this.#options.concurrency ?? CONCURRENCY)) this.#running++;
     else {
       const { promise, resolve } = Promise.withResolvers<void>();
       this.#waiting.add(resolve);
@@ -290,7 +293,8 @@ export class HttpCluster {
     signal?.throwIfAborted();
     const body = lines?.map((line) => `${JSON.stringify(line)}\n`).join("") ?? JSON.stringify(request.body);
     const type = lines === undefined ? "application/json" : "application/x-ndjson";
-    const { fetch, clock } = this.#options;
+    const { clock, adviceIfClosed = "" } = this.#options;
+    const fetch = request.fetch ?? this.#options.fetch;
     const late = new AbortController();
     const timer = clock.after(timeout, () => late.abort());
     try {
@@ -305,7 +309,10 @@ export class HttpCluster {
     } catch (error) {
       signal?.throwIfAborted();
       if (failureOf(error) !== undefined) throw error;
-      const reason = late.signal.aborted ? `no response within ${timeout / 1_000} s` : reasonOf(error);
+      const advice = neverConnected(error) ? "" : adviceIfClosed;
+      const reason = late.signal.aborted
+        ? `no response within ${timeout / 1_000} s`
+        : reasonOf(error) + advice;
       throw this.error(once && !neverConnected(error) ? "unknown" : "unreachable", reason, error);
     } finally {
       timer.cancel();

@@ -6,6 +6,7 @@
  */
 
 import { ConsulClient } from "../../../runtime/engine/consul.ts";
+import { ConsulWatches } from "../../../runtime/engine/consul_watches.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
@@ -20,6 +21,9 @@ import {
 } from "../versioned.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
 import { Feeds } from "./feeds.ts";
+
+/** A query whose index moves with each change below a path, and whose body is small. */
+const CHANGES = "?keys&separator=/";
 
 interface Pair {
   readonly Key: string;
@@ -40,6 +44,7 @@ class ConsulBackend implements Backend {
   readonly #client: ConsulClient;
   readonly #prefix: string;
   readonly #system: System;
+  readonly #watches: ConsulWatches;
   readonly #feeds = new Feeds((prefix, signal) => this.#poll(prefix, signal));
 
   constructor(
@@ -49,6 +54,7 @@ class ConsulBackend implements Backend {
     this.#client = client;
     this.#prefix = prefix;
     this.#system = system;
+    this.#watches = new ConsulWatches(client, { anyChange: [`kv/${prefix}${CHANGES}`], clock: system.clock });
   }
 
   async read(key: string): Promise<Versioned> {
@@ -101,18 +107,15 @@ class ConsulBackend implements Backend {
   async *#poll(prefix: string, signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
     const path = `kv/${this.#pathOf(prefix)}`;
     await this.read(prefix); // Fails without the right to read, where the others would find nothing.
-    for (let known: Map<string, number> | undefined;;) {
-      const { body = [], index } = await this.#client.get<Pair[]>(`${path}?consistent&recurse`, signal);
+    let known: Map<string, number> | undefined;
+    for await (const _ of this.#watches.results(path + CHANGES, signal)) {
+      const { body = [] } = await this.#client.get<Pair[]>(`${path}?consistent&recurse`, signal);
       const before = known;
       const now = known = new Map(body.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
       const paths = before === undefined ? [] : [...new Set([...before.keys(), ...now.keys()])];
       yield paths.filter((path) => before!.get(path) !== now.get(path)).map((path) => ({
         key: this.#keyOf(path),
       }));
-      let next = index;
-      while (next === index) {
-        ({ index: next } = await this.#client.block(`${path}?keys&separator=/`, { index, signal }));
-      }
     }
   }
 

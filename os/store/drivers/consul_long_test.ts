@@ -21,6 +21,39 @@ describe("store consul", { skip: without("consul") }, () => {
     assert.equal(seen.filter(({ size }) => size > 0).length, 2);
   });
 
+  test("fifteen processes watch twenty buckets each, within the agent's connections", async () => {
+    await using consul = await startServer("consul");
+    const stores = await Promise.all(
+      Array.from({ length: 15 }, () => openStore(`consul://${consul.address}`)),
+    );
+    try {
+      const buckets = Array.from({ length: 20 }, (_, n) => `b${n}/`);
+      const seen = await Promise.all(stores.flatMap(({ kv }) => buckets.map((bucket) => mirror(kv, bucket))));
+      await Promise.all(
+        stores.flatMap(({ kv }, n) => buckets.map((bucket) => kv.commit([{ key: bucket + n, value }]))),
+      );
+      await until(() => seen.every(({ size }) => size === 15));
+    } finally {
+      for (const store of stores) await store[Symbol.asyncDispose]();
+    }
+  });
+
+  test("a token that may list only its own buckets watches them all", async () => {
+    const acl =
+      'acl { enabled = true, default_policy = "deny", enable_key_list_policy = true, tokens { master = "root" } }';
+    await using consul = await startServer("consul", { args: [`-hcl=${acl}`] });
+    const create = async (path, body) => {
+      const request = { method: "PUT", headers: { "x-consul-token": "root" }, body: JSON.stringify(body) };
+      return await (await fetch(`http://${consul.address}/v1/acl/${path}`, request)).json();
+    };
+    await until(() => create("policy", { Name: "own", Rules: 'key_prefix "muon/own" { policy = "write" }' }));
+    const { SecretID } = await create("token", { Policies: [{ Name: "own" }] });
+    await using store = await openStore(`consul://${consul.address}`, { CONSUL_HTTP_TOKEN: SecretID });
+    const seen = [await mirror(store.kv, "own1/"), await mirror(store.kv, "own2/")];
+    await store.kv.commit([{ key: "own1/a", value }, { key: "own2/a", value }]);
+    await until(() => seen.every(({ size }) => size === 1));
+  });
+
   test("it follows Consul's variables, and a token without rights gets no empty list", async () => {
     const acl = 'acl { enabled = true, default_policy = "deny", tokens { master = "root" } }';
     await using consul = await startServer("consul", { args: [`-hcl=${acl}`] });

@@ -1,5 +1,6 @@
 /**
- * Registers nodes at Consul's agents. A registration lives at one agent, which alone can renew and remove it.
+ * Registers nodes at Consul's agents. A registration lives at one agent, which alone can renew and remove it. An
+ * address may lead to several agents, as that of a load balancer does, so a request may reach another agent.
  *
  * @module
  */
@@ -7,13 +8,16 @@
 import type { ConsulClient } from "../../engine/consul.ts";
 import { failureOf } from "../../engine/errors.ts";
 import { sameRecord, type ServiceRecord } from "../../model/record.ts";
+import type { Logger } from "../../system/log.ts";
 import type { RecordWriter } from "../followed.ts";
 import { byNode, keyOf } from "../registration.ts";
 import { hashOf } from "../stored/format.ts";
-import type { ConsulEntry, ConsulFormat, ConsulService } from "./format.ts";
+import { type ConsulEntry, type ConsulFormat, type ConsulService, isServing } from "./format.ts";
 
 /** Consul removes a node with a failed check after a minute at the earliest. */
 const REMOVAL = 60_000;
+/** How often a request is repeated to reach the agent that has a node. */
+const ATTEMPTS = 64;
 
 /** Options of {@link Agents}. */
 export interface AgentsOptions {
@@ -23,6 +27,8 @@ export interface AgentsOptions {
   readonly format: ConsulFormat;
   /** Returns the entries of a service at all agents, also those that fail a check. */
   readonly entries: (service: string) => Promise<readonly ConsulEntry[]>;
+  /** Logs if a registration cannot be removed. */
+  readonly log: Logger;
 }
 
 /** A node that this process has registered. */
@@ -31,6 +37,15 @@ interface Own {
   readonly ttl: number;
   readonly agent: ConsulClient;
   readonly id: string;
+  /** The agent updates the catalog with the token of the registration, so a new token needs a new registration. */
+  readonly token: string | undefined;
+}
+
+/** A node, and what an agent is told about it. */
+interface Registration {
+  readonly record: ServiceRecord;
+  readonly service: Omit<ConsulService, "ID">;
+  readonly ttl: number;
 }
 
 /** Registers at the first agent that responds, and moves a node to the next one if its agent no longer does. */
@@ -49,14 +64,17 @@ export class Agents implements RecordWriter {
     for (const one of byNode(record)) {
       const service = await this.#options.format.encode(one);
       const before = this.#own.get(keyOf(one));
+      const token = await this.#options.client.token();
       const agents = this.#agents;
       for (const agent of agents) {
         try {
-          const id = await this.#register(agent, { record: one, service, ttl });
-          this.#own.set(keyOf(one), { record: one, ttl, agent, id });
+          const id = before?.agent === agent
+            ? await this.#update(before, { record: one, service, ttl })
+            : await this.#register(agent, { record: one, service, ttl });
+          this.#own.set(keyOf(one), { record: one, ttl, agent, id, token });
           // If that agent is gone, its registration expires.
           if (before !== undefined && before.agent !== agent) {
-            this.#removeAt(before.agent, one).catch(() => {});
+            this.#removeAt(before.agent, one, [before.id]).catch(() => {});
           }
           break;
         } catch (error) {
@@ -70,8 +88,9 @@ export class Agents implements RecordWriter {
     for (const one of byNode(record)) {
       const own = this.#own.get(keyOf(one));
       if (own?.ttl !== ttl || !sameRecord(own.record, one)) return false;
+      if (own.token !== await own.agent.token()) return false;
       try {
-        const there = await this.#recordAt(own.agent, own.id);
+        const there = await seek(own.agent, (agent) => this.#recordAt(agent, own.id));
         if (there === undefined || !sameRecord(there, one) || !await pass(own.agent, own.id)) return false;
       } catch (error) {
         if (this.#leave(own.agent, error) && this.#agents.length > 1) return false;
@@ -85,53 +104,114 @@ export class Agents implements RecordWriter {
     for (const one of byNode(record)) {
       const own = this.#own.get(keyOf(one));
       if (own === undefined) await this.#removeAnothers(one);
-      else await this.#removeAt(own.agent, one);
+      else await this.#removeOwn(own, one);
       this.#own.delete(keyOf(one));
     }
   }
 
   /** Returns the id at the agent. */
-  async #register(
-    agent: ConsulClient,
-    { record, service: { Service: Name, ...rest }, ttl }: {
-      readonly record: ServiceRecord;
-      readonly service: Omit<ConsulService, "ID">;
-      readonly ttl: number;
-    },
-  ): Promise<string> {
-    const [usual, second] = this.#idsOf(record);
-    const there = await this.#recordAt(agent, usual!);
-    const isFree = there === undefined
-      ? this.#own.get(keyOf(record))?.id !== second || second === undefined
-      : keyOf(there) === keyOf(record);
-    const ID = isFree ? usual! : second ?? usual!;
-    const Check = {
-      Name: "Renewed by its process",
-      TTL: `${Math.ceil(ttl)}ms`,
-      DeregisterCriticalServiceAfter: `${Math.ceil(Math.max(REMOVAL, ttl))}ms`,
-      Status: "passing",
-    };
-    await agent.tell("agent/service/register", { ...rest, ID, Name, Check });
-    // A check that exists keeps its status, which may be critical.
-    if (!await pass(agent, ID)) {
-      throw agent.error("refused", "the agent has not registered the node. Is it Consul?");
+  async #register(agent: ConsulClient, registration: Registration): Promise<string> {
+    const id = await this.#freeId(agent, registration.record);
+    await write(agent, id, registration);
+    return id;
+  }
+
+  /** Registers a node again at the same address. Returns its id. */
+  async #update(before: Own, registration: Registration): Promise<string> {
+    const { agent } = before;
+    const { record } = registration;
+    const id = before.id === this.#idsOf(record)[0] ? await this.#freeId(agent, record) : before.id;
+    await write(agent, id, registration);
+    const copies = await this.#copiesOf(record).catch((): ConsulEntry[] => []);
+    if (copies.length <= 1) return id;
+    // Another agent has taken the request. Only with a new id can the old copies be removed without the new copy.
+    const newId = `${this.#idsOf(record).at(-1)}-${hashOf(id)}`;
+    await write(agent, newId, registration);
+    await this.#removeOwnCopies(agent, record, newId);
+    return newId;
+  }
+
+  async #freeId(agent: ConsulClient, record: ServiceRecord): Promise<string> {
+    const [usual, second = usual] = this.#idsOf(record);
+    const holder = await this.#recordAt(agent, usual!) ??
+      [...this.#own.values()].find(({ id }) => id === usual)?.record;
+    return holder === undefined || keyOf(holder) === keyOf(record) ? usual! : second!;
+  }
+
+  async #removeOwn(own: Own, record: ServiceRecord): Promise<void> {
+    const { agent, id } = own;
+    if (own.token !== await agent.token() && isNode(await this.#recordAt(agent, id), record)) {
+      await write(agent, id, { ...own, service: await this.#options.format.encode(own.record) });
     }
-    return ID;
+    await this.#removeAt(agent, record, [id]);
+    await this.#removeOwnCopies(agent, record);
   }
 
   /** Returns whether the agent had the node. */
-  async #removeAt(agent: ConsulClient, record: ServiceRecord): Promise<boolean> {
-    for (const id of this.#idsOf(record)) {
-      if (isNode(await this.#recordAt(agent, id), record)) {
-        return await agent.tell(`agent/service/deregister/${id}`);
-      }
+  async #removeAt(
+    agent: ConsulClient,
+    record: ServiceRecord,
+    ids: readonly string[] = this.#idsOf(record),
+  ): Promise<boolean> {
+    for (const id of ids) {
+      if (isNode(await this.#recordAt(agent, id), record)) return await deregister(agent, id);
     }
     return false;
   }
 
+  /** Returns the entries of a node that callers find. */
+  async #copiesOf(record: ServiceRecord): Promise<ConsulEntry[]> {
+    const { format, entries } = this.#options;
+    const copies: ConsulEntry[] = [];
+    for (const entry of (await entries(record.name)).filter(isServing)) {
+      if (isNode(await format.decode(entry).catch((): undefined => undefined), record)) copies.push(entry);
+    }
+    return copies;
+  }
+
+  /**
+   * Removes a node at all agents behind an address, except for the copy with the id `kept`. Only the catalog shows
+   * success: Consul 1.7 also confirms the removal of a node that the agent does not have.
+   *
+   * @returns The copies that remain.
+   */
+  async #removeCopies(agent: ConsulClient, record: ServiceRecord, kept?: string): Promise<ConsulEntry[]> {
+    const anyAgent = agent.reconnecting();
+    const unreachable = new Set<string>();
+    for (let attempts = 1;; attempts *= 2) {
+      const copies = (await this.#copiesOf(record)).filter(({ Service }) => Service.ID !== kept);
+      if (copies.length === 0 || attempts >= ATTEMPTS) return copies;
+      for (const id of new Set(copies.map(({ Service }) => Service.ID))) {
+        if (unreachable.has(id)) continue;
+        // Another program may use the same id for another node at another agent.
+        const there = await seek(anyAgent, (agent) => this.#recordAt(agent, id));
+        if (!isNode(there, record)) {
+          unreachable.add(id);
+          continue;
+        }
+        for (let sent = 0; sent < attempts; sent++) await deregister(anyAgent, id);
+      }
+    }
+  }
+
+  /** A copy that remains is no failure, as it expires. */
+  async #removeOwnCopies(agent: ConsulClient, record: ServiceRecord, kept?: string): Promise<void> {
+    // An agent works without Consul's servers, but the catalog does not.
+    const copies = await this.#removeCopies(agent, record, kept).catch((): ConsulEntry[] => []);
+    if (copies.length === 0) return;
+    this.#options.log.warn(
+      "a node stays registered until its time to live ends, because the address of Consul no longer leads to its agent",
+      { service: record.name, agents: copies.map(({ Node }) => Node.Node).join() },
+    );
+  }
+
   async #removeAnothers(record: ServiceRecord): Promise<void> {
     const { client, format, entries } = this.#options;
-    const results = await Promise.allSettled(this.#agents.map((agent) => this.#removeAt(agent, record)));
+    const results = await Promise.allSettled(this.#agents.map(async (agent) => {
+      const wasThere = await this.#removeAt(agent, record);
+      const copies = await this.#removeCopies(agent, record).catch((): ConsulEntry[] => []);
+      return wasThere && copies.length === 0;
+    }));
     if (results.some((result) => result.status === "fulfilled" && result.value)) return;
     for (const entry of await entries(record.name)) {
       if (!isNode(await format.decode(entry).catch((): undefined => undefined), record)) continue;
@@ -156,7 +236,7 @@ export class Agents implements RecordWriter {
   }
 
   async #recordAt(agent: ConsulClient, id: string): Promise<ServiceRecord | undefined> {
-    const { body: Service } = await agent.get<ConsulService>(`agent/service/${id}`);
+    const { body: Service } = await agent.get<ConsulService>(`agent/service/${encodeURIComponent(id)}`);
     if (Service === undefined) return undefined;
     const entry: ConsulEntry = { Node: { Node: "", Address: "" }, Service, Checks: [] };
     return await this.#options.format.decode(entry).catch((): undefined => undefined);
@@ -170,8 +250,41 @@ export class Agents implements RecordWriter {
   }
 }
 
-function pass(agent: ConsulClient, id: string): Promise<boolean> {
-  return agent.tell(`agent/check/pass/service:${id}`);
+async function write(
+  agent: ConsulClient,
+  ID: string,
+  { service: { Service: Name, ...rest }, ttl }: Registration,
+): Promise<void> {
+  const Check = {
+    Name: "Renewed by its process",
+    TTL: `${Math.ceil(ttl)}ms`,
+    DeregisterCriticalServiceAfter: `${Math.ceil(Math.max(REMOVAL, ttl))}ms`,
+    Status: "passing",
+  };
+  await agent.tell("agent/service/register", { ...rest, ID, Name, Check });
+  // A check that exists keeps its status, which may be critical.
+  if (await pass(agent, ID)) return;
+  throw agent.error(
+    "refused",
+    "the agent has not registered the node. Is it Consul, or a load balancer for very many agents?",
+  );
+}
+
+function pass(address: ConsulClient, id: string): Promise<boolean> {
+  return seek(address, (agent) => agent.tell(`agent/check/pass/service:${id}`));
+}
+
+function deregister(agent: ConsulClient, id: string): Promise<boolean> {
+  return agent.tell(`agent/service/deregister/${encodeURIComponent(id)}`);
+}
+
+/** Repeats a request over new connections, until it reaches an agent that knows its subject. */
+async function seek<T>(address: ConsulClient, request: (agent: ConsulClient) => Promise<T>): Promise<T> {
+  let result = await request(address);
+  for (let attempt = 1; !result && attempt < ATTEMPTS; attempt++) {
+    result = await request(address.reconnecting());
+  }
+  return result;
 }
 
 /** A node that another process has registered at another address is not the same. */

@@ -5,9 +5,9 @@
  */
 
 import { ConsulClient } from "../../engine/consul.ts";
+import { ConsulWatches } from "../../engine/consul_watches.ts";
 import type { ServiceRecord } from "../../model/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
-import { type Clock, sleep } from "../../system/clock.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import {
@@ -20,10 +20,10 @@ import { FOREIGN_OPTIONS } from "../foreign.ts";
 import type { Registry } from "../registry.ts";
 import { Skipped } from "../skipped.ts";
 import { Agents } from "./agents.ts";
-import { type ConsulEntry, ConsulFormat } from "./format.ts";
+import { type ConsulEntry, ConsulFormat, isServing } from "./format.ts";
 
-/** Shortest time between the beginnings of two blocking queries, in ms: a busy service would answer each at once. */
-const REQUERY = 20;
+/** Reads at once. All processes of a host share the connections that an agent allows. */
+const CONNECTIONS = 2;
 /** The index of one of these moves with each change of any service. The filter leaves the body empty. */
 const ANY_CHANGE = ["catalog/services?", `health/state/any?filter=${encodeURIComponent('Node == ""')}`];
 
@@ -31,7 +31,7 @@ const ANY_CHANGE = ["catalog/services?", `health/state/any?filter=${encodeURICom
 export interface ConsulRegistryOptions {
   /**
    * The agents: `host:port`, or `https://host:port` for TLS; several with commas between them. The options after `?` are
-   * `dc`, `protocol` and `secure`.
+   * `dc`, `connections`, `protocol`, `secure` and `servername`.
    *
    * @default {CONSUL_HTTP_ADDR, or "127.0.0.1:8500"}
    */
@@ -66,11 +66,18 @@ export interface ConsulRegistryOptions {
  */
 export async function createConsulRegistry(options: ConsulRegistryOptions): Promise<Registry> {
   const { address, namespace, tls, system, stays, log } = options;
-  const client = await ConsulClient.open({ address, tls, system, options: FOREIGN_OPTIONS });
+  const client = await ConsulClient.open({
+    address,
+    tls,
+    system,
+    options: FOREIGN_OPTIONS,
+    connections: CONNECTIONS,
+  });
   return createFollowedRegistry(new ConsulBackend(client, options), {
     namespace,
     clock: system.clock,
     stays,
+    maxFollowed: Infinity,
     log,
   });
 }
@@ -78,10 +85,11 @@ export async function createConsulRegistry(options: ConsulRegistryOptions): Prom
 class ConsulBackend implements FollowedBackend {
   readonly name = "consul";
   readonly address: string;
+  readonly weighted = true;
   readonly writer: RecordWriter | string;
   readonly #client: ConsulClient;
   readonly #format: ConsulFormat;
-  readonly #clock: Clock;
+  readonly #watches: ConsulWatches;
   readonly #skipped: Skipped;
   /** All services, and the indexes at which they were read. */
   #all: { readonly indexes: string; readonly records: readonly ServiceRecord[] } | undefined;
@@ -90,11 +98,11 @@ class ConsulBackend implements FollowedBackend {
     this.address = client.servers;
     this.#client = client;
     this.#format = new ConsulFormat(namespace, client.options);
-    this.#clock = system.clock;
+    this.#watches = new ConsulWatches(client, { anyChange: ANY_CHANGE, clock: system.clock });
     this.#skipped = new Skipped(this.name, log);
     this.writer = client.options.has("dc")
       ? "an agent registers nodes only in its own datacenter, so leave out ?dc= for that"
-      : new Agents({ client, format: this.#format, entries: (service) => this.#entries(service) });
+      : new Agents({ client, format: this.#format, entries: (service) => this.#entries(service), log });
   }
 
   async read(service: string | undefined, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
@@ -102,40 +110,21 @@ class ConsulBackend implements FollowedBackend {
     return await this.#recordsOf(await this.#entries(service, signal));
   }
 
-  async follow(service: string | undefined, follower: Follower): Promise<void> {
-    const { signal, report } = follower;
-    if (service === undefined) return await this.#followAll(follower);
+  /** If an index falls, Consul has lost its state. */
+  async follow(service: string | undefined, { signal, report }: Follower): Promise<void> {
+    let before = 0;
+    if (service === undefined) {
+      for await (const index of this.#watches.anyChange(signal)) {
+        report(await this.#readAll(signal), { anew: index < before });
+        before = index;
+      }
+      return;
+    }
     const path = this.#pathOf(service);
     if (path === undefined) return report([]);
-    for await (const { body, anew } of this.#changes<ConsulEntry[]>(path, signal)) {
-      report(await this.#recordsOf(body ?? []), { anew });
-    }
-  }
-
-  /** A query for each service would take more connections than an agent allows. */
-  async #followAll({ signal, report }: Follower): Promise<void> {
-    let reading = Promise.resolve();
-    await Promise.all(ANY_CHANGE.map(async (path) => {
-      for await (const { anew } of this.#changes(path, signal)) {
-        await (reading = reading.then(async () => report(await this.#readAll(signal), { anew })));
-      }
-    }));
-  }
-
-  /** Yields the result of a query, and again whenever its index moves. `anew`: Consul has lost its state. */
-  async *#changes<T>(
-    path: string,
-    signal: AbortSignal,
-  ): AsyncGenerator<{ readonly body: T | undefined; readonly anew: boolean }, never> {
-    let { body, index } = await this.#client.get<T>(path, signal);
-    yield { body, anew: false };
-    for (;;) {
-      const began = this.#clock.now();
-      const before = index;
-      ({ body, index } = await this.#client.block<T>(path, { index, signal }));
-      if (index !== before) yield { body, anew: index < before };
-      const wait = began + REQUERY - this.#clock.now();
-      if (wait > 0) await sleep(this.#clock, wait, { signal });
+    for await (const { body, index } of this.#watches.results<ConsulEntry[]>(path, signal)) {
+      report(await this.#recordsOf(body ?? []), { anew: index < before });
+      before = index;
     }
   }
 
@@ -165,11 +154,11 @@ class ConsulBackend implements FollowedBackend {
     return name && `health/service/${name}?`;
   }
 
-  /** A node with a warning still serves. */
+  /** Of the copies of a node at several agents, the newest comes last, and so replaces the others. */
   async #recordsOf(entries: readonly ConsulEntry[]): Promise<ServiceRecord[]> {
     const records: ServiceRecord[] = [];
-    for (const entry of entries) {
-      if (entry.Checks?.some(({ Status }) => Status === "critical")) continue;
+    const changedAt = ({ Service }: ConsulEntry): number => Service.ModifyIndex ?? 0;
+    for (const entry of entries.filter(isServing).sort((a, b) => changedAt(a) - changedAt(b))) {
       try {
         records.push(await this.#format.decode(entry));
       } catch (error) {

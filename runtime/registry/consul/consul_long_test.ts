@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { rmSync, writeFileSync } from "node:fs";
+import { createServer, request } from "node:http";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";
@@ -18,6 +20,8 @@ import {
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startCluster } from "../../../tools/servers/clusters.ts";
 import { freePorts, startServer } from "../../../tools/servers/server.ts";
+import { UNREADY, withUnready } from "../../model/readiness.ts";
+import { createDnsRegistry } from "../dns/dns.ts";
 import { renewOrRegister } from "../registry.ts";
 import { createConsulRegistry } from "./consul.ts";
 
@@ -41,6 +45,31 @@ async function clear() {
   for (const id of Object.keys(await ask("GET agent/services"))) {
     await ask(`PUT agent/service/deregister/${id}`);
   }
+}
+
+/** One address for several agents. `choose` gets the number of the request and that of its connection. */
+async function balancerOf(agents, choose) {
+  const sockets = [];
+  let requests = 0;
+  const server = createServer((incoming, outgoing) => {
+    const at = choose({ request: requests++, connection: sockets.indexOf(incoming.socket) }) % agents.length;
+    const onward = request(
+      `http://${agents[at].address}${incoming.url}`,
+      { method: incoming.method },
+      (response) => {
+        response.pipe(outgoing.writeHead(response.statusCode));
+      },
+    );
+    incoming.pipe(onward).on("error", () => outgoing.destroy());
+  }).on("connection", (socket) => sockets.push(socket));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return {
+    address: `127.0.0.1:${server.address().port}`,
+    [Symbol.dispose]() {
+      server.closeAllConnections();
+      server.close();
+    },
+  };
 }
 
 testRegistry({
@@ -197,6 +226,125 @@ describe("consul registry", { skip }, () => {
     await assert.rejects(careful.getService("greeter"), /certificate|issuer/i);
     await shop.deregister(greeter("1", "a"));
     await watch.sees();
+
+    const file = join(server.setup.folder, "token");
+    let token;
+    async function rotate() {
+      if (token !== undefined) await ask(`DELETE acl/token/${token.AccessorID}`, undefined, root);
+      token = await ask("PUT acl/token", { Policies: [{ Name: "shop" }] }, root);
+      writeFileSync(file, `${token.SecretID}\n`);
+    }
+    await rotate();
+    await using rotating = await open(server.address, {
+      namespace: "shop",
+      variables: { CONSUL_HTTP_TOKEN_FILE: file },
+    });
+    await rotating.register(greeter("1", "a"), LONG);
+    await watch.sees("a");
+    await rotate();
+    await renewOrRegister(rotating, greeter("1", "a"), LONG);
+    // With the old token, the agent could not report that the node has crashed.
+    const [check] = Object.keys(await ask("GET agent/checks", undefined, root));
+    await ask(`PUT agent/check/fail/${check}`, undefined, root);
+    await watch.sees();
+    for (const replacing of [() => writeFileSync(file, ""), () => rmSync(file)]) {
+      replacing();
+      assert.equal(await rotating.renew(greeter("1", "a"), LONG), true);
+    }
+    await watch.sees("a");
+    await rotate();
+    await rotating.deregister(greeter("1", "a"));
+    await watch.sees();
+  });
+
+  test("Weights become the weight of a node, by the state of its checks", async () => {
+    await clear();
+    const add = (ID, more) => ask("PUT agent/service/register", { ID, Name: "pay", Port: 80, ...more });
+    const Weights = { Passing: 10, Warning: 2 };
+    await add("a", { Weights });
+    await add("b", { Weights, Check: { TTL: "1m", Status: "warning" } });
+    await add("c", { Weights, Meta: { weight: "7" } });
+    await add("d");
+    await using registry = await open(address);
+    const [{ nodes }] = await registry.getService("pay");
+    assert.deepEqual(nodes.map(({ metadata }) => metadata.weight), ["10", "2", "7", undefined]);
+    assert.equal(registry.weighted, true);
+  });
+
+  test("twenty processes watch twenty services each, within the agent's connections", async () => {
+    await using server = await startServer("consul");
+    const { log, count } = recordedLog();
+    const registries = await Promise.all(Array.from({ length: 20 }, () => open(server.address, { log })));
+    try {
+      const records = registries.map((_, n) => ({ ...greeter("1", `n${n}`), name: `s${n}` }));
+      const watches = registries.flatMap((registry) => records.map(({ name }) => watchOf(registry, name)));
+      await Promise.all(registries.map((registry, n) => registry.register(records[n], LONG)));
+      await until(() => watches.every(({ records }) => records.length === 1));
+      await registries[19].register(withUnready(records[19], "db"), LONG);
+      await until(() =>
+        watches.filter(({ records }) => records[0].nodes[0].metadata[UNREADY] === "db").length === 20
+      );
+      assert.equal(count(/./), 0);
+    } finally {
+      for (const registry of registries) await registry[Symbol.asyncDispose]();
+    }
+  });
+
+  test("behind one address for three agents, a node is listed once, and not after its stop", async () => {
+    await using cluster = await startCluster("consul-cluster");
+    const listed = () =>
+      ask("GET health/service/greeter?passing", undefined, { at: cluster.members[0].address });
+    const { log, count } = recordedLog();
+    const record = greeter("1", "a");
+    for (const unit of ["connection", "request"]) {
+      // As if the balancer had closed the idle connections.
+      let shift = 0;
+      using balancer = await balancerOf(cluster.members, (numbers) => numbers[unit] + shift);
+      await using registry = await open(balancer.address, { log });
+      for (const unready of [undefined, "db", undefined, "cache"]) {
+        await registry.register(withUnready(record, unready), LONG);
+        shift++;
+        assert.equal(await registry.renew(withUnready(record, unready), LONG), true, unit);
+        assert.deepEqual((await listed()).map(({ Service }) => Service.Meta[UNREADY]), [unready], unit);
+        assert.deepEqual(await idsOf(registry), ["a"]);
+        shift++;
+      }
+      await registry.deregister(record);
+      assert.deepEqual(await listed(), [], unit);
+      await registry.register(record, LONG);
+      shift++;
+      await using another = await open(balancer.address);
+      await another.deregister(record);
+      assert.deepEqual(await listed(), [], unit);
+    }
+    assert.equal(count(/./), 0);
+
+    // A balancer that has left an agent for good: the newest copy counts, and the log names the other.
+    let current = 0;
+    using sticky = await balancerOf(cluster.members, () => current);
+    await using registry = await open(sticky.address, { log });
+    for (const agent of [2, 0, 1]) {
+      current = agent;
+      await registry.register(withUnready(record, `at ${agent}`), LONG);
+      assert.deepEqual(await registry.getService("greeter"), [withUnready(record, `at ${agent}`)]);
+    }
+    assert.equal(count(/stays registered until its time to live/), 2);
+  });
+
+  test("the dns registry finds all nodes, although Consul sends three over UDP", async () => {
+    const [dns] = await freePorts();
+    await using server = await startServer("consul", { args: [`-dns-port=${dns}`] });
+    for (let n = 1; n <= 10; n++) {
+      const service = { ID: `g${n}`, Name: "greeter", Address: `127.0.0.${n}`, Port: 80 };
+      await ask("PUT agent/service/register", service, { at: server.address });
+    }
+    for (const port of [":80", ""]) {
+      await using registry = await createDnsRegistry({
+        address: `{service}.service.consul${port}?server=127.0.0.1:${dns}`,
+        system,
+      });
+      assert.equal((await idsOf(registry)).length, 10);
+    }
   });
 
   for (const fault of ["kill", "freeze"]) {

@@ -41,6 +41,10 @@ export interface ConsulService {
   readonly Tags: readonly string[] | null;
   /** Its labels. */
   readonly Meta: Readonly<Record<string, string>> | null;
+  /** Its share of calls while all checks pass, and while a check warns. @default {1 for both} */
+  readonly Weights?: { readonly Passing: number; readonly Warning: number } | null;
+  /** The index of its last change. Only the catalog has it. */
+  readonly ModifyIndex?: number;
 }
 
 /** An entry of `/v1/health/service`. */
@@ -51,6 +55,11 @@ export interface ConsulEntry {
   readonly Service: ConsulService;
   /** The checks of both. */
   readonly Checks: readonly { readonly Status: string; readonly Type?: string }[] | null;
+}
+
+/** Whether a node may be called. A node with a warning still serves. */
+export function isServing({ Checks }: ConsulEntry): boolean {
+  return !Checks?.some(({ Status }) => Status === "critical");
 }
 
 /** Translates between records and Consul's services, for one namespace of muon. */
@@ -127,9 +136,12 @@ export class ConsulFormat {
       ? hostAndPort({ host: host.replace(/^\[|\]$/g, ""), port: Service.Port })
       : host;
     const tags = (Service.Tags ?? []).filter((tag) => PACKED.test(tag) || PLAIN.test(tag));
+    const warns = Checks?.some(({ Status }) => Status === "warning");
+    const share = Service.Weights?.[warns ? "Warning" : "Passing"] ?? 1;
+    const weight: Record<string, string> = share === 1 ? {} : { weight: String(share) };
     // Others write tags such as "v=2", too.
     if (tags.every((tag) => tag.startsWith("v="))) {
-      const { version = tags[0]?.slice(2), ...metadata } = Service.Meta ?? {};
+      const { version = tags[0]?.slice(2), ...metadata } = { ...weight, ...Service.Meta };
       const hints = [metadata.protocol, ...Service.Tags ?? [], ...(Checks ?? []).map(({ Type }) => Type)];
       // Ids are unique only at one agent, and are often the service's name.
       const id = `${Service.ID}@${Node.Node}`;
@@ -144,7 +156,7 @@ export class ConsulFormat {
       version: texts.v![0] ?? "",
       metadata,
       endpoints: texts.e!.map((json) => JSON.parse(json)),
-      nodes: [{ id, address, metadata: Object.fromEntries(labels) }],
+      nodes: [{ id, address, metadata: { ...weight, ...Object.fromEntries(labels) } }],
     }, 1);
   }
 
