@@ -171,7 +171,11 @@ class ZooKeeperBackend implements FollowedBackend {
         `${path}/${name}`
       );
     const recordsAt = async (path: string, { parse }: Tree) => {
-      const znode = await connection.get(path, watch);
+      const znode = await connection.get(path, watch).catch((error): undefined => {
+        // A node that this account may not read hides no other.
+        if (failureOf(error) !== "denied") throw error;
+        this.#skipped.note(path, error);
+      });
       // A path that is gone has no watch.
       if (znode === undefined) watched?.records.delete(path);
       try {

@@ -169,6 +169,10 @@ describe("zookeeper registry", { skip }, () => {
       new ACL(Permission.ALL, new Id("digest", "a:b")),
     ]);
     await assert.rejects(registry.getService("secret"), /no right for/);
+    await bare.call("create", `${base}/micro-registry/greeter/secret`, [
+      new ACL(Permission.ALL, new Id("digest", "a:b")),
+    ]);
+    assert.deepEqual(await registry.getService("greeter"), [greeter("1", "a")]);
     assert.deepEqual(await registry.listServices(), [{ name: "greeter", version: "1" }]);
   });
 });
