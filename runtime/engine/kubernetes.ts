@@ -20,6 +20,8 @@ const ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
 const WATCH = 20_000;
 /** Shortest time between the beginnings of two watches, in ms, in case a proxy ends each at once. */
 const REWATCH = 250;
+/** Time between two lists for an account that may not watch, in ms. */
+const RELIST = 1_000;
 
 const FORM: AddressForm = {
   engine: "Kubernetes",
@@ -41,6 +43,8 @@ export interface KubernetesOptions {
   readonly address?: string | undefined;
   /** More options that the address may have, with their values. @default {none} */
   readonly options?: Readonly<Record<string, RegExp>>;
+  /** Whether a watch keeps the process alive. @default {() => true} */
+  readonly stays?: (() => boolean) | undefined;
   /** Clock, variables and files. */
   readonly system: Pick<System, "clock" | "platform">;
 }
@@ -60,15 +64,18 @@ export interface KubernetesObject {
 /** Some objects of the client's namespace. */
 export interface Selection {
   /** Their kind. */
-  readonly resource: "pods" | "endpointslices";
+  readonly resource: "pods" | "services" | "endpointslices";
   /** A `labelSelector` or a `fieldSelector`. */
   readonly query: Readonly<Record<string, string>>;
 }
 
-/** A change, or (`LISTED`) all objects. */
-export type KubernetesEvent<T> =
-  | { readonly type: "LISTED"; readonly objects: readonly T[] }
-  | { readonly type: "ADDED" | "MODIFIED" | "DELETED"; readonly object: T };
+/** The objects of a watch. */
+export interface WatchedObjects<T> {
+  /** All objects. Those that have not changed are the same as before. */
+  readonly objects: readonly T[];
+  /** How often the server no longer had the changes since the watch began. */
+  readonly gaps: number;
+}
 
 type Line<T> =
   | { readonly type: "ADDED" | "MODIFIED" | "DELETED" | "BOOKMARK"; readonly object: T }
@@ -79,6 +86,8 @@ interface Setup {
   readonly namespace: string;
   readonly options: ReadonlyMap<string, string>;
   readonly token: () => Promise<string | undefined>;
+  readonly stays: () => boolean;
+  readonly backgroundFetch: typeof globalThis.fetch | undefined;
   readonly clock: Clock;
 }
 
@@ -102,7 +111,9 @@ export class KubernetesClient {
    * @throws {TypeError} If the address is invalid.
    * @throws {StartError} If it names no server outside of a pod, or a file cannot be read.
    */
-  static async open({ address = "", options, system }: KubernetesOptions): Promise<KubernetesClient> {
+  static async open(
+    { address = "", options, stays = () => true, system }: KubernetesOptions,
+  ): Promise<KubernetesClient> {
     const { platform, clock } = system;
     const isOwn = /^(?:[/?]|$)/.test(address);
     const scheme = /^\w+:\/\//.test(address) ? "" : "https://";
@@ -124,7 +135,8 @@ export class KubernetesClient {
     const token = () => read("token_file", "token");
     await token();
     const ca = await read("ca_file", "ca.crt");
-    const fetch = fetchOf(platform, ca === undefined ? {} : { ca });
+    const tls = ca === undefined ? {} : { ca };
+    const fetch = fetchOf(platform, tls);
     return new KubernetesClient({
       cluster: new HttpCluster({
         engine: "Kubernetes",
@@ -137,6 +149,8 @@ export class KubernetesClient {
       namespace: parsed.path || (await read("namespace", "namespace") ?? "default"),
       options: parsed.options,
       token,
+      stays,
+      backgroundFetch: platform.backgroundFetchWith?.(tls),
       clock,
     });
   }
@@ -159,21 +173,34 @@ export class KubernetesClient {
     return { objects: list.items, version: list.metadata.resourceVersion };
   }
 
-  /** Yields all objects, and then each change. If the server no longer has the changes, it yields all objects again. */
+  /** Yields all objects, and again after each change. For an account that may only list, it lists once a second. */
   async *watch<T extends KubernetesObject>(
     selection: Selection,
     signal: AbortSignal,
-  ): AsyncGenerator<KubernetesEvent<T>, never> {
-    const { clock } = this.#setup;
-    for (let version: string | undefined;;) {
-      const began = clock.now();
-      if (version === undefined) {
-        const list = await this.list<T>(selection, signal);
-        version = list.version;
-        yield { type: "LISTED", objects: list.objects };
+  ): AsyncGenerator<WatchedObjects<T>, never> {
+    const { clock, stays } = this.#setup;
+    const pause = (ms: number): Promise<void> =>
+      sleep(clock, Math.max(0, ms), { signal, background: !stays() });
+    let mayWatch = true;
+    for (let gaps = 0;;) {
+      const list = await this.list<T>(selection, signal);
+      yield { objects: list.objects, gaps };
+      if (!mayWatch) {
+        await pause(RELIST);
+        continue;
       }
-      version = yield* this.#changes<T>(selection, { version, signal });
-      await sleep(clock, Math.max(0, began + REWATCH - clock.now()), { signal });
+      const objects = new Map(list.objects.map((object) => [object.metadata.name, object]));
+      try {
+        for (let version: string | undefined = list.version; version !== undefined;) {
+          const began = clock.now();
+          version = yield* this.#changes<T>(selection, { objects, gaps, version, signal });
+          await pause(began + REWATCH - clock.now());
+        }
+        gaps++;
+      } catch (error) {
+        if (failureOf(error) !== "denied") throw error;
+        mayWatch = false;
+      }
     }
   }
 
@@ -193,12 +220,17 @@ export class KubernetesClient {
     return this.#setup.cluster.error(failure, reason);
   }
 
-  /** Yields the changes of one request. Returns the version at its end, or `undefined` if that is too old. */
+  /** Applies the changes of one request to `objects`. Returns the version at its end, or `undefined` if that is too old. */
   async *#changes<T extends KubernetesObject>(
     selection: Selection,
-    { version, signal }: { version: string; readonly signal: AbortSignal },
-  ): AsyncGenerator<KubernetesEvent<T>, string | undefined> {
-    const { cluster, clock } = this.#setup;
+    { objects, gaps, version, signal }: {
+      readonly objects: Map<string, T>;
+      readonly gaps: number;
+      version: string;
+      readonly signal: AbortSignal;
+    },
+  ): AsyncGenerator<WatchedObjects<T>, string | undefined> {
+    const { cluster, clock, stays, backgroundFetch } = this.#setup;
     const path = this.#pathOf(selection, {
       watch: "true",
       allowWatchBookmarks: "true",
@@ -210,13 +242,17 @@ export class KubernetesClient {
     try {
       const request = {
         path,
+        fetch: stays() ? undefined : backgroundFetch,
         headers: await this.#headers(),
         signal: AbortSignal.any([signal, silent.signal]),
       };
       for await (const { type, object } of cluster.lines<Line<T>>(request)) {
         if (type === "ERROR") throw this.error(...failureOfStatus(object.code, object.message));
         version = object.metadata.resourceVersion;
-        if (type !== "BOOKMARK") yield { type, object };
+        if (type === "BOOKMARK") continue;
+        if (type === "DELETED") objects.delete(object.metadata.name);
+        else objects.set(object.metadata.name, object);
+        yield { objects: [...objects.values()], gaps };
       }
     } catch (error) {
       if (failureOf(error) === "refused" && /: 410 /.test((error as EngineError).detail)) return undefined;
@@ -229,7 +265,7 @@ export class KubernetesClient {
   }
 
   #pathOf({ resource, query }: Selection, more: Readonly<Record<string, string>> = {}): string {
-    const group = resource === "pods" ? "api/v1" : "apis/discovery.k8s.io/v1";
+    const group = resource === "endpointslices" ? "apis/discovery.k8s.io/v1" : "api/v1";
     return `/${group}/namespaces/${this.#setup.namespace}/${resource}?${new URLSearchParams({
       ...query,
       ...more,

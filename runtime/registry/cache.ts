@@ -81,6 +81,10 @@ class Cache implements CachedRegistry {
     return this.#watch?.away ?? 0;
   }
 
+  whyMissing(service: string): string | undefined {
+    return this.#options.registry.whyMissing?.(service);
+  }
+
   unreadable(service?: string): string | undefined {
     return this.#options.registry.unreadable?.(service);
   }

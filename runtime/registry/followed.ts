@@ -36,7 +36,7 @@ export interface RecordWriter {
 }
 
 /** A server with records. It returns only valid ones. Where a method takes a service, `undefined` stands for all. */
-export interface FollowedBackend extends Pick<Registry, "name" | "address" | "weighted"> {
+export interface FollowedBackend extends Pick<Registry, "name" | "address" | "weighted" | "whyMissing"> {
   /** Registers nodes; or, in a read-only registry, a sentence that says how nodes get there. */
   readonly writer: RecordWriter | string;
   /** Returns the nodes that are alive. */
@@ -111,6 +111,10 @@ class FollowedRegistry implements Registry {
   get away(): number {
     const [since] = this.#failing.values();
     return since === undefined ? 0 : this.#options.clock.now() - since;
+  }
+
+  whyMissing(service: string): string | undefined {
+    return this.#backend.whyMissing?.(service);
   }
 
   async register(service: ServiceRecord, { ttl, detached }: RegisterOptions): Promise<void> {

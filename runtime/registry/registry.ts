@@ -70,6 +70,8 @@ export interface Registry extends AsyncDisposable {
    * is none. Without a service, of any. For messages.
    */
   unreadable?(service?: string): string | undefined;
+  /** Says in a sentence why the last read found no node of a service; `undefined`: it cannot tell. For messages. */
+  whyMissing?(service: string): string | undefined;
   /**
    * Adds the record's nodes, or replaces them, for `ttl` milliseconds. A record that has not changed makes no event.
    */

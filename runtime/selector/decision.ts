@@ -35,6 +35,8 @@ export interface SkippedRecords {
   readonly expired?: ExpiredRecords | undefined;
   /** As `Registry.unreadable`. */
   readonly unreadable?: string | undefined;
+  /** As `Registry.whyMissing`. */
+  readonly whyMissing?: string | undefined;
 }
 
 const NODES_SHOWN = 16;
@@ -48,7 +50,7 @@ export function nobodyKnown(
 ): MuonError {
   const { service, endpoint } = call;
   const names = registry.services?.filter((name) => name !== service);
-  const { expired, unreadable } = registry;
+  const { expired, unreadable, whyMissing } = registry;
   const others = expired !== undefined
     ? `, which has ${expiredText(expired)}`
     : names === undefined
@@ -63,6 +65,7 @@ export function nobodyKnown(
     }${registry.namespace === undefined ? "" : ` in the namespace "${registry.namespace}"`}${
       awayText(registry)
     }${others}${guess || "."} ` +
+      (whyMissing === undefined ? "" : `${whyMissing}. `) +
       (unreadable !== undefined
         ? `Cannot read its record ${unreadable}`
         : expired === undefined

@@ -401,7 +401,11 @@ class RegistrySelector implements Selector {
   #skipped(service: string): SkippedRecords {
     const { registry } = this.#options;
     try {
-      return { expired: registry.expired?.(service), unreadable: registry.unreadable?.(service) };
+      return {
+        expired: registry.expired?.(service),
+        unreadable: registry.unreadable?.(service),
+        whyMissing: registry.whyMissing?.(service),
+      };
     } catch (error) {
       this.#log.debug("expired records cannot be counted", { registry: registry.name, error });
       return {};

@@ -51,7 +51,8 @@ export async function findService(
   if (records.length > 0) return records.toSorted((a, b) => order(a.version, b.version));
   const unreadable = unreadableIn(registry, name);
   if (unreadable !== undefined) throw new CommandError(unreadable, { next: "muon doctor" });
-  const detail = `No node of service "${name}" is known to the ${placeOf(registry)}`;
+  const why = registry.whyMissing?.(name);
+  const detail = `No node of service "${name}" is known to the ${placeOf(registry)}${why ? `. ${why}` : ""}`;
   // It may be unable to list its services.
   if (registry.readOnly) {
     throw new CommandError(detail, { next: `check that it is listed in ${registry.address}` });

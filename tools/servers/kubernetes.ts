@@ -1,11 +1,13 @@
 /**
- * The API server of Kubernetes, with an etcd of its own. There is no kubelet and no controller: tests write the status of
- * pods, and EndpointSlices, themselves.
+ * The API server of Kubernetes, with an etcd of its own. There is no kubelet: tests write the status of pods
+ * themselves. They can start the controller of EndpointSlices.
  *
  * @module
  */
 
+import { spawn } from "node:child_process";
 import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { join } from "node:path";
@@ -42,6 +44,29 @@ export function askKubernetes({ folder, ports: [port] }: Setup, line: string, bo
       });
     }).on("error", reject).end(body === undefined ? undefined : JSON.stringify(body));
   });
+}
+
+/** Starts the controller that writes the EndpointSlices of Services. It comes with the API server's package. */
+export function startSliceController({ program, folder, ports: [port] }: Setup): AsyncDisposable {
+  const cluster = { server: `https://127.0.0.1:${port}`, "certificate-authority": "ca.crt" };
+  const config = {
+    "current-context": "test",
+    contexts: [{ name: "test", context: { cluster: "test", user: "test" } }],
+    clusters: [{ name: "test", cluster }],
+    users: [{ name: "test", user: { tokenFile: "token" } }],
+  };
+  writeFileSync(join(folder, "kubeconfig"), JSON.stringify(config));
+  const child = spawn("setpriv", [
+    ...["--pdeathsig", "KILL", join(program, "..", "kube-controller-manager"), "--kubeconfig=kubeconfig"],
+    ...["--controllers=endpointslice", "--leader-elect=false", "--secure-port=0"],
+  ], { cwd: folder, stdio: "ignore" });
+  const ended = once(child, "exit");
+  return {
+    async [Symbol.asyncDispose]() {
+      child.kill("SIGKILL");
+      await ended;
+    },
+  };
 }
 
 /** The server `kubernetes`. It also needs `etcd`. */

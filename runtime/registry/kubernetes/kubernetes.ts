@@ -6,7 +6,14 @@
  */
 
 import { failureOf } from "../../engine/errors.ts";
-import { KubernetesClient, type KubernetesObject, type Selection } from "../../engine/kubernetes.ts";
+import {
+  KubernetesClient,
+  type KubernetesObject,
+  type Selection,
+  type WatchedObjects,
+} from "../../engine/kubernetes.ts";
+import { SharedWatch } from "../../engine/shared_watch.ts";
+import { hasProtocol } from "../../model/foreign_nodes.ts";
 import type { ServiceRecord } from "../../model/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
@@ -21,16 +28,24 @@ import { FOREIGN_OPTIONS } from "../foreign.ts";
 import { parseStored } from "../registration.ts";
 import type { Registry } from "../registry.ts";
 import { Skipped } from "../skipped.ts";
-import { type EndpointSlice, isServing, Keys, type Pod, recordsOfSlice } from "./format.ts";
+import { isServing, Keys, type Pod } from "./format.ts";
 import { OwnPod } from "./own_pod.ts";
+import { ALL_SERVICES, ALL_SLICES, type ServiceObjects, ServiceReader, slicesOf } from "./services.ts";
 
-const OPTIONS = { ...FOREIGN_OPTIONS, mode: /^(pods|services)$/, pod: /^[a-z\d][a-z\d.-]*$/ };
+const OPTIONS = {
+  ...FOREIGN_OPTIONS,
+  mode: /^(pods|services)$/,
+  pod: /^[a-z\d][a-z\d.-]*$/,
+  port: /^[a-z\d-]+(,[a-z\d-]+)*$/,
+};
+/** For how many services without nodes the reason is remembered. */
+const REMEMBERED = 1_000;
 
 /** Options of {@link createKubernetesRegistry}. */
 export interface KubernetesRegistryOptions {
   /**
    * `https://host:port/NAMESPACE?OPTIONS`; in a pod, each part may be left out. The options are `mode`, `pod`, `protocol`,
-   * `secure`, `token_file` and `ca_file`.
+   * `port`, `secure`, `servername`, `token_file` and `ca_file`.
    *
    * @default {the cluster, namespace and service account of the pod}
    */
@@ -40,8 +55,7 @@ export interface KubernetesRegistryOptions {
   /** Clock, variables and files. */
   readonly system: Pick<System, "clock" | "platform">;
   /**
-   * Whether this process runs until it is stopped. If so, the server reports changes over connections that stay open, and
-   * would keep any other process from ending. If not, the registry reads once a second.
+   * Whether this process runs until it is stopped. If not, its watches do not keep it from ending.
    *
    * @default {() => true}
    */
@@ -63,31 +77,24 @@ export interface KubernetesRegistryOptions {
  */
 export async function createKubernetesRegistry(options: KubernetesRegistryOptions): Promise<Registry> {
   const { address, namespace, system, stays, log } = options;
-  const client = await KubernetesClient.open({ address, system, options: OPTIONS });
+  const client = await KubernetesClient.open({ address, system, stays, options: OPTIONS });
   return createFollowedRegistry(new KubernetesBackend(client, options), {
     namespace,
     clock: system.clock,
-    stays,
+    stays: system.platform.backgroundFetchWith === undefined ? stays : undefined,
+    // Only pods take a connection for each service.
+    ...(client.options.get("mode") === "services" ? { maxFollowed: Infinity } : {}),
     log,
   });
 }
 
-/** What one object says. */
-interface Found {
-  /** The services that are registered in it, whether it is ready or not. */
-  readonly registered: readonly string[];
-  /** Its nodes that may be called. */
-  readonly records: readonly ServiceRecord[];
-  /** Of two slices with the same pod, the one with the higher rank counts. */
-  readonly rank: number;
+/** The objects of a lookup, by kind. */
+interface Objects extends ServiceObjects {
+  readonly pods?: readonly Pod[] | undefined;
 }
 
-/** The pods or the slices of a lookup, and what they say, by name. */
-interface Source {
-  readonly selection: Selection;
-  readonly parse: (object: KubernetesObject) => Found;
-  found?: Map<string, Found>;
-}
+type Resource = Selection["resource"];
+type Watched = WatchedObjects<KubernetesObject>;
 
 class KubernetesBackend implements FollowedBackend {
   readonly name = "kubernetes";
@@ -98,6 +105,12 @@ class KubernetesBackend implements FollowedBackend {
   readonly #log: Logger;
   readonly #skipped: Skipped;
   readonly #readsPods: boolean;
+  readonly #reader: ServiceReader;
+  readonly #slices: SharedWatch<Watched>;
+  readonly #services: SharedWatch<Watched>;
+  readonly #parsed = new WeakMap<Pod, readonly ServiceRecord[]>();
+  readonly #whyMissing = new Map<string, string | undefined>();
+  #readsServices = true;
   #hasWarned = false;
 
   constructor(
@@ -110,6 +123,9 @@ class KubernetesBackend implements FollowedBackend {
     this.#log = log;
     this.#skipped = new Skipped(this.name, log);
     this.#readsPods = client.options.get("mode") !== "services";
+    this.#reader = new ServiceReader({ namespace, options: client.options, log });
+    this.#slices = shareWatch(client, ALL_SLICES);
+    this.#services = shareWatch(client, ALL_SERVICES);
     const name = client.options.get("pod") ?? (platform.env("POD_NAME") || platform.hostname);
     this.writer = this.#readsPods
       ? new OwnPod({ client, name, keys: this.#keys, read: (service) => this.read(service), log })
@@ -117,94 +133,115 @@ class KubernetesBackend implements FollowedBackend {
   }
 
   async read(service: string | undefined, signal?: AbortSignal): Promise<readonly ServiceRecord[]> {
-    const sources = this.#sourcesOf(service);
-    await Promise.all(sources.map(async (source) => {
-      try {
-        list(source, (await this.#client.list(source.selection, signal)).objects);
-      } catch (error) {
-        this.#goWithout(source, error);
-      }
-    }));
-    return recordsOf(sources);
+    const list = (
+      resource: Resource,
+      selections: readonly Selection[],
+    ): Promise<KubernetesObject[] | undefined> =>
+      Promise.all(selections.map((selection) => this.#client.list(selection, signal))).then(
+        (lists) => lists.flatMap(({ objects }) => objects),
+        (error) => this.#goWithout(resource, error),
+      );
+    const [pods, endpointslices, services] = await Promise.all([
+      this.#readsPods ? list("pods", [this.#keys.pods(service)]) : undefined,
+      list("endpointslices", slicesOf(service)),
+      this.#readsServices ? list("services", [ALL_SERVICES]) : undefined,
+    ]);
+    return this.#recordsOf(service, { pods, endpointslices, services });
   }
 
   async follow(service: string | undefined, { signal, report }: Follower): Promise<void> {
-    const sources = this.#sourcesOf(service);
-    const changed = (anew: boolean) => {
-      if (sources.every(({ found }) => found !== undefined)) report(recordsOf(sources), { anew });
+    const watches = new Map<Resource, AsyncIterable<Watched>>([[
+      "endpointslices",
+      this.#slices.values(signal),
+    ]]);
+    if (this.#readsServices) watches.set("services", this.#services.values(signal));
+    if (this.#readsPods) watches.set("pods", this.#client.watch(this.#keys.pods(service), signal));
+    const found = new Map<Resource, readonly KubernetesObject[] | undefined>();
+    const changed = (anew: boolean): void => {
+      if (found.size === watches.size) report(this.#recordsOf(service, Object.fromEntries(found)), { anew });
     };
-    if (sources.length === 0) report([]);
-    await Promise.all(sources.map(async (source) => {
+    await Promise.all([...watches].map(async ([resource, watch]) => {
+      let gapsBefore = Infinity;
       try {
-        for await (const event of this.#client.watch(source.selection, signal)) {
-          const isAgain = event.type === "LISTED" && source.found !== undefined;
-          if (event.type === "LISTED") list(source, event.objects);
-          else if (event.type === "DELETED") source.found!.delete(event.object.metadata.name);
-          else source.found!.set(event.object.metadata.name, source.parse(event.object));
-          changed(isAgain);
+        for await (const { objects, gaps } of watch) {
+          found.set(resource, objects);
+          changed(gaps > gapsBefore);
+          gapsBefore = gaps;
         }
       } catch (error) {
-        this.#goWithout(source, error);
+        found.set(resource, this.#goWithout(resource, error));
         changed(false);
       }
     }));
   }
 
-  /** A Role that was written for Go Micro allows only pods. Any other error is thrown. */
-  #goWithout(source: Source, error: unknown): void {
-    if (!this.#readsPods || source.selection.resource === "pods" || failureOf(error) !== "denied") {
-      throw error;
-    }
-    source.found = new Map();
-    if (this.#hasWarned) return;
-    this.#hasWarned = true;
-    this.#log.warn("Services cannot be read: only the pods that register are found", {
-      registry: this.name,
-      error,
-    });
+  whyMissing(service: string): string | undefined {
+    return this.#whyMissing.get(service);
   }
 
-  #sourcesOf(service: string | undefined): Source[] {
-    const sources: Source[] = [];
-    if (this.#readsPods) {
-      sources.push({
-        selection: this.#keys.pods(service),
-        parse: (pod) => this.#parsePod(pod),
+  /** No Role needs to allow Services, and a Role that was written for Go Micro allows only pods. Other errors are thrown. */
+  #goWithout(resource: Resource, error: unknown): undefined {
+    const required = this.#readsPods ? "pods" : "endpointslices";
+    if (resource === required || failureOf(error) !== "denied") throw error;
+    if (resource === "services") this.#readsServices = false;
+    else if (!this.#hasWarned) {
+      this.#hasWarned = true;
+      this.#log.warn("Services cannot be read: only the pods that register are found", {
+        registry: this.name,
+        error,
       });
     }
-    const selection = this.#keys.slices(service);
-    if (selection === undefined) return sources;
-    const parse = (object: KubernetesObject): Found => {
-      const slice = object as EndpointSlice;
-      const records = recordsOfSlice(slice, { service, options: this.#client.options });
-      return { registered: [], records, rank: Number(slice.addressType === "IPv4") };
-    };
-    return [...sources, { selection, parse }];
   }
 
-  #parsePod(pod: Pod): Found {
-    const records = Object.entries(pod.metadata.annotations ?? {}).flatMap(([key, json]) => {
-      try {
-        return key.startsWith(this.#keys.records) ? [parseStored(json)] : [];
-      } catch (error) {
-        return this.#skipped.note(`pod ${pod.metadata.name}, annotation ${key}`, error);
-      }
-    });
-    return { registered: records.map(({ name }) => name), records: isServing(pod) ? records : [], rank: 0 };
+  #recordsOf(service: string | undefined, objects: Objects): ServiceRecord[] {
+    const { pods = [] } = objects;
+    const registered = pods.flatMap((pod) => this.#parsePod(pod).map((record) => ({ pod, record })))
+      .filter(({ record }) => service === undefined || record.name === service);
+    const records = merge(registered, this.#reader.recordsOf(service, objects));
+    if (service === undefined) return records;
+    if (this.#whyMissing.size === REMEMBERED) this.#whyMissing.clear();
+    if (records.length > 0) this.#whyMissing.delete(service);
+    else if (registered.length > 0) {
+      this.#whyMissing.set(service, "No pod that registers the service is ready");
+    } else this.#whyMissing.set(service, this.#reader.whyMissing(service, objects));
+    return records;
+  }
+
+  #parsePod(pod: Pod): readonly ServiceRecord[] {
+    const records = this.#parsed.get(pod) ??
+      Object.entries(pod.metadata.annotations ?? {}).flatMap(([key, json]) => {
+        try {
+          return key.startsWith(this.#keys.records) ? [parseStored(json)] : [];
+        } catch (error) {
+          return this.#skipped.note(`pod ${pod.metadata.name}, annotation ${key}`, error);
+        }
+      });
+    this.#parsed.set(pod, records);
+    return records;
   }
 }
 
-function list(source: Source, objects: readonly KubernetesObject[]): void {
-  source.found = new Map(objects.map((object) => [object.metadata.name, source.parse(object)]));
+function shareWatch(client: KubernetesClient, selection: Selection): SharedWatch<Watched> {
+  return new SharedWatch(async (report, signal) => {
+    for await (const watched of client.watch(selection, signal)) report(watched);
+  });
 }
 
-/** A service that pods register is not also read from a Service of its name. */
-function recordsOf(sources: readonly Source[]): ServiceRecord[] {
-  const all = sources.flatMap(({ found }) => [...found!.values()]).sort((a, b) => a.rank - b.rank);
-  const registered = new Set(all.flatMap((found) => found.registered));
-  return all.flatMap((found) =>
-    found.registered.length > 0 ? found.records : found.records.filter(({ name }) => !registered.has(name))
-  );
+/** Returns the records of the pods that serve, and those of the other pods behind a Service, as in a rolling update. */
+function merge(
+  registered: readonly { readonly pod: Pod; readonly record: ServiceRecord }[],
+  behindServices: readonly ServiceRecord[],
+): ServiceRecord[] {
+  const byService = Map.groupBy(registered, ({ record }) => record.name);
+  const others = behindServices.flatMap((other) => {
+    const peers = byService.get(other.name);
+    if (peers === undefined) return [other];
+    const { id } = other.nodes[0]!;
+    if (!hasProtocol(other) || peers.some(({ pod }) => pod.metadata.name === id)) return [];
+    // Callers prefer the nodes that list a method. Without a list, the first pod that registers would get all calls.
+    return [{ ...other, endpoints: peers.find(({ pod }) => isServing(pod))?.record.endpoints ?? [] }];
+  });
+  return [...others, ...registered.filter(({ pod }) => isServing(pod)).map(({ record }) => record)];
 }
 
 /** The plugin for `--registry kubernetes`. */

@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { after, describe, test } from "node:test";
+import process from "node:process";
+import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { system as machine } from "../../../mod.ts";
+import { promisify } from "node:util";
+import { connect, SILENT, system as machine } from "../../../mod.ts";
 import { greeter, testReadOnlyRegistry, testRegistry } from "../../../testing/conformance/registry.ts";
 import {
   checkNamespaces,
@@ -16,8 +19,9 @@ import {
   withVariables,
 } from "../../../tests/support/registries.ts";
 import { without } from "../../../tools/programs.ts";
-import { askKubernetes } from "../../../tools/servers/kubernetes.ts";
+import { askKubernetes, startSliceController } from "../../../tools/servers/kubernetes.ts";
 import { startServer } from "../../../tools/servers/server.ts";
+import { UNREADY, withUnready } from "../../model/readiness.ts";
 import { createKubernetesRegistry } from "./kubernetes.ts";
 
 const system = withVariables(await machine());
@@ -39,16 +43,18 @@ async function newNamespace() {
     ask(`PATCH ${pods}/${pod}/status`, {
       status: { phase: "Running", conditions: [{ type: "Ready", status }] },
     });
+  const addressOf = (token = "token") =>
+    `${server.address}/${name}?token_file=${folder}/${token}&ca_file=${folder}/ca.crt`;
   const open = (query = "", { token = "token", ...options } = {}) =>
     createKubernetesRegistry({
-      address: `${server.address}/${name}?token_file=${folder}/${token}&ca_file=${folder}/ca.crt&${query}`,
+      address: `${addressOf(token)}&${query}`,
       system,
       ...options,
     });
   async function addPod(pod, metadata = {}) {
     await ask(`POST ${pods}`, {
       metadata: { name: pod, ...metadata },
-      spec: { containers: [{ name: "a", image: "a" }] },
+      spec: { nodeName: "host", containers: [{ name: "a", image: "a" }] },
     });
     await setReady(pod, "True");
   }
@@ -58,6 +64,25 @@ async function newNamespace() {
     open,
     addPod,
     setReady,
+    addressOf,
+    /** Adds a pod that the Services of `addService` select. */
+    async addSelectedPod(pod, ip) {
+      await addPod(pod, { labels: { app: "a" } });
+      await ask(`PATCH ${pods}/${pod}/status`, { status: { podIP: ip, podIPs: [{ ip }] } });
+    },
+    /** Adds a Service, and waits for the controller. */
+    async addService(service, { ports = { muon: 8080 }, labels } = {}) {
+      await ask(`POST /api/v1/namespaces/${name}/services`, {
+        metadata: { name: service, labels },
+        spec: {
+          clusterIP: "None",
+          selector: { app: "a" },
+          ports: Object.entries(ports).map(([name, port]) => ({ name, port })),
+        },
+      });
+      const query = `GET ${slices}?labelSelector=kubernetes.io/service-name=${service}`;
+      await until(async () => (await ask(query)).items.some(({ endpoints }) => endpoints?.length > 0));
+    },
     async inPod(pod, options) {
       await addPod(pod);
       return await open(`pod=${pod}`, options);
@@ -116,6 +141,167 @@ testReadOnlyRegistry({
   },
 });
 
+describe("kubernetes registry with the controller of EndpointSlices", { skip }, () => {
+  let controller;
+  before(async () => {
+    await ask("POST /api/v1/nodes", { metadata: { name: "host" } });
+    controller = startSliceController(server.setup);
+  });
+  after(() => controller?.[Symbol.asyncDispose]());
+
+  /** A namespace with one pod. The account `slices` may read nothing but EndpointSlices. */
+  async function withPod(verbs = ["list", "watch"]) {
+    const cluster = await newNamespace();
+    await cluster.addSelectedPod("old", "192.0.2.1");
+    const rules = [{ apiGroups: ["discovery.k8s.io"], resources: ["endpointslices"], verbs }];
+    await cluster.addAccount("slices", { rules, file: "slices" });
+    await using registry = await cluster.open("mode=services", { token: "slices" });
+    await until(() => registry.listServices().catch(() => false));
+    return cluster;
+  }
+
+  test("a pod that registers hides no other pod of its Service, whether it is ready or not", async () => {
+    const { open, addSelectedPod, addService, setReady } = await withPod();
+    await addSelectedPod("new", "192.0.2.2");
+    await setReady("new", "False");
+    await addService("greeter");
+    await using registry = await open("pod=new");
+    const record = greeter("2", "a");
+    await registry.register(record, LONG);
+    await using watch = watchOf(registry, "greeter");
+    await watch.sees("old");
+    await setReady("new", "True");
+    await watch.sees("a", "old");
+    assert.notDeepEqual(record.endpoints, []);
+    assert.deepEqual(watch.records.map(({ endpoints }) => endpoints), [record.endpoints, record.endpoints]);
+    await registry.register(withUnready(record, "db"), LONG);
+    await until(() => watch.records.some(({ nodes }) => nodes[0].metadata[UNREADY] === "db"));
+  });
+
+  test("of several ports, the right port is chosen, and a guess is logged", async () => {
+    const { open, addService } = await withPod();
+    const services = {
+      a: { muon: 8080, grpc: 9090 },
+      b: { rpc: 8080, metrics: 9464 },
+      c: { http: 8080, admin: 9901 },
+      d: { one: 8080, two: 8081 },
+      e: { two: 8081, one: 8080 },
+    };
+    for (const [name, ports] of Object.entries(services)) await addService(name, { ports });
+    const { log, count } = recordedLog();
+    async function portsOf(query, token) {
+      await using registry = await open(`mode=services&protocol=connect${query}`, { token, log });
+      const found = await Promise.all(Object.keys(services).map((name) => registry.getService(name)));
+      return found.map(([{ nodes }]) => Number(nodes[0].address.split(":")[1]));
+    }
+    assert.deepEqual(await portsOf("", "token"), [8080, 8080, 8080, 8080, 8081]);
+    assert.deepEqual(await portsOf("&port=two,9090", "slices"), [9090, 8080, 8080, 8081, 8081]);
+    assert.equal(count(/./), 0);
+    assert.deepEqual((await portsOf("", "slices")).slice(0, 3), [8080, 8080, 8080]);
+    assert.equal(count(/port of a Service is guessed/), 2);
+  });
+
+  test("the label names a Service in each namespace of muon, before a Service's own name", async () => {
+    const { open, addService } = await withPod();
+    const labels = { "muon.service": "orders" };
+    await addService("release-orders", { ports: { muon: 1 }, labels });
+    await addService("staging-orders", {
+      ports: { muon: 2 },
+      labels: { ...labels, "muon.namespace": "staging" },
+    });
+    await addService("orders", { ports: { muon: 3 }, labels: { "muon.service": "legacy" } });
+    for (const [namespace, address] of [[undefined, "192.0.2.1:1"], ["staging", "192.0.2.1:2"]]) {
+      await using registry = await open("mode=services", { namespace, token: "slices" });
+      await using watch = watchOf(registry, "orders");
+      await watch.sees("old");
+      assert.equal(watch.records[0].nodes[0].address, address);
+      assert.deepEqual(await registry.getService("orders"), watch.records);
+    }
+  });
+
+  test("the error of a call says why a Service has no nodes", async () => {
+    const { name, addressOf, addService } = await withPod();
+    await addService("plain");
+    await ask(`POST /api/v1/namespaces/${name}/services`, {
+      metadata: { name: "outside" },
+      spec: { type: "ExternalName", externalName: "pay.example" },
+    });
+    const reasons = {
+      token: /"outside" has the type ExternalName.*pay.example/,
+      slices: /No EndpointSlice.*ExternalName/,
+    };
+    for (const [token, reason] of Object.entries(reasons)) {
+      await using mesh = await connect({
+        registry: `kubernetes://${addressOf(token)}&mode=services`,
+        namespace: "shop",
+        log: SILENT,
+      });
+      await assert.rejects(mesh.client("plain").hello(), /"plain" lacks the label muon.namespace=shop/);
+      await assert.rejects(mesh.client("outside").hello(), reason);
+    }
+  });
+
+  test("a process that only calls lists once for all its services, and then watches", async () => {
+    const { open, addService } = await withPod();
+    let lists = 0;
+    const fetchWith = (tls) => (url, init) => {
+      lists += Number(url.includes("endpointslices"));
+      return system.platform.fetchWith(tls)(url, init);
+    };
+    const platform = Object.create(system.platform, { fetchWith: { value: fetchWith } });
+    await using registry = await open("mode=services", {
+      token: "slices",
+      stays: () => false,
+      system: { ...system, platform },
+    });
+    const watches = Array.from({ length: 70 }, (_, n) => watchOf(registry, `s${n}`));
+    for (const watch of watches) await watch.sees();
+    await addService("s69");
+    await watches[69].sees("old");
+    assert.equal(lists, 1);
+  });
+
+  test("a process that only calls ends although its watches are open", async () => {
+    const { addressOf } = await withPod();
+    const file = join(server.setup.folder, "caller.mjs");
+    writeFileSync(
+      file,
+      `import { connect } from "${new URL("../../../mod.ts", import.meta.url)}";
+      const mesh = await connect({ registry: "kubernetes://${addressOf()}" });
+      await mesh.client("nobody").hello().catch((error) => console.log(error.message));`,
+    );
+    const flags = {
+      node: ["--import", "tsx"],
+      deno: ["run", "-A", "--config=deno.json"],
+      bun: [],
+    }[system.platform.runtime];
+    const { stdout } = await promisify(execFile)(process.execPath, [...flags, file], { timeout: 18_000 });
+    assert.match(stdout, /No node of service "nobody"/);
+  });
+
+  test("a Role without the verb watch is enough", async () => {
+    const { open, addService, setReady } = await withPod(["list"]);
+    await addService("greeter");
+    const { log, count } = recordedLog();
+    await using registry = await open("mode=services", { token: "slices", stays: () => false, log });
+    await using watch = watchOf(registry, "greeter");
+    await watch.sees("old");
+    await setReady("old", "False");
+    await watch.sees();
+    assert.deepEqual([watch.events.at(-1).type, count(/./)], ["delete", 0]);
+    assert.match(registry.whyMissing("greeter"), /no ready pod/);
+  });
+
+  test("a pod that registers a loopback address is warned once", async () => {
+    const { log, count } = recordedLog();
+    await using registry = await (await newNamespace()).inPod("one", { log });
+    for (const [address, warnings] of [["192.0.2.1:1", 0], ["127.0.0.1:1", 1], ["[::1]:1", 1]]) {
+      await registry.register(greeter("1", "a", { address }), LONG);
+      assert.equal(count(/loopback address/), warnings);
+    }
+  });
+});
+
 describe("kubernetes registry", { skip }, () => {
   test("a pod has Go Micro's labels and annotation, renewals write nothing, and Go Micro's pods are read", async () => {
     const { inPod, addPod, pods } = await newNamespace();
@@ -147,7 +333,10 @@ describe("kubernetes registry", { skip }, () => {
     await setReady("one", "False");
     await using registry = await open("pod=one");
     await registry.register(greeter("1", "a"), LONG);
-    await setSlice("greeter", { endpoints: [endpoint("192.0.2.1")] });
+    await setSlice("greeter", {
+      ports: [{ name: "muon", port: 80 }],
+      endpoints: [endpoint("192.0.2.1", { targetRef: { name: "one" } })],
+    });
     await using watch = watchOf(registry, "greeter");
     await watch.sees();
     await setReady("one", "True");

@@ -8,6 +8,7 @@ import type { KubernetesClient } from "../../engine/kubernetes.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { ServiceRecord } from "../../model/record.ts";
 import { mergeRecords } from "../../model/record_set.ts";
+import { isLoopback } from "../../system/host_port.ts";
 import type { Logger } from "../../system/log.ts";
 import { utf8 } from "../../util/bytes.ts";
 import type { RecordWriter } from "../followed.ts";
@@ -27,7 +28,7 @@ export interface OwnPodOptions {
   readonly keys: Keys;
   /** Returns the nodes of a service in all pods. */
   readonly read: (service: string) => Promise<readonly ServiceRecord[]>;
-  /** Logs if another process registers the same service. */
+  /** Logs if another process registers the same service, and if a node is on loopback. */
   readonly log: Logger;
 }
 
@@ -41,6 +42,7 @@ export class OwnPod implements RecordWriter {
   readonly #services = new Map<string, Nodes>();
   #queue: Promise<unknown> = Promise.resolve();
   #hasWarned = false;
+  #hasWarnedOfLoopback = false;
 
   constructor(options: OwnPodOptions) {
     this.#options = options;
@@ -52,6 +54,7 @@ export class OwnPod implements RecordWriter {
       for (const one of byNode(record)) nodes.set(keyOf(one), one);
       await this.#write(record.name, nodes);
       this.#services.set(record.name, nodes);
+      this.#warnOfLoopback(record);
     });
   }
 
@@ -82,6 +85,17 @@ export class OwnPod implements RecordWriter {
       this.#services.set(record.name, nodes);
       await this.#write(record.name, nodes);
     });
+  }
+
+  #warnOfLoopback({ name, nodes }: ServiceRecord): void {
+    const local = nodes.find(({ address }) => isLoopback(address.replace(/^\[|\]?:\d+$/g, "")));
+    if (local === undefined || this.#hasWarnedOfLoopback) return;
+    this.#hasWarnedOfLoopback = true;
+    this.#options.log.warn(
+      "this pod registers a loopback address, which other pods cannot reach: " +
+        "set MICRO_SERVER_ADDRESS=0.0.0.0:PORT and MICRO_SERVER_ADVERTISE=$(POD_IP):PORT",
+      { service: name, address: local.address },
+    );
   }
 
   async #refuseOthers(record: ServiceRecord): Promise<void> {
