@@ -258,6 +258,7 @@ export class Relay implements AsyncDisposable {
         account: header[ACCOUNT_HEADER],
         keep: hasCredentials(metadata),
         occurrence: header[OCCURRENCE_HEADER],
+        relayed: true,
       },
     };
     try {

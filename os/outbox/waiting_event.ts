@@ -20,6 +20,7 @@ import {
   hasCredentials,
   inheritedAccount,
 } from "../../runtime/events/event_credentials.ts";
+import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes } from "../../runtime/util/bytes.ts";
 
@@ -83,7 +84,7 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
 }
 
 /**
- * Encodes an event that fits its schema.
+ * Encodes an event that fits its schema, and counts it as written by this process.
  *
  * @param how `parent`: the call whose handler writes it. Its trace and the metadata that it forwards belong to the event.
  * @throws {TypeError | RangeError} If an option is invalid, or the topic is a pattern.
@@ -122,6 +123,7 @@ export function encodeWaiting(
     time: at ?? now,
     at,
   };
+  partsOf(how.context).countWritten?.(topic.name);
   return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
 }
 

@@ -49,6 +49,8 @@ export interface Vouched {
   readonly keep?: boolean;
   /** The occurrence with which an outbox has stored it. @default {only an event for later gets an occurrence} */
   readonly occurrence?: string | undefined;
+  /** Whether it comes from an outbox, to which any process may have written it. @default {false} */
+  readonly relayed?: boolean;
 }
 
 /** The metadata of an event, and its {@link ACCOUNT_HEADER}. */

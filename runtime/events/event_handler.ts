@@ -7,7 +7,7 @@
 import { type Delivery, type DeliveryResult, verdictOf } from "../broker/broker.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { type ServiceDefinition, type SubscriptionDefinition, timeoutProblem } from "../model/definition.ts";
-import { MuonError } from "../model/errors.ts";
+import { messageOf, MuonError } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
 import { type Handler, intercept, type Interceptor, interceptorsProblem } from "../model/interceptor.ts";
 import { mayWrite, roundMs, writes } from "../system/log.ts";
@@ -17,6 +17,7 @@ import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model
 import { joinSpan } from "../server/call_span.ts";
 import { ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
+import { withCauses } from "../system/causes.ts";
 import type { EventResult, SubscriptionStats } from "./event_stats.ts";
 import { decodeEvent, metadataOf } from "./event_codec.ts";
 import { EVENT_TIMEOUT, EventCarrier, RunningEvents } from "./event_carrier.ts";
@@ -159,13 +160,21 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       return verdict;
     } catch (error) {
       if (typeof error === "object" && error !== null && unfit.has(error)) return await refuse(error);
-      const ms = over("error", failureOf(error));
+      const { status, detail } = failureOf(error);
+      const ms = over("error", { status, detail: withCauses(detail, error) });
       log.warn("event handler failed", { id, attempt, ms, trace: call.traceId, error });
-      throw error;
+      throw forBroker(error);
     } finally {
       carrier.end();
     }
   };
+}
+
+/** A broker keeps only the message of the last error as the reason of a dead letter, so the message gets the causes. */
+function forBroker(error: unknown): unknown {
+  const message = messageOf(error);
+  const reason = withCauses(message, error);
+  return reason === message ? error : new Error(reason, { cause: error });
 }
 
 function failureOf(error: unknown): Pick<MuonError, "status" | "detail"> {

@@ -87,10 +87,20 @@ function checkPublishOptions(given: (PublishOptions & { readonly parent?: Parent
 const NO_OPTIONS: PublishOptions & { readonly parent?: undefined } = {};
 const PUBLISHING = { names: Object.keys(PUBLISH_OPTIONS), of: "publish" } as const;
 
+/** What a process has counted for a topic. */
+export interface TopicStats {
+  /** Name of the topic. */
+  readonly topic: string;
+  /** Its publications to the broker. */
+  readonly stats: CallStats;
+  /** The events that the process wrote to outboxes, and its publications from outboxes. @default {there are none} */
+  outbox?: { written: number; relayed: number };
+}
+
 /** Publishes events. */
 export class Publisher {
   readonly #options: PublisherOptions;
-  readonly #stats = new StatsTable((topic) => ({ topic, stats: new CallStats() }));
+  readonly #stats = new StatsTable<TopicStats>((topic) => ({ topic, stats: new CallStats() }));
   readonly #traces: Traced;
   #warnedOfKey = false;
   #warnedOfRequired = false;
@@ -101,8 +111,15 @@ export class Publisher {
   }
 
   /** Counts of publications by topic. */
-  get stats(): Iterable<{ readonly topic: string; readonly stats: CallStats }> {
+  get stats(): Iterable<TopicStats> {
     return this.#stats.values();
+  }
+
+  /** Counts an event that this process has written to an outbox, or has published from an outbox. */
+  countOutbox(topic: string, what: "written" | "relayed"): void {
+    const counts = this.#stats.of(topic, false);
+    counts.outbox ??= { written: 0, relayed: 0 };
+    counts.outbox[what]++;
   }
 
   /**
@@ -196,6 +213,8 @@ export class Publisher {
       throw error instanceof MuonError
         ? ofCall(error instanceof RefusedMessage ? error : error.at({}))
         : error;
+    } finally {
+      if (vouched?.relayed) this.countOutbox(name, "relayed");
     }
   }
 

@@ -121,7 +121,13 @@ export class MeshCore implements Mesh, Outgoing {
     });
     this.resources = new Resources({
       settings,
-      parts: { broker, recorder, os: components.os, tls: options.tls },
+      parts: {
+        broker,
+        recorder,
+        os: components.os,
+        tls: options.tls,
+        countWritten: (topic) => this.#publisher.countOutbox(topic, "written"),
+      },
       caller: this.#plainCaller(),
       brokerName: components.brokerName ?? (() => broker.name),
       address,
@@ -285,7 +291,10 @@ export class MeshCore implements Mesh, Outgoing {
         const { service, endpoint } = stats;
         return { service, endpoint, ...counts(stats) };
       }),
-      published: Array.from(this.#publisher.stats, ({ topic, stats }) => ({ topic, ...counts(stats) })),
+      published: Array.from(
+        this.#publisher.stats,
+        ({ topic, stats, outbox }) => ({ topic, ...counts(stats), ...outbox }),
+      ),
     };
   }
 

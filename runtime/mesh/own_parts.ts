@@ -14,9 +14,11 @@ export const OWN_PARTS: unique symbol = Symbol.for("muon.parts");
 /** The parts. */
 export type OwnParts = Pick<Components, "broker" | "recorder" | "os"> & {
   readonly tls: DialTlsOptions | undefined;
+  /** Counts an event that this process writes to an outbox. */
+  readonly countWritten: (topic: string) => void;
 };
 
 /** Returns the parts of the mesh that opens a resource. */
-export function partsOf(context: ResourceContext): Partial<OwnParts> {
+export function partsOf(context: Partial<ResourceContext>): Partial<OwnParts> {
   return (context as { readonly [OWN_PARTS]?: OwnParts })[OWN_PARTS] ?? {};
 }

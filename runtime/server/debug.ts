@@ -92,6 +92,10 @@ export interface Traffic {
     readonly topic: string;
     readonly requests: number;
     readonly errors: number;
+    /** How many of the requests came from an outbox, to which any process may have written them. @default {0} */
+    readonly relayed?: number;
+    /** Events that the process wrote to an outbox, also in transactions that were rolled back. @default {0} */
+    readonly written?: number;
   }[];
   /** Deliveries of events by subscription. */
   readonly handled: readonly {

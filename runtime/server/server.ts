@@ -19,6 +19,7 @@ import type { Logger } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { TRACEPARENT } from "../model/trace.ts";
 import type { SpanEnd, SpanRecorder } from "../model/span.ts";
+import { withCauses } from "../system/causes.ts";
 import type { CallHandler, IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { CallLog, type LoggedCall } from "./call_log.ts";
 import { joinSpan, spanOf } from "./call_span.ts";
@@ -314,8 +315,9 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     if (context !== undefined) context.counted = true;
     if (!early) {
       stats.fail(status, ms);
-      if (context?.span !== undefined) context.span.end({ status, detail });
-      else if (!entry.internal) record(context ?? callerOf(call), { status, detail, ms });
+      const end = { status, detail: withCauses(detail, error) };
+      if (context?.span !== undefined) context.span.end(end);
+      else if (!entry.internal) record(context ?? callerOf(call), { ...end, ms });
     }
     // A call that ended early is already logged, but its handler may have failed for another reason.
     if (!early || isFault) {
@@ -342,10 +344,12 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     const status = reported === "canceled" && clock.now() >= deadline - SLACK
       ? "deadline_exceeded"
       : reported;
-    const { stats } = endpoints.entry(service, endpoint)!;
+    const { stats, internal } = endpoints.entry(service, endpoint)!;
     const ms = clock.now() - arrived;
     if (status === "canceled" || status === "deadline_exceeded") stats.canceled++;
     stats.fail(status, ms);
+    // A tool that follows `Debug.Recent` always ends by canceling its call.
+    if (internal && status === "canceled") return context.span?.end();
     if (context.span !== undefined) context.span.end({ status, detail });
     else record(context, { status, detail, ms });
     calls.failed(status, `${service} ${endpoint}`, () => ({

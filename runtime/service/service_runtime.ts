@@ -38,6 +38,7 @@ import { Readiness } from "./readiness.ts";
 import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
 import { StoredQueues } from "./stored_queues.ts";
 import { Subscriptions } from "./subscriptions.ts";
+import { trafficWithGateways } from "../mesh/gateway_traffic.ts";
 
 /** Settings that go into a record. If a registry refuses the record, one of them may be the reason. */
 const IN_RECORD: readonly Setting[] = ["name", "version", "id", "address", "advertise", "metadata"];
@@ -145,7 +146,7 @@ export class ServiceRuntime {
         cpuTime: () => system.platform.cpuTime?.(),
         registryAway: () => this.#registryAway(),
         traffic: () => ({
-          ...this.mesh.traffic,
+          ...how.routes.length > 0 ? trafficWithGateways(this.mesh) : this.mesh.traffic,
           handled: this.#subscriptions.stats.map((stats) => stats.row),
         }),
         ...(recorder === undefined ? {} : {

@@ -38,6 +38,7 @@ import {
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
 import { Catalog } from "../inspect/catalog.ts";
 import { type Exposure, exposureOf } from "../inspect/exposure.ts";
+import { reportGateway } from "../../runtime/mesh/gateway_traffic.ts";
 import { checkServiceName } from "../../runtime/model/definition.ts";
 import { Absences, notAvailable } from "./absences.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
@@ -135,6 +136,7 @@ class GatewayCore implements Gateway {
   #schemas: Schemas | undefined;
   #catalog: Catalog | undefined;
   #routes: Routes | undefined;
+  #reported: Disposable | undefined;
 
   constructor(options: GatewayOptions, clock: Clock) {
     const { mesh, expose, expect = [], cors = [], log = SILENT, details = false } = options;
@@ -168,6 +170,7 @@ class GatewayCore implements Gateway {
       changed: (catalog) => this.#follow(catalog),
       undescribed: (why) => this.#options.log?.warn("a service has no routes", { why }),
     });
+    this.#reported = reportGateway(mesh);
   }
 
   get routes(): Routes {
@@ -265,6 +268,7 @@ class GatewayCore implements Gateway {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#reported?.[Symbol.dispose]();
     await this.#catalog?.[Symbol.asyncDispose]();
   }
 

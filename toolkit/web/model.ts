@@ -22,7 +22,10 @@ export interface Update {
   readonly nodes?: readonly NodeView[];
   /** How many nodes are asked, where there are too many to ask all. `null`: all. */
   readonly sample?: { readonly asked: number; readonly of: number } | null;
-  /** What happened in this second, by service, and by service and endpoint with a space between. `""`: everything. */
+  /**
+   * What happened in this second, by service, and by service and endpoint with a space between. `""`: all services. The
+   * deliveries of events are apart from the calls, with `events` in place of an endpoint.
+   */
   readonly points?: Readonly<Record<string, Point>>;
   /** The points of the last two minutes, the oldest first. Only in the first message. */
   readonly history?: readonly Readonly<Record<string, Point>>[];
@@ -164,7 +167,7 @@ export interface Line {
   readonly service: string;
   /** Short id of the node. */
   readonly node: string;
-  /** Its other fields, as `key=value`. */
+  /** Its other fields, each on a line as `key=value`. Those of an object are named by their path: `error.cause.code`. */
   readonly fields: string;
   readonly trace?: string;
 }

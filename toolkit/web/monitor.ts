@@ -21,10 +21,10 @@ import { Descriptions } from "./descriptions.ts";
 import type { Line, Point, ServiceView, Update } from "./model.ts";
 import { KEPT, Series } from "./rates.ts";
 import { Recordings } from "./recordings.ts";
-import { readStats } from "./stats.ts";
+import { type Counts, readStats } from "./stats.ts";
 import { callTo, type Place, processOf, sample } from "./targets.ts";
 import { Traces } from "./traces.ts";
-import { Traffic } from "./traffic.ts";
+import { sumOf, Traffic } from "./traffic.ts";
 import { type Look, nodesOf, servicesOf } from "./views.ts";
 
 /** Time between two looks, in ms. */
@@ -203,8 +203,10 @@ export class Monitor implements AsyncDisposable {
     );
     const topics = this.#traffic.topics(records, this.descriptions);
     if (round % LETTERS.every === 0) {
+      // A broker on a server may not know that the number of dead letters has changed.
+      const always = round % LETTERS.always === 0 || topics.some(({ errors }) => errors > 0);
       // A slow node must not delay the update.
-      void this.#readLetters(asked, { always: round % LETTERS.always === 0, signal });
+      void this.#readLetters(asked, { always, signal });
     }
     if (this.#backlog.stale <= clock.now()) void this.#readBacklog(asked, signal);
     const points = this.#series.take();
@@ -302,6 +304,13 @@ export class Monitor implements AsyncDisposable {
         const to = ["", name, `${name} ${endpoint}`];
         this.#series.add(`${node.id} ${endpoint}`, counts, { to, seconds, buckets: counted.buckets, share });
       }
+      const deliveries: Counts = { ...sumOf(counted.handled), latency: [] };
+      this.#series.add(`${node.id} events`, deliveries, {
+        to: [" events", `${name} events`],
+        seconds,
+        buckets: [],
+        share,
+      });
       // Services of one process share what it calls: count it once.
       const process = processOf(look);
       this.#traffic.add(look, counted, { time: now, share, shared: processes.has(process) });

@@ -14,6 +14,7 @@ import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
 import { bundlePage } from "../../tools/build_page.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
+import { eventually } from "../../tests/support/command.ts";
 
 const skip = without("chromium");
 
@@ -154,6 +155,37 @@ describe("the page of muon web", { skip }, () => {
     await button!.click();
     await shows("None. Events that no handler can process appear here.");
     await shows("there is no template for 9 items");
+  });
+
+  test("delivers each of two dead letters with the same id by itself", async () => {
+    let isBroken = true;
+    const handled: unknown[] = [];
+    await using archive = createService({ ...shop.options, name: "shop.archive" });
+    for (const topic of ["invoice.sent", "invoice.paid"]) {
+      archive.subscribe(topic, () => {
+        if (isBroken) throw new Error(`cannot file ${topic}`, { cause: new Error("the disk is full") });
+        handled.push(topic);
+      }, { queue: "archive", retry: { attempts: 1 } });
+    }
+    await archive.start();
+    await archive.publish("invoice.sent", {}, { id: "invoice-7" });
+    await archive.publish("invoice.paid", {}, { id: "invoice-7" });
+    await shows("cannot file invoice.sent; caused by: the disk is full");
+    await shows("cannot file invoice.paid; caused by: the disk is full");
+    isBroken = false;
+    const deliverAgain = async (topic: string) => {
+      const [response] = await Promise.all([
+        page.waitForResponse((response) => response.url().endsWith("/-/redrive")),
+        page.locator(`xpath///tr[contains(., "cannot file ${topic}")]//button`).click(),
+      ]);
+      assert.ok(response.ok());
+      await eventually(() => handled.includes(topic));
+    };
+    await deliverAgain("invoice.paid");
+    await shows("cannot file invoice.sent");
+    assert.deepEqual(handled, ["invoice.paid"]);
+    await deliverAgain("invoice.sent");
+    assert.deepEqual(handled, ["invoice.paid", "invoice.sent"]);
   });
 
   test("shows settings and who set each, locks and their holders, and buckets, as they change", async () => {

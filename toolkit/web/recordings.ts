@@ -7,6 +7,7 @@
 import type { CommandLine } from "../process/command_line.ts";
 import { recordingOf } from "../../os/nodes/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../plugin.ts";
+import { fieldsText } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
 import { type Place, processOf } from "./targets.ts";
 
@@ -16,8 +17,6 @@ const INTERVAL = 900;
 const LATEST = 500;
 /** Fields of a log line that have their own place. */
 const PLACED = new Set(["time", "level", "message", "service", "trace"]);
-/** Longest text of a line's other fields. */
-const LONGEST = 1_000;
 
 /** Who gets what was recorded. */
 export interface Recorded {
@@ -96,7 +95,7 @@ function lineOf(
     message: text(line.message),
     service: typeof line.service === "string" ? line.service : record.name,
     node: name,
-    fields: others.map(([key, value]) => `${key}=${text(value)}`).join(" ").slice(0, LONGEST),
+    fields: fieldsText(others),
     ...(typeof line.trace === "string" ? { trace: line.trace } : {}),
   };
 }

@@ -62,9 +62,16 @@ export function readStats(value: unknown): Counted {
     buckets: list(stats.buckets).map(count),
     endpoints: new Map(endpoints),
     calls: rows(traffic.calls, ["service", "endpoint"]),
-    published: rows(traffic.published, ["topic"]),
+    published: rows(list(traffic.published).flatMap(ownEvents), ["topic"]),
     handled: rows(traffic.handled, ["service", "topic", "queue"]),
   };
+}
+
+/** Counts an event of an outbox for the process that wrote it, and not for the process that relayed it. */
+function ownEvents(row: unknown): readonly unknown[] {
+  const { topic, requests, errors, relayed, written } = fields(row);
+  const own = count(requests) - count(relayed) + count(written);
+  return own > 0 ? [{ topic, requests: own, errors }] : [];
 }
 
 /** The fields of an object; none, if it is something else. */

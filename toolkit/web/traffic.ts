@@ -64,7 +64,9 @@ export class Traffic {
     for (const [to, rows] of Map.groupBy(calls, (call) => call.service)) {
       this.#calls.add({ from: service, to }, sumOf(rows), at);
     }
-    for (const row of published) this.#published.add({ service, topic: row.topic }, row, at);
+    for (const [topic, rows] of Map.groupBy(published, (row) => row.topic)) {
+      this.#published.add({ service, topic }, sumOf(rows), at);
+    }
   }
 
   /** Notes who made a call or published an event. Spans are sampled, so they give no rate. */
@@ -161,7 +163,10 @@ export class Traffic {
   }
 }
 
-function sumOf(rows: readonly { readonly requests: number; readonly errors: number }[]) {
+/** Adds up the counts of some rows. */
+export function sumOf(
+  rows: readonly { readonly requests: number; readonly errors: number }[],
+): { readonly requests: number; readonly errors: number } {
   let requests = 0;
   let errors = 0;
   for (const row of rows) {

@@ -4,6 +4,7 @@ import { processesOf } from "../../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { type Backlog, readBacklog } from "../../inspect/backlog.ts";
 import { readDeadLetters } from "../../inspect/dead_letters.ts";
+import { readStats } from "../../web/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import * as actions from "../event_actions.ts";
 import { eachNode } from "../nodes.ts";
@@ -117,9 +118,7 @@ async function publishersOf(
   const own = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
   const found = new Map<string, Publishers>();
   for (const { record, value } of await eachNode<Stats>(line, own, { endpoint: "Debug.Stats", signal })) {
-    const published = value?.traffic?.published;
-    if (!Array.isArray(published)) continue;
-    for (const { topic, requests } of published as Stats["traffic"]["published"]) {
+    for (const { topic, requests } of readStats(value).published) {
       const all = found.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
       all.services.add(record.name);
       all.events += requests;

@@ -36,7 +36,7 @@ export function styleOf({ colour }: { readonly colour: boolean }): Style {
 
 /** A text that any program may have written, on one line and without control characters. */
 export function clean(text: string): string {
-  return text.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, "\ufffd");
+  return text.replaceAll(/(?:\r?\n|\t)[ \t]*/g, " ").replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, "\ufffd");
 }
 
 /** Columns that a text takes, without its colours. */

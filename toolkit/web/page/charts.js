@@ -61,7 +61,7 @@ export function Spark({ points, of = RATE, label }) {
 }
 
 /**
- * Calls a second and how long the slowest took, over two minutes.
+ * Calls and events a second, and how long the slowest calls took, over two minutes.
  *
  * @param {{ points: readonly Point[] }} props
  */
@@ -76,7 +76,9 @@ export function Traffic({ points }) {
   return html`
     <figure class="traffic">
       <svg viewBox="0 0 600 120" preserveAspectRatio="none" role="img"
-        aria-label=${`Up to ${number(rate)} calls a second; the slowest 1% took up to ${duration(slow)}`}>
+        aria-label=${`Up to ${number(rate)} calls and events a second; the slowest 1% took up to ${
+          duration(slow)
+        }`}>
         <path class="grid" d="M0 .5H600M0 60H600M0 119.5H600" />
         <path class="area" d=${`${calls}L600 120L${start} 120Z`} />
         <path class="calls" d=${calls} />
@@ -84,7 +86,7 @@ export function Traffic({ points }) {
         <path class="slow" d=${pathOf(points, { of: P99, top: slow * 1.1 || 1, ...size })} />
       </svg>
       <figcaption>
-        <span class="key calls">calls, up to ${number(rate)}/s</span>
+        <span class="key calls">calls and events, up to ${number(rate)}/s</span>
         <span class="key slow">slowest 1%, up to ${duration(slow)}</span>
         ${failed !== "" && html`<span class="key failed">failed</span>`}
         <span class="end">last 2 minutes</span>

@@ -27,7 +27,7 @@ export function Events({ state }) {
             <thead>
               <tr>
                 <th>Topic</th>
-                <th>Published by</th>
+                <th class="wide">Published by</th>
                 <th>Handled by</th>
                 <th class="number">Events</th>
                 <th class="number">Failed</th>
@@ -38,8 +38,8 @@ export function Events({ state }) {
               ${topics.map(({ topic, publishers, handlers, rate, errors, type }) =>
                 html`
                   <tr key=${topic}>
-                    <td><b>${topic}</b></td>
-                    <td>${publishers.length === 0 ? "no service yet" : links(publishers)}</td>
+                    <td class="topic"><b>${breakable(topic)}</b></td>
+                    <td class="wide">${publishers.length === 0 ? "no service yet" : links(publishers)}</td>
                     <td>
                       ${handlers.length === 0 ? "no service" : links(handlers.map(({ service }) => service))}
                       ${handlers.some(({ queue }) => queue !== "") && html`
@@ -61,6 +61,11 @@ export function Events({ state }) {
     <${Backlog} state=${state} />
     <${Letters} state=${state} />
   `;
+}
+
+/** Lets a name or JSON wrap after its punctuation, instead of within a word. @param {string} text */
+function breakable(text) {
+  return text.split(/(?<=[.,]|":)/).map((part) => html`${part}<wbr />`);
 }
 
 /** Several events may share an id. Nodes of earlier releases know no unique id. */
@@ -105,7 +110,7 @@ function Letters({ state: { letters } }) {
         : left.length === 0
         ? html`<p class="empty">None. Events that no handler can process appear here.</p>`
         : html`
-          <table>
+          <table class="letters">
             <thead>
               <tr>
                 <th>Time</th>
@@ -121,10 +126,10 @@ function Letters({ state: { letters } }) {
                 html`
                   <tr key=${`${idOf(ids)} ${queue} ${time}`}>
                     <td class="time">${clock(time)}</td>
-                    <td>${topic}</td>
-                    <td class="wide">${queue}</td>
+                    <td class="topic">${topic}</td>
+                    <td class="wide topic">${queue}</td>
                     <td class="broken">${reason}</td>
-                    <td class="wide signature">${event}</td>
+                    <td class="wide signature">${breakable(event)}</td>
                     <td><button type="button" onClick=${() => again(idOf(ids))}>Deliver again</button></td>
                   </tr>
                 `

@@ -5,7 +5,7 @@
  */
 
 import { count, duration, percent } from "./format.js";
-import { memberOf, pointsOf, summary, withoutPrefix } from "./state.js";
+import { deliveriesOf, memberOf, pointsOf, summary, withoutPrefix } from "./state.js";
 
 /** @import { SpanView, Trace } from "../model.ts" */
 /** @import { State } from "./state.js" */
@@ -55,7 +55,7 @@ export function insightsOf(state) {
   for (const { name } of services) {
     const { share, p99 } = summary(pointsOf(state, name));
     if (share >= FAILING && !failsWithOthers(state, name)) {
-      const last = lastFailure(state, name);
+      const last = lastFailure(state, name, { ofEvent: false });
       const victims = edges.filter(({ from, to, topic, errors }) =>
         to === name && from !== "" && topic === undefined && errors > 0
       ).map(({ from }) => short(from));
@@ -75,6 +75,17 @@ export function insightsOf(state) {
         false,
       );
     }
+  }
+  for (const { name } of services) {
+    const { share } = summary(deliveriesOf(state, name));
+    if (share < FAILING) continue;
+    const last = lastFailure(state, name, { ofEvent: true });
+    add({
+      title: `${short(name)} fails ${percent(share)} of its events`,
+      text: last === undefined ? "" : `${last.span.endpoint}: ${last.span.detail ?? last.span.status}`,
+      href: last === undefined ? "#/events" : `#/calls/${last.trace.id}`,
+      link: last === undefined ? "Show events" : "Show the last failure",
+    });
   }
   for (const { from, to, rate, topic } of edges) {
     if (topic !== undefined || known.has(to) || rate === 0) continue;
@@ -132,15 +143,20 @@ function waitsForOthers(state, { name, p99 }) {
 }
 
 /**
- * The latest call that failed in a service itself, not in what it called.
+ * The latest call that failed in a service itself, not in what it called; or the latest event that it failed to handle.
  *
  * @param {State} state
  * @param {string} service
+ * @param {{ ofEvent: boolean }} which
  * @returns {{ trace: Trace, span: SpanView } | undefined}
  */
-function lastFailure({ traces }, service) {
+function lastFailure({ traces }, service, { ofEvent }) {
   for (const trace of [...traces.values()].reverse()) {
-    const span = originOf(trace);
+    const span = ofEvent
+      ? trace.spans.findLast((each) =>
+        each.kind === "consumer" && each.service === service && each.status !== "ok"
+      )
+      : originOf(trace);
     if (span?.service === service) return { trace, span };
   }
   return undefined;

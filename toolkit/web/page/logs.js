@@ -57,6 +57,9 @@ export function Logs({ state }) {
 
 /** @param {{ state: State, lines: readonly Line[] }} props */
 export function LogTable({ state, lines }) {
+  // A key must not change when newer lines arrive, or opened fields would close.
+  const names = lines.map(({ time, node }) => `${time} ${node}`);
+  const keys = names.map((name, at) => `${name} ${at - names.indexOf(name)}`);
   return html`
     <table class="log">
       <thead>
@@ -71,7 +74,7 @@ export function LogTable({ state, lines }) {
       <tbody>
         ${lines.map(({ time, level, service, node, message, fields, trace }, at) =>
           html`
-            <tr key=${`${time} ${node} ${at}`}>
+            <tr key=${keys[at]}>
               <td class="time">${clock(time)}</td>
               <td class=${level === "error" ? "broken" : ""}>${level}</td>
               <td>${service.slice(state.prefix.length)}</td>
@@ -80,12 +83,31 @@ export function LogTable({ state, lines }) {
                 ${trace !== undefined && state.traces.has(trace)
                   ? html`<a href=${`#/calls/${trace}`}>${message}</a>`
                   : message}
-                <span> ${fields}</span>
+                <${Fields} fields=${fields} />
               </td>
             </tr>
           `
         )}
       </tbody>
     </table>
+  `;
+}
+
+/** Most characters of fields that are shown without a click. */
+const SHORT_FIELDS = 80;
+
+/**
+ * The fields of a line. Long fields are folded into one row, which shows the deepest cause if they have an error.
+ *
+ * @param {{ fields: string }} props
+ */
+function Fields({ fields }) {
+  if (fields.length <= SHORT_FIELDS) return html`<span> ${fields}</span>`;
+  const reason = [...fields.matchAll(/^error(?:\.cause)*\.message=(.+)/gm)].at(-1)?.[1];
+  return html`
+    <details>
+      <summary>${reason ?? fields}</summary>
+      <pre>${fields}</pre>
+    </details>
   `;
 }

@@ -6,10 +6,11 @@
 
 import { age, duration, number, percent, shortName } from "./format.js";
 import { failsWithOthers } from "./insights.js";
+import { Label, labelsOf } from "./labels.js";
 import { arrange } from "./layout.js";
 import { html, useEffect, useMemo, useRef, useState } from "./preact.js";
-import { nodesOf, pointsOf, summary } from "./state.js";
-import { FAILING, Label, labelsOf, Line, wireThrough } from "./wires.js";
+import { deliveriesOf, nodesOf, pointsOf, summary, workOf } from "./state.js";
+import { FAILING, Line, wireThrough } from "./wires.js";
 
 /** @import { NodeView } from "../model.ts" */
 /** @import { Place } from "./layout.js" */
@@ -93,7 +94,11 @@ export function ServiceMap({ state }) {
     });
     return { key, edge: now.get(key) ?? edge, ...wireThrough(stops) };
   });
-  const labels = isSmall ? [] : labelsOf(wires);
+  const boxes = [...places.values()].filter(({ id }) => known.has(id)).map((place) => {
+    const width = place.id === "" ? OUTSIDE : sizes.width;
+    return { x: xOf(place) + width / 2, y: place.y, width, height: sizes.height };
+  });
+  const labels = isSmall ? [] : labelsOf(wires, boxes);
   const tall = Math.max(height, ...labels.map(({ y }) => y + MARGIN));
 
   return html`
@@ -148,22 +153,28 @@ export function ServiceMap({ state }) {
 function Box({ state, name, style }) {
   const { rate, share, p50 } = summary(pointsOf(state, name));
   const nodes = nodesOf(state, name);
-  const events = state.edges.filter(({ to, topic }) => to === name && topic !== undefined)
+  const events = summary(deliveriesOf(state, name));
+  const failed = summary(workOf(state, name)).share;
+  const outgoing = state.edges.filter(({ from, topic }) => from === name && topic === undefined)
     .reduce((sum, edge) => sum + edge.rate, 0);
   const isDown = nodes.every((node) => node.state === "down");
-  const isBroken = isDown || share >= FAILING && !failsWithOthers(state, name);
+  const isBroken = isDown || events.share >= FAILING || share >= FAILING && !failsWithOthers(state, name);
   const started = Math.max(...nodes.map((node) => node.started ?? 0));
-  const calls = `${number(rate)}/s · ${duration(p50)}`;
+  const handled = failed >= FAILING
+    ? html`${number(rate + events.rate)}/s${" · "}<em>${percent(failed)} fail</em>`
+    : rate >= 0.05
+    ? `${number(rate)}/s · ${duration(p50)}`
+    : `${number(events.rate)} events/s`;
   return html`
     <a class=${`box ${isBroken ? "broken" : ""}`} href=${`#/services/${name}`} style=${style} title=${name}>
       <b><span>${shortName(name.slice(state.prefix.length))}</span><${Dots} nodes=${nodes} /></b>
       <small>
         ${isDown
           ? html`<em>does not respond</em>`
-          : rate >= 0.05
-          ? share >= FAILING ? html`${calls}${" · "}<em>${percent(share)} fail</em>` : calls
-          : events >= 0.05
-          ? `${number(events)} events/s`
+          : rate + events.rate >= 0.05
+          ? handled
+          : outgoing >= 0.05
+          ? `makes ${number(outgoing)} calls/s`
           : started > 0
           ? `quiet, up ${age(state.time / 1_000 - started)}`
           : "quiet"}

@@ -10,7 +10,7 @@ import { age, count, duration, number, percent } from "./format.js";
 import { insightsOf } from "./insights.js";
 import { MANY, ServiceMap } from "./map.js";
 import { html } from "./preact.js";
-import { latestTraces, pointsOf, summary } from "./state.js";
+import { latestTraces, pointsOf, summary, workOf } from "./state.js";
 
 /** @import { State } from "./state.js" */
 
@@ -20,7 +20,9 @@ const SHOWN = 5;
 /** @param {{ state: State }} props */
 export function Overview({ state }) {
   const points = pointsOf(state, "");
-  const { rate, share, p99 } = summary(points);
+  const { rate, p99 } = summary(points);
+  const work = workOf(state, "");
+  const { share } = summary(work);
   const asked = state.nodes.filter((node) => node.state !== "unknown");
   const up = asked.filter((node) => node.state !== "down").length;
   if (state.services.length === 0) return html`<${Empty} state=${state} />`;
@@ -37,7 +39,7 @@ export function Overview({ state }) {
         <dt>Failed</dt>
         <dd class=${share >= 0.01 ? "broken" : ""}>
           ${percent(share)}
-          <${Spark} points=${points} of=${ERRORS} label="Failed calls a second over the last two minutes" />
+          <${Spark} points=${work} of=${ERRORS} label="Failed calls and events a second over the last two minutes" />
         </dd>
       </div>
       <div>

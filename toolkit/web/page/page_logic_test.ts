@@ -6,7 +6,9 @@ import type { Edge, SpanView, Trace } from "../model.ts";
 // The page is JavaScript for browsers: its types are checked by the tsconfig.json beside it.
 const load = (name: string) => import(`./${name}.js`);
 const { arrange } = await load("layout");
-const { originOf } = await load("insights");
+const { labelsOf } = await load("labels");
+const { wireThrough } = await load("wires");
+const { insightsOf, originOf } = await load("insights");
 const { rowsOf, handlerPart } = await load("waterfall");
 const { initial } = await load("form");
 const { commandOf } = await load("call_panel");
@@ -27,6 +29,20 @@ describe("the map", () => {
     const columns = ["", "web", "users", "db"].map((id) => places.get(id).column);
     assert.deepEqual(columns, [0, 1, 2, 3]);
     assert.deepEqual(routes.map(({ path }: { path: string[] }) => path.length), [2, 2, 2, 3]);
+  });
+
+  test("puts the labels of lines that fan out beside all lines", () => {
+    const wires = [40, 124, 208].map((y) => ({
+      edge: edge("a", `b${y}`),
+      ...wireThrough([{ left: 0, right: 168, y: 124 }, { left: 268, right: 436, y }]),
+    }));
+    const labels = labelsOf(wires, []);
+    assert.equal(labels.length, 3);
+    for (const { x, y, width, height } of labels) {
+      for (const point of wires.flatMap(({ points }) => points)) {
+        assert.ok(Math.abs(point.x - x) > width / 2 || Math.abs(point.y - y) > height / 2);
+      }
+    }
   });
 
   test("has no end in circles, and lets no two services overlap", () => {
@@ -135,4 +151,22 @@ test("lines on the map stay when nothing flows, until a service leaves", () => {
   const quiet = merge(first, { time: 2, edges: [] });
   assert.deepEqual(quiet.edges, [{ ...edge("a", "b"), rate: 0 }]);
   assert.deepEqual(merge(quiet, { time: 3, services: services(["a"]), edges: [] }).edges, []);
+});
+
+test("a service whose events fail is worth a look", () => {
+  const span = {
+    kind: "consumer",
+    service: "mailer",
+    endpoint: "order.placed",
+    status: "internal",
+    detail: "no table",
+  };
+  const state = merge(undefined, {
+    time: 1,
+    services: [{ name: "mailer", agrees: true }],
+    points: { "mailer events": [2, 2, null, null] },
+    traces: [{ id: "t", spans: [span] }],
+  });
+  const [{ title, text }] = insightsOf(state);
+  assert.deepEqual([title, text], ["mailer fails 100% of its events", "order.placed: no table"]);
 });

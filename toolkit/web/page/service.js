@@ -9,7 +9,7 @@ import { Spark, Traffic } from "./charts.js";
 import { age, duration, number, percent } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
 import { Resources } from "./resources.js";
-import { nodesOf, pointsOf, summary } from "./state.js";
+import { nodesOf, pointsOf, summary, workOf } from "./state.js";
 
 /** @import { MethodDetails, VersionDetails } from "../model.ts" */
 /** @import { State } from "./state.js" */
@@ -48,7 +48,7 @@ export function Service({ state, name, member }) {
           <header>
             <h2>Traffic</h2>
           </header>
-          <${Traffic} points=${pointsOf(state, name)} />
+          <${Traffic} points=${workOf(state, name)} />
           ${state.nodes.some((node) => node.service === name && node.sidecar) &&
             html`<p class="empty">Calls to a program behind a sidecar are not counted here.</p>`}
         </section>

@@ -8,7 +8,7 @@ import { Spark } from "./charts.js";
 import { duration, number, percent } from "./format.js";
 import { Dots } from "./map.js";
 import { html } from "./preact.js";
-import { nodesOf, pointsOf, summary } from "./state.js";
+import { deliveriesOf, nodesOf, pointsOf, summary, workOf } from "./state.js";
 
 /** @import { State } from "./state.js" */
 
@@ -22,14 +22,17 @@ export function Services({ state }) {
         <thead>
           <tr>
             <th>Service</th><th>Version</th><th>Nodes</th><th class="wide">Last 2 minutes</th><th class="number">Calls</th>
+            <th class="number wide">Events</th>
             <th class="number wide">Median</th><th class="number wide">Slowest 1%</th><th class="number">Failed</th>
             ${hasOwners && html`<th class="wide">Owner</th>`}
           </tr>
         </thead>
         <tbody>
           ${services.map(({ name, versions, metadata }) => {
-            const points = pointsOf(state, name);
-            const { rate, share, p50, p99 } = summary(points);
+            const points = workOf(state, name);
+            const { share, p50, p99 } = summary(points);
+            const { rate } = summary(pointsOf(state, name));
+            const events = summary(deliveriesOf(state, name));
             return html`
               <tr key=${name}>
                 <td><a class="row" href=${`#/services/${name}`}><span>${prefix}</span>${name.slice(
@@ -37,8 +40,9 @@ export function Services({ state }) {
                 )}</a></td>
                 <td>${versions.join(", ")}</td>
                 <td><${Dots} nodes=${nodesOf(state, name)} /></td>
-                <td class="wide"><${Spark} points=${points} label="Calls a second" /></td>
+                <td class="wide"><${Spark} points=${points} label="Calls and events a second" /></td>
                 <td class="number">${number(rate)}/s</td>
+                <td class="number wide">${number(events.rate)}/s</td>
                 <td class="number wide">${duration(p50)}</td>
                 <td class="number wide">${duration(p99)}</td>
                 <td class=${`number ${share >= 0.01 ? "broken" : ""}`}>${percent(share)}</td>

@@ -112,6 +112,31 @@ export function pointsOf({ history }, key) {
 }
 
 /**
+ * The deliveries of events to a service, or with an empty name, to all services.
+ *
+ * @param {State} state
+ * @param {string} service
+ */
+export function deliveriesOf(state, service) {
+  return pointsOf(state, `${service} events`);
+}
+
+/**
+ * The calls and the deliveries of a service together. The latencies are those of the calls.
+ *
+ * @param {State} state
+ * @param {string} service
+ * @returns {readonly Point[]}
+ */
+export function workOf(state, service) {
+  const deliveries = deliveriesOf(state, service);
+  return pointsOf(state, service).map(([rate, errors, p50, p99], at) => {
+    const [delivered, failed] = deliveries[at];
+    return [rate + delivered, errors + failed, p50, p99];
+  });
+}
+
+/**
  * What the latest points amount to.
  *
  * @param {readonly Point[]} points
@@ -159,10 +184,10 @@ export function nodesOf({ nodes }, service) {
  * What a method is called by its callers: `place` for `Orders.Place`.
  *
  * @param {State} state
- * @param {{ readonly service: string, readonly endpoint: string, readonly store?: true }} call
+ * @param {{ readonly service: string, readonly endpoint: string, readonly store?: true, readonly kind?: string }} call
  */
-export function memberOf({ services }, { service, endpoint, store }) {
-  if (store) return endpoint;
+export function memberOf({ services }, { service, endpoint, store, kind }) {
+  if (store || kind === "consumer" || kind === "producer") return endpoint;
   const methods = services.find(({ name }) => name === service)?.methods ?? [];
   return methods.find((method) => method.endpoint === endpoint)?.member ??
     endpoint.slice(endpoint.indexOf(".") + 1);

@@ -4,22 +4,27 @@
  * @module
  */
 
-import { number } from "./format.js";
 import { html } from "./preact.js";
 
 /** @import { Edge } from "../model.ts" */
 
 /** Share of failing calls from which a line or a service is marked. */
 export const FAILING = 0.01;
+/** Mean distance between the points that keep labels off a line, in px. */
+const POINT_DISTANCE = 4;
+
+/** @typedef {{ x: number, y: number }} Position */
 
 /**
- * A line through places, where its text stands (in the free lane, if it has one), and how wide that may be.
+ * A line through places, points along it, where its text belongs (in the free lane, if it has one), and how wide that may be.
  *
  * @param {readonly { left: number, right: number, y: number }[]} stops
  */
 export function wireThrough(stops) {
   const isForward = stops[0].left < stops[stops.length - 1].left;
   let line = "";
+  /** @type {Position[]} */
+  const points = [];
   for (const [at, { left, right, y }] of stops.entries()) {
     const next = stops[at + 1];
     if (next === undefined) break;
@@ -27,16 +32,39 @@ export function wireThrough(stops) {
     const [x1, x2] = isForward ? [right, next.left] : [left, next.right];
     const bend = (x2 - x1) / 2;
     line += `${at === 0 ? "M" : "L"}${x1} ${y}C${x1 + bend} ${y} ${x2 - bend} ${next.y} ${x2} ${next.y}`;
+    if (at > 0) points.push(...pointsBetween({ x: left, y }, { x: right, y }));
+    points.push(...pointsBetween({ x: x1, y }, { x: x2, y: next.y }));
   }
   const [first, second] = stops;
-  if (stops.length > 2) return { line, x: (second.left + second.right) / 2, y: second.y, room: Infinity };
+  if (stops.length > 2) {
+    return { line, points, x: (second.left + second.right) / 2, y: second.y, room: Infinity };
+  }
   const x = isForward ? (first.right + second.left) / 2 : (first.left + second.right) / 2;
   const room = isForward ? second.left - first.right : first.left - second.right;
-  return { line, x, y: (first.y + second.y) / 2, room };
+  return { line, points, x, y: (first.y + second.y) / 2, room };
 }
 
-/** @param {Edge} edge */
-function classOf({ topic, rate, errors }) {
+/**
+ * Points along the curve that a line takes between two places.
+ *
+ * @param {Position} from
+ * @param {Position} to
+ * @returns {Position[]}
+ */
+function pointsBetween(from, to) {
+  const steps = Math.ceil(Math.hypot(to.x - from.x, to.y - from.y) / POINT_DISTANCE);
+  return Array.from({ length: steps }, (_, step) => {
+    const t = step / steps;
+    // A cubic Bézier curve with both control points halfway between the ends.
+    return {
+      x: from.x + (to.x - from.x) * (1.5 * t * (1 - t) + t ** 3),
+      y: from.y + (to.y - from.y) * t ** 2 * (3 - 2 * t),
+    };
+  });
+}
+
+/** The classes of a line and of its label. @param {Edge} edge */
+export function classOf({ topic, rate, errors }) {
   const isBroken = rate > 0 && errors / rate >= FAILING;
   return `wire ${topic === undefined ? "" : "event"} ${isBroken ? "broken" : ""}`;
 }
@@ -56,58 +84,6 @@ export function Line({ edge, line }) {
     <g class=${classOf(edge)}>
       <path class="line" d=${line} />
       ${edge.rate > 0 && html`<path class="flow" d=${line} style=${style} />`}
-    </g>
-  `;
-}
-
-/** The height of a label, the width of its widest, and that of a letter, in px. */
-const LABEL = { height: 15, width: 150, letter: 6.2 };
-
-/**
- * The text of a label. If services would cover its ends, a topic goes without its rate.
- *
- * @param {Edge} edge
- */
-function textOf({ from, topic = "", rate }, room = Infinity) {
-  if (from === "" && topic === "") return "";
-  const letters = Math.max(8, Math.floor(room / LABEL.letter));
-  const most = Math.min(20, letters);
-  const name = topic.length > most ? `${topic.slice(0, most - 1)}…` : topic;
-  const text = `${name} ${rate >= 0.05 ? `${number(rate)}/s` : ""}`.trim();
-  return name !== "" && text.length > letters ? name : text;
-}
-
-/**
- * The wires that have a label. Labels that would cover each other are stacked around their place.
- *
- * @template {{ edge: Edge, x: number, y: number }} T
- * @param {readonly T[]} wires
- * @returns {T[]}
- */
-export function labelsOf(wires) {
-  const labelled = wires.filter(({ edge }) => textOf(edge) !== "");
-  const centred = [...Map.groupBy(labelled, ({ x, y }) => `${x} ${y}`).values()].flatMap((same) =>
-    same.map((wire, at) => ({ ...wire, y: wire.y + (at - (same.length - 1) / 2) * LABEL.height }))
-  );
-  /** @type {T[]} */
-  const placed = [];
-  for (const wire of centred.sort((a, b) => a.y - b.y)) {
-    const above = placed.filter(({ x }) => Math.abs(x - wire.x) < LABEL.width);
-    const y = Math.max(wire.y, LABEL.height / 2, ...above.map(({ y }) => y + LABEL.height));
-    placed.push({ ...wire, y });
-  }
-  return placed;
-}
-
-/**
- * What flows along a line.
- *
- * @param {{ edge: Edge, x: number, y: number, room: number }} props
- */
-export function Label({ edge, x, y, room }) {
-  return html`
-    <g class=${classOf(edge)}>
-      <text x=${x} y=${y + 4}>${textOf(edge, room)}</text>
     </g>
   `;
 }
