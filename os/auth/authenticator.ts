@@ -110,10 +110,12 @@ export class Authenticator implements Auth, Disposable {
 
   report(): ResourceFact[] {
     const { setting, use } = this.#context;
-    return [{ name: "issuer", value: setting("auth", DEFAULT_AUTH) }, {
-      name: "audience",
-      value: use(audience),
-    }];
+    const issuer = setting("auth", DEFAULT_AUTH);
+    return [
+      { name: "issuer", value: issuer },
+      { name: "audience", value: use(audience) },
+      ...issuer === DEFAULT_AUTH ? [{ name: "store", value: use(stores).of(BUCKET).url }] : [],
+    ];
   }
 
   async verify(token: string): Promise<Account> {

@@ -27,6 +27,7 @@ import {
 } from "./options.ts";
 import { overriddenFlags } from "./overridden_flags.ts";
 import { Origins, type Setting } from "./setting_source.ts";
+import { TrackedVariables, variableOf, type Variables } from "./unknown_variables.ts";
 import { UsageError } from "./usage_error.ts";
 import type { OwnFlag, OwnFlags, OwnFlagValues } from "../model/custom_flags.ts";
 import { type ConfiguredPlugin, isConfigured, type PluginDefinition } from "../plugin/plugin.ts";
@@ -73,6 +74,8 @@ export interface Settings {
   readonly words: readonly string[];
   /** Messages for the log about settings that have no effect or override others. */
   readonly notes: readonly string[];
+  /** Finds the variables that have no effect. */
+  readonly variables: TrackedVariables;
 }
 
 /**
@@ -88,7 +91,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
   const sandboxed = code.sandbox !== undefined;
   // The flags, variables and files of a virtual machine are the test's own.
   const codeOnly = sandboxed && platform.runtime !== "virtual";
-  const variables: Variables = code.environment ?? !sandboxed ? platform : { env: () => undefined };
+  const variables = TrackedVariables.of(code.environment ?? !sandboxed ? platform : { env: () => undefined });
   const args = options.args === true ? platform.args : options.args === false ? undefined : options.args;
   const early = (name: string) => args === undefined ? undefined : findFlag(args, name);
   const isReplaced = (name: string) =>
@@ -115,6 +118,10 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     code,
     codeOnly,
   }, catalog);
+  // Without `run()`, a program's own flags are only in its options.
+  expectFlags(variables, { ...(code as ServiceOptions).flags, ...own });
+  for (const [name, { flag }] of catalog.flags) expectFlags(variables, { [name]: flag });
+  for (const name of Object.keys(code.settings ?? {})) variables.expect(variableOf(name));
   const known = Object.keys(FLAGS).filter(isRead);
   const line = args === undefined ? EMPTY_LINE : parseLine(args, { options, known });
   const file = content === undefined ? undefined : checkConfig(content, catalog);
@@ -207,11 +214,20 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
       catalog,
       configure,
       variables,
+      asked: (name) => variables.expect(variableOf(name)),
       isReplaced,
     }),
     words: line.words,
     notes,
+    variables,
   };
+}
+
+function expectFlags(variables: TrackedVariables, flags: OwnFlags): void {
+  for (const [name, { env }] of Object.entries(flags)) {
+    variables.expect(variableOf(name));
+    if (env !== undefined) variables.expect(env);
+  }
 }
 
 /**
@@ -269,9 +285,6 @@ function policyOver(policy: ServiceOptions["policy"], over: Settings["policy"]):
     },
   };
 }
-
-/** The variables of the environment. */
-type Variables = Pick<Platform, "env" | "envNames">;
 
 /**
  * The sources of a resource's setting besides code, in order of precedence. A setting may have a flag of its own, one of muon's or of

@@ -67,16 +67,18 @@ export function settingInCode(
  * Creates the {@link ResourceSettings} of a process.
  *
  * @param from `lookups`: the sources of settings, in order of precedence. `configure`: adds the values of its flags to a
- * plugin.
+ * plugin. `asked`: is called with the name of each setting that is looked up.
  */
 export function resourceSettings(from: {
   readonly lookups: readonly ((name: string) => Written | undefined)[];
   readonly variables: Pick<Platform, "env" | "envNames">;
+  readonly asked?: (name: string) => void;
   readonly catalog: PluginCatalog;
   readonly configure: (plugin: ConfiguredPlugin) => ConfiguredPlugin;
   readonly isReplaced: (flag: string) => boolean;
 }): ResourceSettings {
   const setting = (name: string) => {
+    from.asked?.(name);
     for (const lookup of from.lookups) {
       const found = lookup(name);
       if (found !== undefined) return found;

@@ -17,6 +17,7 @@ import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
 import { checkWaiting, waitForServices } from "./wait_for.ts";
+import { warnOfMisspelt } from "./variable_reports.ts";
 
 /**
  * Connects a process that only makes calls. Reads environment variables such as `MICRO_REGISTRY`, but not the command
@@ -64,6 +65,7 @@ export async function openMesh(
   });
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);
+  warnOfMisspelt(how.settings.variables, components.log);
   const renewal = options.tls === undefined || readTls === undefined
     ? []
     : [renewTls({ system, log: components.log, origins, tls: options.tls, read: readTls })];

@@ -20,6 +20,7 @@ import { closeAll, type Deadline, deadlineIn, Phases, until } from "../mesh/phas
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { waitForServices } from "./wait_for.ts";
 import type { Service } from "./service.ts";
+import { listUnreadLater, warnOfMisspelt } from "./variable_reports.ts";
 
 /** State of a service. It only moves forward. */
 export type State = "idle" | "starting" | "running" | "stopping" | "stopped";
@@ -49,6 +50,7 @@ export class Lifecycle {
   /** Set while the `afterStart` hooks run. The service is registered by then, and can be stopped. */
   #afterStart: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
+  #unreadVariables: Disposable | undefined;
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
@@ -148,6 +150,7 @@ export class Lifecycle {
         health: () => this.#state === "running" ? "ok" : this.#state,
       });
     } catch (error) {
+      warnOfMisspelt(settings.variables, components.log);
       for (const further of await closeAll(components.owned.toReversed())) {
         components.log.warn("failed while closing", { error: further });
       }
@@ -179,7 +182,11 @@ export class Lifecycle {
     } catch (error) {
       for (const further of await parts.close()) log.warn("failed while closing", { error: further });
       throw error;
+    } finally {
+      // By now, the resources in `uses` have read their settings.
+      warnOfMisspelt(settings.variables, log);
     }
+    this.#unreadVariables = listUnreadLater(settings.variables, { log, clock: system.clock });
     this.#state = "running";
     try {
       // The hooks start in a microtask: #afterStart must be set if a hook stops the service.
@@ -227,6 +234,7 @@ export class Lifecycle {
     const options = this.#settled;
     const { service } = this.#options;
     const { log, system } = parts.components;
+    this.#unreadVariables?.[Symbol.dispose]();
     parts.beginStop();
     const stopTimeout = options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
     const phases = new Phases({ clock: system.clock, log });

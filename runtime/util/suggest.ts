@@ -66,7 +66,7 @@ export function unknownName(
 }
 
 /** Levenshtein's distance, row by row. Source: V. I. Levenshtein, 1966; Wagner and Fischer, 1974. */
-function distance(a: string, b: string): number {
+export function distance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, i) => i);
   for (let i = 1; i <= a.length; i++) {
     const next = [i];

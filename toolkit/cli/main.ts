@@ -21,6 +21,7 @@ import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
 import { bugOf, failureOf, writeFailure, writeNote } from "./errors.ts";
 import { type CommandFlags, globalTakesValue, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
 import { namespaceHere } from "./project.ts";
+import { COMMAND_VARIABLES } from "../../runtime/config/unknown_variables.ts";
 
 /** How {@link main} runs. */
 export interface MainOptions {
@@ -32,8 +33,6 @@ export interface MainOptions {
 
 /** How long what was opened has to close, in ms: a process that is asked for one answer is not to hang after it. */
 const CLOSING = 1_000;
-/** Flags of commands that `MUON_*` and `MICRO_*` set, too: those that configure a server. */
-export const VARIABLES: RegExp = /^(?:api|web|sidecar|healthcheck|proxy|mcp|bot|slack|discord|enable|stats)_/;
 
 /**
  * Runs one command.
@@ -106,7 +105,9 @@ async function run(
     { flags, serviceFlags, signal: io.signal, ...options, code: { logLevel, ...options.code } },
     async (line) => {
       checkCommonFlags(line.flags);
-      const variables = command.needs === "nothing" ? [] : unusedVariables(line.system.platform, known);
+      const variables = command.needs === "nothing"
+        ? []
+        : [...unusedVariables(line.system.platform, known), ...line.misspelt];
       for (const note of [...notes, ...variables]) writeNote(io, note);
       if (!hasProxy(line)) return await command.run(io, line);
       const { runAtProxy } = await import("./proxy.ts");
@@ -128,7 +129,7 @@ async function withLine<F extends OwnFlags>(
 ): Promise<number> {
   const line = await readCommandLine(args, {
     ...options,
-    ownVariables: VARIABLES,
+    ownVariables: COMMAND_VARIABLES,
     code: { logLevel: "error", namespace: await namespaceHere(), ...code },
   }).catch((error) => {
     // Nothing has started yet: a flag names a file or a plugin that cannot be read.

@@ -48,6 +48,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
   readonly tlsEnabled?: boolean | undefined;
   /** What overrides what, and what was given without effect. */
   readonly notes: readonly string[];
+  /** Warnings about variables with misspelt names. */
+  readonly misspelt: readonly string[];
   /** Clock, random numbers and the machine. */
   readonly system: System;
   /** Returns a setting of resources, such as `kv`; `undefined` if it is not set. */
@@ -173,6 +175,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     options,
     tlsEnabled: settings.tls.enabled,
     notes: settings.notes,
+    misspelt: settings.variables.takeMisspelt(),
     log: loggerFor(system, {
       log: options.log,
       level: options.logLevel,

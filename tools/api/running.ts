@@ -31,7 +31,8 @@ import { OPS_PATHS } from "../../runtime/server/ops.ts";
 import { createVirtualSystem, VirtualClock, VirtualNetwork } from "../../testing.ts";
 import { COMMON_FLAGS, PROXY_FLAGS } from "../../toolkit/cli/command.ts";
 import { COMMANDS } from "../../toolkit/cli/commands.ts";
-import { main, VARIABLES } from "../../toolkit/cli/main.ts";
+import { COMMAND_VARIABLES } from "../../runtime/config/unknown_variables.ts";
+import { main } from "../../toolkit/cli/main.ts";
 import { add, type List } from "./list.ts";
 
 /** The servers of `muon` cannot list their routes, so these are requested. Add new ones here. */
@@ -108,7 +109,7 @@ async function addSettings(list: List): Promise<void> {
     const own = { ...COMMON_FLAGS, ...remote && PROXY_FLAGS, ...flags };
     add(list, "commands", [name, ...aliases]);
     add(list, `flags muon ${name}`, [...Object.keys(own), ...serviceFlags]);
-    await read({ scope: "mesh", own, ownVariables: VARIABLES });
+    await read({ scope: "mesh", own, ownVariables: COMMAND_VARIABLES });
   }
 }
 

@@ -3,6 +3,7 @@ import type { Stats } from "../../process/command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { checkDefaults, checkKeptEvents, checkSubscriptions, type Finding } from "../check_events.ts";
 import { checkRules } from "../check_rules.ts";
+import { checkSigningKeys } from "../check_signing_keys.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { failureOf } from "../errors.ts";
 import { failingText } from "../../inspect/failing_checks.ts";
@@ -99,6 +100,7 @@ export default defineCommand({
     findings.push(...idle.map((finding): Finding => ({ ok: "warn", ...finding })));
     const asking = { records: responding, signal: io.signal, timeout: line.flags.timeout };
     findings.push(...checkDefaults(records), ...checkSubscriptions(health));
+    findings.push(...await checkSigningKeys(line, asking));
     try {
       findings.push(...await checkKeptEvents(line, asking));
     } catch (error) {

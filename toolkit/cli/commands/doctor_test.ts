@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
-import { createService, Method, Service, SILENT } from "../../../mod.ts";
+import { createService, Method, Service, SILENT, system } from "../../../mod.ts";
 import { allow, auth } from "../../../os/mod.ts";
 import { serveOs } from "../../../os/services.ts";
 import { runMuon } from "../../../tests/support/command.ts";
@@ -49,5 +52,44 @@ test("muon call and muon doctor name the rules that have no effect", async () =>
   assert.match(
     await runMuon("call muon.auth Rule.Update id=typo priority=1", { code }),
     /warning {2}The rule may have no effect: guarded has no endpoint refunds/,
+  );
+});
+
+test("muon doctor names the node that looks for signing keys in the default store", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const folder = await mkdtemp(join(tmpdir(), "muon-doctor-"));
+  cleanup.defer(() => rm(folder, { recursive: true }));
+  const code = {
+    registry: "file",
+    registryAddress: join(folder, "registry"),
+    broker: "memory",
+    log: SILENT,
+  } as const;
+  const real = await system();
+  const withDefaultStore = (name: string, host: string) => {
+    const platform = { ...real.platform, stateDirectory: join(folder, host) };
+    return createService({ ...code, name, uses: [auth], system: { ...real, platform } });
+  };
+  const withStore = { ...code, settings: { kv: "memory:" } };
+  await using billing = withDefaultStore("billing", "a");
+  await using sameHost = withDefaultStore("payments", "a");
+  await using withoutTokens = createService({ ...withStore, name: "mailer" });
+  await Promise.all([billing.start(), sameHost.start(), withoutTokens.start()]);
+  assert.doesNotMatch(await runMuon("doctor", { code }), /signing keys/);
+  assert.match(
+    await runMuon("doctor", { code: withStore }),
+    /billing at .* shares no signing keys with this command:/,
+  );
+
+  await using accounts = createService({ ...withStore, name: "accounts", uses: [auth] });
+  await using otherHost = withDefaultStore("hooks", "b");
+  await Promise.all([accounts.start(), otherHost.start()]);
+  await assert.rejects(
+    billing.use(auth).verify(await accounts.use(auth).issue({ id: "ada" })),
+    /no applicable key/,
+  );
+  assert.match(
+    await runMuon("doctor", { code }),
+    /billing at .* shares no signing keys with accounts, hooks: .* "no applicable key"\n.*start billing with the same MUON_KV/,
   );
 });
