@@ -24,6 +24,13 @@ import { writeFileSync } from "node:fs";
   "none.mjs": describing(),
   "two.mjs": describing({ name: "a", proto: PROTO }, { name: "b", proto: PROTO }),
   "payments.mjs": describing({ name: "shop.payments", version: "4.0.0", endpoints: [], subscriptions: [] }),
+  "deaf_orders.mjs": describing({
+    name: "shop.orders",
+    version: "9.0.0",
+    endpoints: [],
+    subscriptions: [],
+    buckets: [],
+  }),
   "stock.mjs": describing({ name: "shop.stock", version: "2.0.0", endpoints: [], subscriptions: [] }),
   "news.mjs": describing({
     name: "news",

@@ -6,6 +6,7 @@ import { isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
 import { namesFile } from "../described_services.ts";
+import { writeNote } from "../errors.ts";
 import { describeRecord, eachNode } from "../nodes.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -66,7 +67,7 @@ export default defineCommand({
     if (io.json) {
       io.out(`${jsonLine(findings)}\n`);
       for (const pair of pairs) {
-        for (const warning of warningsOf(pair, accepted)) io.err(`! ${titleOf(pair)}: ${clean(warning)}\n`);
+        for (const warning of warningsOf(pair, accepted)) writeNote(io, `${titleOf(pair)}: ${warning}`);
       }
     } else report(io, { pairs, alone, findings, accepted });
     return findings.length === 0 ? 0 : 1;
