@@ -17,7 +17,7 @@ import type {
 } from "node:http";
 import type { AgentOptions } from "node:https";
 import process from "node:process";
-import type { DialTlsOptions } from "../../runtime/system/platform.ts";
+import type { PeerTlsOptions } from "../../runtime/system/platform.ts";
 import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { bodyOf } from "./http_bridge.ts";
@@ -58,7 +58,7 @@ const made = new Map<string, Fetch>();
  * ```
  */
 export function fetchWithNode(
-  { ca, cert, key, serverNames = [] }: DialTlsOptions,
+  { ca, cert, key, serverNames = [] }: PeerTlsOptions,
   { background = false }: { readonly background?: boolean } = {},
 ): Fetch {
   const name = JSON.stringify([ca, cert, key, serverNames, background]);
@@ -87,7 +87,7 @@ export function fetchWithNode(
 }
 
 /** The check of a certificate depends on the host, so each connection gets its own options. */
-function createHttpsAgent(options: AgentOptions, tls: DialTlsOptions): Agent {
+function createHttpsAgent(options: AgentOptions, tls: PeerTlsOptions): Agent {
   const agent = new (process.getBuiltinModule("node:https").Agent)(options);
   const connect = agent.createConnection.bind(agent);
   agent.createConnection = (to, callback) => {

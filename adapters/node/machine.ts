@@ -12,7 +12,7 @@ import process from "node:process";
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
-import type { Datagrams, DialTlsOptions, Platform, System } from "../../runtime/system/platform.ts";
+import type { Datagrams, PeerTlsOptions, Platform, System } from "../../runtime/system/platform.ts";
 import type { Random } from "../../runtime/system/random.ts";
 import { parseArgs } from "./args.ts";
 import { machineEntropy, machineRandom } from "./random.ts";
@@ -184,7 +184,7 @@ function machinePlatform(
 }
 
 /** Returns a `fetch` over `node:http`, which is loaded with its first request. */
-function lazyFetch(tls: DialTlsOptions, how: { readonly background: boolean }): typeof globalThis.fetch {
+function lazyFetch(tls: PeerTlsOptions, how: { readonly background: boolean }): typeof globalThis.fetch {
   let fetch: typeof globalThis.fetch | undefined;
   return async (input, init) => {
     fetch ??= (await import("./fetch.ts")).fetchWithNode(tls, how);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { DialTlsOptions } from "../system/platform.ts";
+import type { PeerTlsOptions } from "../system/platform.ts";
 
 /** The options of `tls.connect` that muon sets. */
 export interface NodeTlsOptions {
@@ -28,7 +28,7 @@ export function isIpHost(host: string): boolean {
 /** Returns options that accept a certificate for the host, or for any of `serverNames`. IPv6 may have brackets. */
 export function nodeTlsOptions(
   host: string,
-  { ca, cert, key, serverNames = [] }: DialTlsOptions,
+  { ca, cert, key, serverNames = [] }: PeerTlsOptions,
 ): NodeTlsOptions {
   const accepted = [...serverNames, host.replace(/^\[|\]$/g, "")];
   // Node sends no name by itself, and refuses an IP address as one.

@@ -5,7 +5,7 @@
  */
 
 import { isError } from "../model/errors.ts";
-import type { DialTlsOptions, Platform } from "./platform.ts";
+import type { PeerTlsOptions, Platform } from "./platform.ts";
 
 /**
  * Returns the `fetch` of the runtime's adapter, which is created at the first request. If the adapter has none, as on
@@ -22,7 +22,7 @@ import type { DialTlsOptions, Platform } from "./platform.ts";
  */
 export function fetchOf(
   platform: Pick<Platform, "fetchWith">,
-  tls: DialTlsOptions = {},
+  tls: PeerTlsOptions = {},
 ): typeof globalThis.fetch {
   if (platform.fetchWith === undefined) {
     return async (input, init) => keepAbortable(await globalThis.fetch(input, init));
@@ -42,9 +42,9 @@ export function fetchOf(
 
 /** Adds `serverNames` to TLS options. Certificates are renewed in place, so the result inherits them and has no copy. */
 export function withServerNames(
-  tls: DialTlsOptions | undefined,
+  tls: PeerTlsOptions | undefined,
   serverNames: readonly string[],
-): DialTlsOptions {
+): PeerTlsOptions {
   return Object.create(tls ?? null, { serverNames: { value: serverNames } });
 }
 

@@ -132,13 +132,13 @@ export interface DialWebSocketOptions {
   /** Cancels the connection attempt. */
   readonly signal?: AbortSignal | undefined;
   /** TLS options for a `wss:` address. */
-  readonly tls?: DialTlsOptions | undefined;
+  readonly tls?: PeerTlsOptions | undefined;
 }
 
 /** Options of {@link Platform.dialSocket}. */
 export interface DialSocketOptions {
   /** TLS options; `undefined` for plain TCP. */
-  readonly tls: DialTlsOptions | undefined;
+  readonly tls: PeerTlsOptions | undefined;
   /** Protocol that the TLS handshake offers, such as `h2`. @default {none} */
   readonly alpn?: string;
   /** Cancels the connection attempt. */
@@ -153,6 +153,10 @@ export interface DialTlsOptions {
   readonly cert?: string;
   /** Private key of the client certificate. */
   readonly key?: string;
+}
+
+/** TLS options for one server. */
+export interface PeerTlsOptions extends DialTlsOptions {
   /**
    * Names for which the server's certificate is accepted, besides the host that is dialled. The handshake asks for the
    * first name. @default {none}
@@ -161,7 +165,7 @@ export interface DialTlsOptions {
 }
 
 /** Keys and certificates to check, in PEM. */
-export interface TlsMaterial extends Omit<DialTlsOptions, "serverNames"> {
+export interface TlsMaterial extends DialTlsOptions {
   /** Certificate authorities for client certificates. */
   readonly clientCa?: string;
 }
@@ -353,9 +357,9 @@ export interface Platform {
    * share connections. Always set `redirect`: the default differs. Without this method, there is only the runtime's
    * `fetch`.
    */
-  fetchWith?(tls: DialTlsOptions): typeof globalThis.fetch;
+  fetchWith?(tls: PeerTlsOptions): typeof globalThis.fetch;
   /** As {@link fetchWith}, for watches: a response that stays open does not keep the process alive. @default {none} */
-  backgroundFetchWith?(tls: DialTlsOptions): typeof globalThis.fetch;
+  backgroundFetchWith?(tls: PeerTlsOptions): typeof globalThis.fetch;
 }
 
 /** The external dependencies of muon. They are passed in, so that tests can replace them. */

@@ -7,10 +7,10 @@
 import { SERVER_NAMES } from "../model/foreign_nodes.ts";
 import type { Node } from "../model/record.ts";
 import { withServerNames } from "../system/fetch.ts";
-import type { DialTlsOptions } from "../system/platform.ts";
+import type { DialTlsOptions, PeerTlsOptions } from "../system/platform.ts";
 
 /** Returns the TLS options for a node. Without names in its record, that is `tls` itself. */
-export function tlsFor({ metadata }: Node, tls: DialTlsOptions | undefined): DialTlsOptions | undefined {
+export function tlsFor({ metadata }: Node, tls: DialTlsOptions | undefined): PeerTlsOptions | undefined {
   const names = metadata[SERVER_NAMES];
   return names ? withServerNames(tls, names.split(",")) : tls;
 }
