@@ -112,3 +112,12 @@ test("a transaction fails after 5 s if no connection is free to create the table
   assert.deepEqual([error.status, error.id], ["unavailable", "muon.outbox"]);
   assert.match(error.detail, /List it in uses/);
 });
+
+test("a statement that fails for another reason than a missing table takes no second connection", async () => {
+  await using world = await start(scriptedPool);
+  const shop = await world.process("a");
+  await world.clock.advance(0);
+  Object.assign(world.server, { fails: true, ends: [] });
+  await assert.rejects(shop.write("a", "x"), /connection lost/);
+  assert.deepEqual(world.server.ends, []);
+});
