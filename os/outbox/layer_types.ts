@@ -59,6 +59,7 @@ export interface SqliteDatabase {
 /** An object that has these members, whatever their types. */
 type Having<Member extends string> = { readonly [M in Member]: unknown };
 
+type PostgresReserved = Having<"unsafe" | "release">;
 type PgPool = Having<"query" | "totalCount">;
 type PgClient = Having<"query" | "escapeLiteral">;
 type MysqlCallbackPool = Having<"getConnection" | "promise">;
@@ -95,7 +96,12 @@ export type ServerDatabase =
   | TypeOrmDataSource;
 
 /** A transaction of a {@link ServerDatabase}. */
-export type ServerTransaction = PostgresTransaction | PgClient | MysqlTransaction | OrmTransaction;
+export type ServerTransaction =
+  | PostgresTransaction
+  | PostgresReserved
+  | PgClient
+  | MysqlTransaction
+  | OrmTransaction;
 
 /** A database of `node:sqlite`, `bun:sqlite` or `better-sqlite3`, or what Drizzle makes of such a database. */
 export type EmbeddedDatabase = SqliteDatabase | OtherSqliteDatabase | DrizzleSqlite;

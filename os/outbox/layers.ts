@@ -4,6 +4,7 @@
  * @module
  */
 
+import { checkSession } from "./drizzle_sessions.ts";
 import type { PostgresLayer, PostgresQueries } from "./layer_types.ts";
 import { checkConnected } from "./postgres_3.ts";
 
@@ -22,7 +23,10 @@ export interface Layer<On = never> extends PostgresLayer<On> {
 
 const POSTGRES: Layer<PostgresQueries> = {
   isPostgresPool: (given) => hasMethods(given, "unsafe", "begin"),
-  isTransaction: (given) => hasMethods(given, "unsafe", "savepoint"),
+  // A reserved connection is disposable only from version 4 on. Before, nothing shows that it was lost.
+  isTransaction: (given) =>
+    hasMethods(given, "unsafe", "savepoint") ||
+    (hasMethods(given, "unsafe", "release") && Symbol.asyncDispose in given),
   async run(on, sql, values) {
     checkConnected(on);
     return await on.unsafe(sql, values as never[], { prepare: true }) as object[];
@@ -110,11 +114,19 @@ export function layerOfTransaction(given: unknown): Layer | undefined {
 /**
  * Returns the client below a database or a transaction of Drizzle, or the pool below TypeORM's `DataSource` for MySQL.
  * Returns any other value as it is.
+ *
+ * @throws {MuonError} `aborted`, for a transaction of Drizzle that has ended.
  */
 export function clientOf(given: unknown): unknown {
-  if (hasMethods(given, "selectDistinct")) return member(given, "session", "client") ?? given;
-  if (hasMethods(given, "createQueryRunner")) return member(given, "driver", "pool") ?? given;
-  return given;
+  if (hasMethods(given, "selectDistinct")) {
+    const client = member(given, "session", "client");
+    // The clients of `pg` and `mysql2` are event emitters. Others notice the end of a transaction themselves.
+    if (hasMethods(client, "query", "on")) checkSession(member(given, "session") as object);
+    return client ?? given;
+  }
+  if (!hasMethods(given, "createQueryRunner")) return given;
+  return member(given, "driver", "pool") ??
+    member(given, "driver", "poolCluster", "_nodes", "MASTER", "pool") ?? given;
 }
 
 /** Whether a value has methods of these names. */

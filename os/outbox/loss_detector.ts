@@ -2,7 +2,7 @@
  * Logs what an outbox has lost because somebody has dropped or emptied its tables.
  *
  * An empty outbox is normal, and programs check for it, so the tables get no marker row. Instead the detector remembers
- * one row of each table that muon would not delete soon, and checks that it is still there.
+ * a few rows that muon would not delete soon, and checks that they are still there.
  *
  * @module
  */
@@ -13,6 +13,8 @@ import type { EventName } from "./outbox_entries.ts";
 
 /** By how much another process's clock may be ahead when it publishes a timer, in ms. */
 const CLOCK_SKEW = 5_000;
+/** Number of timers that are sampled. */
+const TIMERS = 3;
 /** Age up to which a row of `muon_handled` is taken as a sample, in ms. Rows are deleted after 30 days. */
 const SAMPLE_AGE = 28 * 86_400_000;
 /** How long such a sample is sure to stay, in ms. */
@@ -24,15 +26,15 @@ const LOST: Readonly<Record<string, string>> = {
   muon_handled: "the ids that first has recorded, so an event may be handled twice",
 };
 
-/** An event for later, and when it is due, in ms since the epoch. */
-export type DueTimer = EventName & { readonly due: number };
+/** An event for later as it was sampled. `due` is in ms since the epoch. */
+type SampledTimer = EventName & { readonly due: number; readonly lastChange: string | undefined };
 
 /** What the detector reads. */
 export interface Samples {
-  /** Returns the event for a broker that is due last. */
-  lastTimer(broker: string): Promise<DueTimer | undefined>;
-  /** Whether an event for later is in the table. */
-  hasTimer(timer: EventName): Promise<boolean>;
+  /** Returns the events for a broker that are due last. */
+  lastTimers(broker: string, count: number): Promise<readonly EventName[]>;
+  /** Returns when an event for later is due, in ms since the epoch; `undefined` if it is not in the table. */
+  dueTimeOf(timer: EventName): Promise<number | undefined>;
   /** Returns a value that changes whenever muon cancels or replaces a timer; `undefined` if there is no note of that. */
   lastChangeOf(timer: EventName): Promise<string | undefined>;
   /** Returns the key of some row of `muon_handled` that was written after a time, in ms since the epoch. */
@@ -46,7 +48,7 @@ export class LossDetector {
   readonly #samples: Samples;
   readonly #clock: Clock;
   readonly #log: Logger;
-  #timer: (DueTimer & { readonly lastChange: string | undefined }) | undefined;
+  #timers: SampledTimer[] = [];
   #handled: { readonly key: string; readonly staysUntil: number } | undefined;
   #hasTables = false;
 
@@ -64,7 +66,7 @@ export class LossDetector {
         tables: missing.join(", "),
         lost,
       });
-      this.#timer = undefined;
+      this.#timers = [];
       this.#handled = undefined;
     }
     this.#hasTables = missing.length === 0;
@@ -72,7 +74,7 @@ export class LossDetector {
 
   /** Whether a check should not wait, as timers have appeared or gone. `next`: when the next timer is due. */
   isOutdated(next: number): boolean {
-    return this.#timer === undefined ? next < Infinity && this.#isFarAhead(next) : next === Infinity;
+    return this.#timers.length === 0 ? next < Infinity && this.#isFarAhead(next) : next === Infinity;
   }
 
   /** Checks the samples, and takes new ones. */
@@ -82,22 +84,24 @@ export class LossDetector {
   }
 
   async #checkTimers(broker: string): Promise<void> {
-    const samples = this.#samples;
-    const last = await samples.lastTimer(broker);
-    const known = this.#timer;
-    if (
-      last === undefined && known !== undefined && this.#isFarAhead(known.due) &&
-      !await samples.hasTimer(known)
-    ) {
-      const lastChange = await samples.lastChangeOf(known);
-      const wasCanceled = lastChange !== undefined && lastChange !== known.lastChange;
-      if (!wasCanceled) this.#emptied("muon_outbox", { example: `${known.topic} ${known.id}` });
+    const expected = this.#timers.filter(({ due }) => this.#isFarAhead(due));
+    const lost: string[] = [];
+    for (const timer of expected) if (await this.#isLost(timer)) lost.push(`${timer.topic} ${timer.id}`);
+    // A single timer among several may have been canceled by an earlier release, which leaves no note.
+    if (lost.length > expected.length / 2) this.#emptied("muon_outbox", { examples: lost.join(", ") });
+    this.#timers = [];
+    for (const timer of await this.#samples.lastTimers(broker, TIMERS)) {
+      // In this order, a change between the two queries makes the note look old, and never the time.
+      const lastChange = await this.#samples.lastChangeOf(timer);
+      const due = await this.#samples.dueTimeOf(timer);
+      if (due !== undefined) this.#timers.push({ ...timer, due, lastChange });
     }
-    this.#timer = undefined;
-    if (last === undefined) return;
-    const lastChange = await samples.lastChangeOf(last);
-    // The timer may have been canceled between the two queries.
-    if (await samples.hasTimer(last)) this.#timer = { ...last, lastChange };
+  }
+
+  async #isLost(timer: SampledTimer): Promise<boolean> {
+    if (await this.#samples.dueTimeOf(timer) !== undefined) return false;
+    const lastChange = await this.#samples.lastChangeOf(timer);
+    return lastChange === undefined || lastChange === timer.lastChange;
   }
 
   async #checkHandled(): Promise<void> {

@@ -198,7 +198,8 @@ class Events {
   }
 
   publishAll(transaction: unknown, events: readonly EventToPublish[]): string[] | Promise<string[]> {
-    const writer = this.store.writerIn(transaction);
+    // This checks the transaction. It is checked again below, as it may end while a schema is awaited.
+    this.store.writerIn(transaction);
     if (!Array.isArray(events) || events.some((given) => !("options" in Object(given)))) {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
@@ -217,7 +218,7 @@ class Events {
     const add = (): string[] | Promise<string[]> => {
       const encoded = events.map((event) => this.#encode(event));
       const ids = encoded.map(({ id }) => id);
-      const added = writer.add(withoutReplaced(encoded));
+      const added = this.store.writerIn(transaction).add(withoutReplaced(encoded));
       return isPromise(added) ? added.then(() => ids) : ids;
     };
     return isSynchronous ? add() : Promise.all(validations).then(add);

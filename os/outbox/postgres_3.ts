@@ -8,8 +8,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
+import { transactionHasEnded } from "./writer.ts";
 
 /** `sql.begin`, or `savepoint` of a transaction. Both take the work as their last argument. */
 type Begin = (...args: unknown[]) => Promise<unknown>;
@@ -50,10 +50,7 @@ export function trackTransactions(pool: { begin: Begin }, platform: Pick<Platfor
 
 /** @throws {MuonError} `aborted`, if an object is a tracked transaction that has ended. */
 export function checkConnected(transaction: object): void {
-  if (states.get(transaction)?.hasEnded !== true) return;
-  throw new MuonError("aborted", "The transaction has ended, or has lost its connection", {
-    id: "muon.outbox",
-  });
+  if (states.get(transaction)?.hasEnded) throw transactionHasEnded();
 }
 
 function withTrackedWork(

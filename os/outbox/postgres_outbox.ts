@@ -123,7 +123,11 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 
   ensureTables(on: PostgresConnection): Promise<Survey> {
     // Tables that a transaction has created are gone after its rollback, so only the relay may report that all exist.
-    return ensureTables(on, { log: this.#log, onMissing: (missing) => this.losses.found(missing) });
+    return ensureTables(on, {
+      lastSchema: this.tables?.schema ?? "",
+      log: this.#log,
+      onMissing: (missing) => this.losses.found(missing),
+    });
   }
 
   added(): void {

@@ -203,6 +203,47 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       await world.until(() => shop.heard.includes("after"));
     });
 
+    test("dropped tables return to their own schema, later in the search path", async () => {
+      await pool.unsafe('CREATE SCHEMA "Own"');
+      await using guest = postgres(server.url, {
+        connection: { search_path: '"$user", public, "Own"' },
+        onnotice() {},
+      });
+      await using world = await start(() => storageIn(guest));
+      await guest.unsafe(outboxTables("postgres", ["muon_handled"], '"Own".').join());
+      const shop = await world.process("a");
+      await shop.state();
+      await guest`DROP TABLE muon_outbox, muon_handled`;
+      await shop.write("a", "x");
+      await world.until(() => shop.heard.length === 1);
+      assert.equal((await world.column("SELECT 1 FROM pg_tables WHERE schemaname = 'Own'")).length, 2);
+    });
+
+    test("a reserved connection takes an event only after BEGIN", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      await using reserved = await pool.reserve();
+      const publish = (word) => shop.mesh.use(world.events).publish(reserved, "a", word);
+      await assert.rejects(publish("outside"), /no open transaction/);
+      await reserved`BEGIN`.then(() => publish("inside")).then(() => reserved`COMMIT`);
+      await world.until(() => shop.heard.length > 0);
+      assert.deepEqual(shop.heard, ["inside"]);
+    });
+
+    test("a layer of the program gets only texts, and no $ but those of the parameters, in order", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = outbox({ name: "sql", open: () => pool, close() {} }, {
+        run(on, sql, values) {
+          assert.deepEqual(sql.match(/\$\d*|\?/g) ?? [], values.map((_, at) => `$${at + 1}`));
+          assert.deepEqual(values, values.map(String));
+          return on.unsafe(sql, values);
+        },
+      });
+      const shop = await world.process("a", undefined, { open() {} });
+      await pool.begin((open) => shop.mesh.use(events).publish(open, "a", "x", { id: "1", delay: 5 }));
+      await world.until(() => shop.heard.length === 1);
+    });
+
     test("a key may be any text", async () => {
       await using world = await start(() => storageIn(pool));
       const shop = await world.process("a");

@@ -2,7 +2,7 @@
  * Runs statements of PostgreSQL through any database layer.
  *
  * Layers differ in how they encode values and decode rows, and programs change that with their settings. So all values
- * travel as text, and each row comes back as one text of JSON.
+ * travel as text, and each row comes back as one text of JSON. A prefix keeps plugins from parsing that text.
  *
  * @module
  */
@@ -41,11 +41,13 @@ export class PostgresConnection {
       `${name} AS (${text})`
     );
     const texts: string[] = [];
-    const statement = `WITH ${expressions.join(", ")} SELECT to_json(outcome)::text AS result FROM outcome`
+    const statement = `WITH ${
+      expressions.join(", ")
+    } SELECT '=' || to_json(outcome)::text AS result FROM outcome`
       .replaceAll(/\$(\d+)/g, (_, number) => `$${texts.push(String(values[number - 1]))}::text`);
     const rows = await this.#layer.run(this.#on as never, statement, texts);
     try {
-      return [...rows].map((row) => JSON.parse(Object.values(row)[0]));
+      return [...rows].map((row) => JSON.parse(Object.values(row)[0].slice(1)));
     } catch {
       throw oddRows();
     }
@@ -56,8 +58,12 @@ export class PostgresConnection {
     await this.query(["SELECT", ...values], { changed: sql });
   }
 
-  /** Runs statements of PL/pgSQL, all or none. */
+  /** Runs statements of PL/pgSQL, all or none. Some layers take each `$` for a parameter, so the block is in plain quotes. */
   async block(statements: readonly string[]): Promise<void> {
-    await this.#layer.run(this.#on as never, `DO $$ BEGIN ${statements.join("; ")}; END $$`, []);
+    await this.#layer.run(
+      this.#on as never,
+      `DO 'BEGIN ${statements.join("; ").replaceAll("'", "''")}; END'`,
+      [],
+    );
   }
 }

@@ -11,18 +11,25 @@ import { LOCKS, type PostgresConnection } from "./postgres_query.ts";
 import { oddRows } from "./sql_outbox.ts";
 import { INDEXES, mayNotCreate, outboxTables, tableNames } from "./tables.ts";
 
-/** The columns of a {@link TableLocation}. Unlike a statement that uses a missing table, they never end a transaction. */
-export const LOCATION = `concat(current_database(), '.', coalesce(
-    (pg_identify_object('pg_class'::regclass, to_regclass('muon_outbox'), 0)).schema, quote_ident(current_schema())
-  )) AS schema,
-  ARRAY(SELECT name FROM unnest('{${
-  tableNames("postgres")
-}}'::text[]) AS name WHERE to_regclass(name) IS NULL) AS missing`;
+const schemaOf = (table: string): string =>
+  `(pg_identify_object('pg_class'::regclass, to_regclass('${table}'), 0)).schema`;
+const NAMES = `'{${tableNames("postgres")}}'::text[]`;
+
+/**
+ * The columns of a {@link TableLocation}. Unlike a statement that uses a missing table, they never end a transaction. $1 is the
+ * schema in which the tables were last seen, or empty. Dropped tables return there if it is still in the search path.
+ */
+export const LOCATION = `current_database() AS database, coalesce(${schemaOf("muon_outbox")},
+    (SELECT $1 FROM unnest(current_schemas(false)) AS name WHERE quote_ident(name) = $1),
+    ${schemaOf("muon_handled")}, quote_ident(current_schema())) AS schema,
+  ARRAY(SELECT name FROM unnest(${NAMES}) AS name WHERE to_regclass(name) IS NULL) AS missing`;
 
 /** Where a connection finds the tables. */
 export interface TableLocation {
-  /** `DATABASE.SCHEMA` of `muon_outbox`, or where that table would be created. */
-  readonly schema: string;
+  /** The name of the database. */
+  readonly database: string;
+  /** The quoted schema of `muon_outbox`, or where that table would be created. */
+  readonly schema: string | null;
   /** The tables that do not exist. */
   readonly missing: readonly string[];
 }
@@ -41,15 +48,16 @@ export interface Survey extends TableLocation {
  * `shared`: the tables are in a later schema of the search path, which may belong to another environment. That does not
  * hold for a role's own schema, which is first by default, or for one that the program chose for a transaction.
  */
-const SURVEY = `SELECT ${LOCATION},
+const SURVEY = `SELECT location.*, quote_ident(current_schema()) AS first,
   obj_description(to_regclass('muon_outbox'), 'pg_class') AS comment,
   to_regclass('muon_outbox_marks') IS NOT NULL AS indexed,
-  has_schema_privilege(current_schema(), 'CREATE') AS "mayCreate",
+  has_schema_privilege(to_regnamespace(location.schema), 'CREATE') AS "mayCreate",
   has_table_privilege(to_regclass('muon_handled'), 'UPDATE') AS "mayLockRows",
   (SELECT relnamespace::regnamespace::text FROM pg_class, pg_settings
     WHERE oid = to_regclass('muon_outbox') AND relnamespace <> quote_ident(current_schema())::regnamespace
-      AND name = 'search_path' AND source <> 'session' AND setting NOT LIKE '"$user"%'
-      AND has_schema_privilege(current_schema(), 'CREATE')) AS shared`;
+      AND name = 'search_path' AND source <> 'session' AND setting NOT LIKE concat('"', chr(36), 'user"%')
+      AND has_schema_privilege(current_schema(), 'CREATE')) AS shared
+  FROM (SELECT ${LOCATION}) AS location`;
 
 const SEQUENCE = "pg_get_serial_sequence('muon_outbox', 'position')";
 /** The margin keeps the sequence from going back if other transactions draw from it meanwhile. */
@@ -58,26 +66,35 @@ const ADVANCE_IF_BEHIND = `${ADVANCE} HAVING CASE
   WHEN has_sequence_privilege(${SEQUENCE}, 'UPDATE') AND has_sequence_privilege(${SEQUENCE}, 'SELECT, USAGE')
   THEN max(position) > coalesce(pg_sequence_last_value(${SEQUENCE}), 0) END`;
 
+/** Options of {@link ensureTables}. */
+export interface EnsureOptions {
+  /** The schema in which the tables were last seen, or an empty text. */
+  readonly lastSchema: string;
+  /** Gets warnings about the search path. */
+  readonly log: Logger;
+  /** Gets the names of the missing tables before they are created. */
+  onMissing(missing: readonly string[]): void;
+}
+
 /**
  * Creates the tables that a connection does not find, and returns their state after that.
  *
- * @param how `onMissing` gets the names of the missing tables before they are created.
  * @throws {MuonError} If the tables have a later format, or the role may not create them.
  */
 export async function ensureTables(
   on: PostgresConnection,
-  { log, onMissing }: { readonly log: Logger; onMissing(missing: readonly string[]): void },
+  options: EnsureOptions,
 ): Promise<Survey> {
-  const before = await survey(on, log);
-  const { missing, mayCreate } = before;
+  const before = await survey(on, options);
+  const { missing, mayCreate, schema } = before;
   if (missing.length === 0) return before;
-  onMissing(missing);
-  if (!mayCreate) throw mayNotCreate("postgres", missing);
+  options.onMissing(missing);
+  if (!mayCreate) throw mayNotCreate("postgres", missing, schema ?? undefined);
   await on.block([
     `PERFORM pg_advisory_xact_lock(${LOCKS.tables}, hashtext(current_schema()))`,
-    ...outboxTables("postgres", missing),
+    ...outboxTables("postgres", missing, `${schema}.`),
   ]);
-  return await survey(on, log);
+  return await survey(on, options);
 }
 
 /** Adds the indexes to a table of an earlier release. Only its owner may, and writers must not wait long for that. */
@@ -103,15 +120,15 @@ export function sequenceIsBehind(): MuonError {
   );
 }
 
-async function survey(on: PostgresConnection, log: Logger): Promise<Survey> {
-  const [row] = await on.query([SURVEY]);
+async function survey(on: PostgresConnection, { lastSchema, log }: EnsureOptions): Promise<Survey> {
+  const [row] = await on.query([SURVEY, lastSchema]);
   if (!Array.isArray(row?.missing)) throw oddRows();
   const found = row as unknown as Survey;
   if (row.shared !== null) {
     log.warn("the first schema of the search path gets an outbox of its own", {
       unused: `${row.shared}.muon_outbox`,
     });
-    return { ...found, missing: tableNames("postgres") };
+    return { ...found, schema: String(row.first), mayCreate: true, missing: tableNames("postgres") };
   }
   // The marker is a comment, which every role may read.
   checkFormat("the table muon_outbox", markerIn(String(row.comment)));

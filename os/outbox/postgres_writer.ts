@@ -33,10 +33,10 @@ export interface PostgresWriterHost {
   added(): void;
 }
 
-/** Takes the locks of the keys in $1. All transactions take them in the same order, so they cannot deadlock here. */
+/** Takes the locks of the keys in $2. All transactions take them in the same order, so they cannot deadlock here. */
 const ENTER = `SELECT txid_current()::text AS id, ${LOCATION},
   (SELECT count(pg_advisory_xact_lock(${LOCKS.key}, hash))
-    FROM (SELECT hashtext(key) AS hash FROM json_array_elements_text($1::json) AS key ORDER BY 1) AS hashes) AS locks`;
+    FROM (SELECT hashtext(key) AS hash FROM json_array_elements_text($2::json) AS key ORDER BY 1) AS hashes) AS locks`;
 
 /** Whether the statement runs in the transaction $1. */
 const IN_TRANSACTION = "txid_current() = $1::bigint";
@@ -118,12 +118,13 @@ export class PostgresWriter implements Writer {
     { keys = [], needsRelay }: { readonly keys?: readonly string[]; readonly needsRelay: boolean },
   ): Promise<Entered> {
     const { tables } = this.#host;
-    const [row] = await this.#on.query([ENTER, toJson(keys)]);
-    const { id, schema, missing } = row as Row & TableLocation & { readonly id: string };
-    if (tables !== undefined && schema !== tables.schema && (needsRelay || missing.length > 0)) {
+    const [row] = await this.#on.query([ENTER, tables?.schema ?? "", toJson(keys)]);
+    const { id, database, schema, missing } = row as Row & TableLocation & { readonly id: string };
+    const isElsewhere = tables !== undefined && (database !== tables.database || schema !== tables.schema);
+    if (isElsewhere && (needsRelay || missing.length > 0)) {
       throw new MuonError(
         "failed_precondition",
-        `The outbox is in ${tables.schema}, but this transaction would write to ${schema}, which no relay reads. ` +
+        `The outbox is in ${tables.database}.${tables.schema}, but this transaction would write to ${database}.${schema}, which no relay reads. ` +
           "Pass a transaction of the outbox's database, and keep the outbox's schema in its search path",
         { id: "muon.outbox" },
       );
@@ -137,7 +138,7 @@ export class PostgresWriter implements Writer {
   async #lockTimers({ id, mayLockRows }: Entered, timers: readonly EventName[]): Promise<void> {
     const locks = timers.map(({ topic, id }) => ({ id, handler: timersOf(topic, this.#host.namespace) }));
     if (mayLockRows) await this.#change([LOCK_TIMERS, id, toJson(locks)]);
-    else await this.#on.query([ENTER, toJson(locks.map(toJson))]);
+    else await this.#on.query([ENTER, "", toJson(locks.map(toJson))]);
   }
 
   /** Returns the statement that deletes the timers in a parameter. The array lets PostgreSQL use the index of ids. */

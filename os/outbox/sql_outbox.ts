@@ -23,7 +23,7 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { plainBytes } from "../../runtime/util/bytes.ts";
-import { type DueTimer, LossDetector, type Samples } from "./loss_detector.ts";
+import { LossDetector, type Samples } from "./loss_detector.ts";
 import type { EventName } from "./outbox_entries.ts";
 import {
   type Backlog,
@@ -277,19 +277,22 @@ export abstract class SqlOutbox implements OutboxStore, Samples {
     }));
   }
 
-  async lastTimer(broker: string): Promise<DueTimer | undefined> {
+  async lastTimers(broker: string, count: number): Promise<readonly EventName[]> {
     const mark = this.#mark;
     const after = `${markOf(broker)} until `;
-    const [row] = await this.read([
-      `SELECT id, topic, refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} DESC LIMIT 1`,
+    const rows = await this.read([
+      `SELECT id, topic FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} DESC LIMIT ${count}`,
       ...[after, `${after}~`],
     ]);
-    return row && { id: String(row.id), topic: String(row.topic), due: dueOf(row.refused) };
+    return rows.map(({ id, topic }) => ({ id: String(id), topic: String(topic) }));
   }
 
-  async hasTimer({ id, topic }: EventName): Promise<boolean> {
-    const query = `SELECT 1 FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${IS_SCHEDULED} LIMIT 1`;
-    return (await this.read([query, id, topic])).length > 0;
+  async dueTimeOf({ id, topic }: EventName): Promise<number | undefined> {
+    const query = `SELECT refused FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${
+      isTimerOf(this.namespace)
+    } LIMIT 1`;
+    const [row] = await this.read([query, id, topic]);
+    return row && dueOf(row.refused);
   }
 
   async handledAfter(time: number): Promise<string | undefined> {

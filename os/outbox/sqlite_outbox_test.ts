@@ -123,6 +123,29 @@ test("timers are sampled when they appear and checked when they vanish, and not 
   assert.equal(world.logged(/was emptied/), 1);
 });
 
+test("a timer that is moved while it is sampled, and then published, is no loss", async () => {
+  await using world = await start(inSqlite);
+  let move;
+  transformRows(world, (row) => {
+    if (String(Object.keys(row)) === "id,topic") move ??= shop.write("a", "soon", { id: "1", delay: 100 });
+    return row;
+  });
+  const shop = await world.process("a");
+  await shop.write("a", "later", { id: "1", delay: DAY });
+  await world.clock.advance(11_000);
+  assert.deepEqual([shop.heard, world.logged(/was emptied/)], [["soon"], 0]);
+});
+
+test("one timer of several that an earlier release cancels is no loss", async () => {
+  await using world = await start(inSqlite);
+  await world.leave("a", numbers(2), { delay: DAY });
+  await world.process("a");
+  await world.clock.advance(0);
+  await world.query("DELETE FROM muon_outbox WHERE position = 2");
+  await world.clock.advance(6_000);
+  assert.equal(world.logged(/was emptied/), 0);
+});
+
 test("an idle relay takes no write lock and prepares no statement", async () => {
   await using world = await start(inSqlite);
   const shop = await world.process("a");

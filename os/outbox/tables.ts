@@ -69,21 +69,24 @@ export function tableNames(dialect: Dialect): readonly string[] {
  * Returns the statements that create an outbox's tables and their indexes, unless they exist.
  *
  * @param names Which tables. By default, all.
+ * @param prefix A schema with its dot.
  */
 export function outboxTables(
   dialect: Dialect,
   names: readonly string[] = tableNames(dialect),
+  prefix = "",
 ): readonly string[] {
-  const tables = names.map((name) => `CREATE TABLE IF NOT EXISTS ${name} ${TABLES[dialect][name]}`);
+  const tables = names.map((name) => `CREATE TABLE IF NOT EXISTS ${prefix}${name} ${TABLES[dialect][name]}`);
   return names.includes("muon_outbox") ? [...tables, ...INDEXES[dialect]] : tables;
 }
 
 /** Returns the error for missing tables that the account may not create. A migration may still bring them. */
-export function mayNotCreate(dialect: Dialect, missing: readonly string[]): MuonError {
+export function mayNotCreate(dialect: Dialect, missing: readonly string[], schema = "public"): MuonError {
+  const flag = schema === "public" ? "" : ` --schema ${schema}`;
   return new MuonError(
     "unavailable",
     `The outbox lacks ${missing.join(" and ")}, and this account may not create tables. ` +
-      `Add the output of "muon sql outbox --dialect ${dialect}" to your migrations`,
+      `Add the output of "muon sql outbox --dialect ${dialect}${flag}" to your migrations`,
     { id: "muon.outbox" },
   );
 }

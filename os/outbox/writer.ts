@@ -4,6 +4,7 @@
  * @module
  */
 
+import { MuonError } from "../../runtime/model/errors.ts";
 import type { Claim } from "./handled.ts";
 import type { EventName } from "./outbox_entries.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
@@ -45,4 +46,11 @@ export function noOpenTransaction(howToBegin: string): TypeError {
   return new TypeError(
     `The connection has no open transaction: write ${howToBegin} before, and await the outbox before the transaction ends`,
   );
+}
+
+/** Returns the error for the object of a transaction that is over. */
+export function transactionHasEnded(): MuonError {
+  return new MuonError("aborted", "The transaction has ended, or has lost its connection", {
+    id: "muon.outbox",
+  });
 }

@@ -1,7 +1,8 @@
 /**
  * Each database layer as the tests drive it. The tests copy this file next to the layers' packages.
  *
- * A client has `database` for the outbox, `transact(work)`, `run(transaction, sql)` and `close()`.
+ * A client has `database` for the outbox, `transact(work)`, `run(transaction, sql)` and `close()`. With `isPlain`, a
+ * transaction is only a connection, which cannot show that it now has another caller's transaction.
  */
 import { createRequire } from "node:module";
 import { PrismaMariaDb } from "@prisma/adapter-mariadb";
@@ -12,7 +13,15 @@ import { drizzle as drizzleOnSqlite } from "drizzle-orm/better-sqlite3";
 import { drizzle as drizzleOnMysql } from "drizzle-orm/mysql2";
 import { drizzle as drizzleOnPg } from "drizzle-orm/node-postgres";
 import { drizzle as drizzleOnPostgres } from "drizzle-orm/postgres-js";
-import { CamelCasePlugin, CompiledQuery, Kysely, MysqlDialect, PostgresDialect, SqliteDialect } from "kysely";
+import {
+  CamelCasePlugin,
+  CompiledQuery,
+  Kysely,
+  MysqlDialect,
+  ParseJSONResultsPlugin,
+  PostgresDialect,
+  SqliteDialect,
+} from "kysely";
 import mysql from "mysql2";
 import pg from "pg";
 import postgres from "postgres";
@@ -20,7 +29,17 @@ import postgres3 from "postgres3";
 import { DataSource } from "typeorm";
 import { contract } from "./contract.js";
 
-export { BetterSqlite, drizzleOnPostgres, drizzleOnSqlite, Kysely, pg, postgres3, SqliteDialect };
+export {
+  BetterSqlite,
+  drizzleOnPg,
+  drizzleOnPostgres,
+  drizzleOnSqlite,
+  Kysely,
+  pg,
+  postgres3,
+  SqliteDialect,
+  typeOrm,
+};
 
 const ignore = () => {};
 // Drizzle keeps a connection whose BEGIN has failed, so the pool has room for many.
@@ -45,7 +64,7 @@ function plain(database, connect) {
       connection.release();
     }
   }
-  return { database, transact, run: (on, sql) => on.query(sql), close: () => database.end() };
+  return { isPlain: true, database, transact, run: (on, sql) => on.query(sql), close: () => database.end() };
 }
 
 const tagged = (database) => ({
@@ -64,7 +83,7 @@ const drizzle = (database) => ({
 });
 
 function kysely(dialect, pool) {
-  const layer = new Kysely({ dialect, plugins: [new CamelCasePlugin()] });
+  const layer = new Kysely({ dialect, plugins: [new CamelCasePlugin(), new ParseJSONResultsPlugin()] });
   return {
     layer,
     database: pool ?? layer,
@@ -86,8 +105,8 @@ function prisma(folder, adapter, pool) {
   };
 }
 
-async function typeOrm(type, url) {
-  const database = await new DataSource({ type, url }).initialize();
+async function typeOrm(options) {
+  const database = await new DataSource(options).initialize();
   return {
     database,
     layer: database.manager,
@@ -116,7 +135,7 @@ export const CLIENTS = {
         close: () => database.close(),
       };
     },
-    "TypeORM": (url) => typeOrm("postgres", url),
+    "TypeORM": (url) => typeOrm({ type: "postgres", url }),
   },
   mariadb: {
     "mysql2": (url) => plain(mysql.createPool(url).promise(), (pool) => pool.getConnection()),
@@ -126,6 +145,6 @@ export const CLIENTS = {
       return kysely(new MysqlDialect({ pool }), pool);
     },
     "Prisma 7": (url) => prisma("mysql", new PrismaMariaDb(url), mysql.createPool(url)),
-    "TypeORM": (url) => typeOrm("mariadb", url),
+    "TypeORM": (url) => typeOrm({ type: "mariadb", url }),
   },
 };

@@ -87,6 +87,10 @@ function layerTests(startWorld) {
         /transaction/i,
       );
     }
+    const late = () =>
+      assert.rejects(async () => await world.outbox.publish(ended, "a", "x", { delay: DAY }), /transaction/i);
+    // The next transaction gets the same connection.
+    if (!world.client.isPlain) await world.transact(late);
     assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), []);
   });
 
@@ -190,6 +194,15 @@ function postgresTests(startWith) {
     assert.deepEqual(results.map(([row]) => Object.values(row)), [["on"], ["x"]]);
   });
 
+  test("Drizzle on a single connection takes an event in each of its transactions", async () => {
+    await using world = await startWith(CLIENTS.postgres.pg);
+    const connection = await world.client.database.connect();
+    const database = packages.drizzleOnPg(connection);
+    for (const word of "abc") await database.transaction((open) => world.outbox.publish(open, "a", word));
+    connection.release();
+    await world.until(() => world.shop.heard.length === 3);
+  });
+
   test("postgres 4 gets no warning, and a single client of pg is no database", async () => {
     await using world = await startWith(CLIENTS.postgres["postgres 4"]);
     assert.equal(world.logged(/install postgres/), 0);
@@ -198,6 +211,14 @@ function postgresTests(startWith) {
 }
 
 function mysqlTests(startWith) {
+  test("with replication, TypeORM's primary has the outbox", async () => {
+    await using world = await startWith((url) =>
+      packages.typeOrm({ type: "mariadb", replication: { master: { url }, slaves: [{ url }] } })
+    );
+    await world.shop.write("a", "x");
+    await world.until(() => world.shop.heard.length === 1);
+  });
+
   for (const name of ["Kysely", "Prisma 7"]) {
     test(`the database of ${name} is refused, with the advice to pass a pool`, async () => {
       await using world = await startWith(CLIENTS.mariadb[name]);

@@ -54,6 +54,7 @@ export function operatorTests(create: CreateStorage<SqlStorage>, dialect: Dialec
     test(`after ${table} was emptied, the loss is logged once`, async () => {
       await using world = await startShop(create);
       await world.query(`DELETE FROM ${table}`);
+      await world.shop.write("a", "new", { id: "new", delay: DAY });
       for (const _inspection of [1, 2]) await world.inspectAfter(5_000);
       assert.equal(world.logged(new RegExp(`was emptied.*${table}.*${lost}`)), 1);
       assert.equal(world.logged(/"level":"error"/), 1);

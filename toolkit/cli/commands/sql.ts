@@ -98,7 +98,8 @@ function sqlOf(part: string, { dialect, schema, namespace }: Target): string {
 function inSchema(name: string, sqlIn: (schema: string) => string): string {
   const schema = `"${name}"`;
   return `DO $$ BEGIN IF to_regnamespace('${schema}') IS NULL THEN CREATE SCHEMA ${schema}; END IF; END $$;
+SELECT set_config('muon.search_path', current_setting('search_path'), false);
 SET search_path = ${schema};
 ${sqlIn(schema).trim()}
-RESET search_path;`;
+SELECT set_config('search_path', current_setting('muon.search_path'), false);`;
 }

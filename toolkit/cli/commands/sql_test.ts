@@ -7,7 +7,7 @@ import { runMuon } from "../../../tests/support/command.ts";
 import { assertWorks, DATA_PRIVILEGES, said, testPrintedMysql } from "../../../tests/support/printed_sql.ts";
 import { ownedDatabase } from "../../../tests/support/sql_databases.ts";
 import { without } from "../../../tools/programs.ts";
-import { psqlScript } from "../../../tools/servers/postgres.ts";
+import { psql, psqlScript } from "../../../tools/servers/postgres.ts";
 
 test("postgres: a restricted role uses all parts, in any schema", { skip: without("postgres") }, async () => {
   await using database = await ownedDatabase("postgres");
@@ -29,6 +29,10 @@ test("postgres: a restricted role uses all parts, in any schema", { skip: withou
       { url: as("owner") },
       `${script} GRANT USAGE ON SCHEMA ${schema} TO shop;
       GRANT ${DATA_PRIVILEGES} ON ALL TABLES IN SCHEMA ${schema} TO shop; ${script}`,
+    );
+    assert.match(
+      psql(database, "SET search_path = app, public", script, "SHOW search_path"),
+      /\napp, public$/,
     );
     const sql = postgres(as("shop"), { connection: { search_path: path } });
     const events = outbox({ name: "sql", open: () => sql, close: () => sql.end() });
