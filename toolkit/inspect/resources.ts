@@ -14,11 +14,11 @@ export type { Usage };
 
 /** Asks up to three nodes of a record, one after the other, until one responds. Nodes of Go Micro use nothing. */
 export async function readUsage(
-  line: Pick<CommandLine, "mesh" | "system">,
+  line: Pick<CommandLine, "caller" | "system">,
   record: ServiceRecord,
   signal: AbortSignal,
 ): Promise<Usage> {
-  const access = { caller: await line.mesh(), system: line.system };
+  const access = { caller: await line.caller(), system: line.system };
   const { version } = record;
   let usage: Usage = { version, resources: [] };
   const nodes = record.nodes.filter((node) => node.metadata.server === "muon" && !isOnEdge(node));

@@ -134,7 +134,7 @@ async function addService(list: List): Promise<void> {
     const [record] = await service.registry.getService(name);
     add(list, `endpoints ${name}`, record!.endpoints.map(({ name }) => name));
   }
-  add(list, "endpoints service", new Map(debugEntries({} as never, {} as never)).keys());
+  add(list, "endpoints service", new Map(debugEntries({ definition: {} } as never, {} as never)).keys());
   for (const path of OPS_PATHS) {
     const { ok } = await settle(network.fetch(`http://${service.address}${path}`));
     if (ok) add(list, "routes service", [`GET${path}`]);
