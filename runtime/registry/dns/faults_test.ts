@@ -113,6 +113,10 @@ test("a failing SRV target or service hides no other, and keeps its known nodes"
   zone.y = SERVFAIL;
   assert.deepEqual(await idsOf(registry), ["127.0.0.1:80", "127.0.0.2:80"]);
   assert.deepEqual([count(/target z of greeter/), count(/service lost/)], [1, 1]);
+  zone.greeter = [srv("y")];
+  assert.deepEqual(await idsOf(registry), ["127.0.0.2:80"]);
+  zone.greeter = [srv("x"), { ...srv("y"), port: 81 }];
+  assert.deepEqual(await idsOf(registry), ["127.0.0.1:80"]);
   zone.greeter = SERVFAIL;
   await assert.rejects(registry.listServices(), { status: "unavailable" });
   zone.lost = [];
