@@ -57,6 +57,16 @@ const CASES: readonly [change: string, old: DescribedData, now: DescribedData, f
     subscribing([undefined, Old]),
     /^abandoned due: .* queue a is gone/,
   ],
+  [
+    "a removed queue beside another",
+    subscribing(["a", Old], ["b", Old]),
+    queued,
+    /^abandoned due: .* queue b is gone/,
+  ],
+  ["a queue that moves to another topic", queued, {
+    subscriptions: [{ topic: "paid", queue: "a", event: {} }],
+    buckets: [],
+  }, /^abandoned due: .* queue a is gone/],
   ["a renamed queue", queued, subscribing(["b", Old]), /^abandoned due: the queue a is replaced by b,/],
   [
     "a removed subscription without a queue",
