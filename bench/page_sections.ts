@@ -188,6 +188,17 @@ and the server, as in a network, then on loopback, where the CPU is the limit.`,
     rows: writers("on loopback"),
   }, {
     text:
+      `Eight writers save a row with an event in PostgreSQL, and each event is relayed to a subscriber. They are compared with
+transactions that insert two rows and relay nothing. Each rate is that of 10,000 events.`,
+    head: "rows with events a second",
+    rows: Object.entries({ first: "at first", last: "after 100,000" }).flatMap(([measure, when]) =>
+      rows("outbox_postgres", measure, {
+        [`outbox, ${when}`]: ["muon: outbox", BARE],
+        [`bucket, ${when}`]: ["muon: bucket", BARE],
+      })
+    ),
+  }, {
+    text:
       `Caches, 64 operations at a time, and databases for tables, 16 at a time. Each is compared with its bare client at the
 same consistency, and the ring with calls of a service that has a \`Map\`. A \`find\` returns 10 of 1,000 rows.`,
     head: "operations a second",
