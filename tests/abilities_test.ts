@@ -204,8 +204,8 @@ interface RegistryPin {
 
 const REGISTRY_PINS: readonly RegistryPin[] = [
   { name: "cloudflare", can: { readOnly: true, weighted: false } },
-  { name: "consul", address: nowhere, can: { readOnly: false, weighted: false } },
-  { name: "consul", address: `${nowhere}?dc=other`, can: { readOnly: true, weighted: false } },
+  { name: "consul", address: nowhere, can: { readOnly: false, weighted: true } },
+  { name: "consul", address: `${nowhere}?dc=other`, can: { readOnly: true, weighted: true } },
   { name: "denokv", address: join(folder, "registry.db"), can: { readOnly: false, weighted: false } },
   { name: "dns", address: `{service}.test?server=${nowhere}`, can: { readOnly: true, weighted: true } },
   { name: "dns", address: `{service}.test:80?server=${nowhere}`, can: { readOnly: true, weighted: false } },

@@ -153,8 +153,14 @@ export interface DnsResponse {
  * @throws {RangeError} If the name cannot be written.
  */
 export function encodeQuery(id: number, question: Question): Uint8Array {
-  const sections = { questions: [question], answers: [], authorities: [], additionals: [] };
-  const bytes = encodeDns({ id, response: false, ...sections });
+  const bytes = encodeDns({
+    id,
+    response: false,
+    questions: [question],
+    answers: [],
+    authorities: [],
+    additionals: [],
+  });
   new DataView(bytes.buffer).setUint16(2, FLAG.recursionDesired);
   return bytes;
 }
