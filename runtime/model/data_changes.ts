@@ -7,7 +7,7 @@
 
 import { isDescribed } from "./breaking_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
-import { below, Comparison, type JsonSchemaObject } from "./schema_comparison.ts";
+import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
 export interface DescribedData {
@@ -97,9 +97,10 @@ function compareTopic(
       continue;
     }
     // Each old handler got every event of the topic, so an event that was handled fits all old schemas.
-    for (const reason of shortest(written.map((from) => misfits("event", from, event)))) {
-      breaking.push({ kind: "topic", name, effect: "unreadable", reason });
-    }
+    report({ kind: "topic", name }, shortest(written.map((from) => misfits("event", from, event))), {
+      breaking,
+      warnings,
+    });
   }
 }
 
@@ -134,7 +135,7 @@ function compareBuckets(
       continue;
     }
     const reasons = shortest(schemas.map((to) => misfits("value", value, to)));
-    for (const reason of reasons) breaking.push({ kind, name, effect: "unreadable", reason });
+    report({ kind, name }, reasons, { breaking, warnings });
     if (reasons.length === 0 && schemas.every((from) => misfits("value", from, value).length > 0)) {
       warnings.push(
         `${kind} ${name}: old nodes may not read what the new version writes, during the deploy or after a rollback`,
@@ -148,12 +149,22 @@ function queuesOf(subscriptions: Subscriptions): readonly string[] {
 }
 
 /** Returns why data that was written with the schema `from` may not fit the schema `to`. */
-function misfits(root: string, from: JsonSchemaObject, to: JsonSchemaObject): readonly string[] {
-  const differences = new Comparison({ side: "input", from, to }).run();
-  return below(root, differences).map(({ path, reason }) => `${path} ${reason}`);
+function misfits(root: string, from: JsonSchemaObject, to: JsonSchemaObject): readonly Difference[] {
+  return below(root, new Comparison({ side: "stored", from, to }).run());
 }
 
-function shortest(lists: readonly (readonly string[])[]): readonly string[] {
+function report(
+  { kind, name }: Pick<DataChange, "kind" | "name">,
+  differences: readonly Difference[],
+  { breaking, warnings }: DataChanges,
+): void {
+  for (const { path, reason, isDoubt } of differences) {
+    if (isDoubt) warnings.push(`${kind} ${name}: ${path} ${reason}`);
+    else breaking.push({ kind, name, effect: "unreadable", reason: `${path} ${reason}` });
+  }
+}
+
+function shortest(lists: readonly (readonly Difference[])[]): readonly Difference[] {
   return lists.reduce((best, list) => list.length < best.length ? list : best);
 }
 

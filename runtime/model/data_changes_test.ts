@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { dataChanges, type DescribedData } from "./data_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
-import { type AnySchema, jsonSchema } from "./schema.ts";
+import type { AnySchema } from "./schema.ts";
+import { storedSchema } from "./stored_schema.ts";
 
 const Old = z.object({ account: z.string() });
 const Stricter = Old.extend({ currency: z.string() });
@@ -13,7 +14,7 @@ function subscribing(...handlers: readonly [queue: string | undefined, schema?: 
   const subscriptions = handlers.map(([queue, schema]) => ({
     topic: "due",
     queue,
-    event: jsonSchema(schema, "input").schema,
+    event: storedSchema(schema),
   }));
   return { subscriptions, buckets: [] };
 }
@@ -24,7 +25,7 @@ function storing(
   const buckets = declared.map(([name, schema, kind = "bucket"]) => ({
     kind,
     name,
-    value: jsonSchema(schema, "input").schema,
+    value: storedSchema(schema),
   }));
   return { subscriptions: [], buckets };
 }
@@ -34,6 +35,9 @@ const twoHandlers = subscribing(["a", Old], ["a", Stricter]);
 const stored = storing(["a", Old]);
 const twoSchemas = storing(["a", Old], ["a", z.number()]);
 const earlierRelease: DescribedData = { subscriptions: [] };
+const field = (v: z.ZodType): DescribedData => storing(["a", z.object({ v })]);
+const unusual = field(z.looseObject({ a: z.unknown(), b: z.coerce.date(), c: z.string().pipe(z.email()) }));
+const DOUBT = /^bucket a: value.v is not fully compared/;
 const NEW_FIELD = /^unreadable due: event.currency is a new required field$/;
 
 const CASES: readonly [change: string, old: DescribedData, now: DescribedData, finding?: RegExp][] = [
@@ -79,6 +83,24 @@ const CASES: readonly [change: string, old: DescribedData, now: DescribedData, f
   ["a required field of a value", stored, storing(["a", Stricter]), /^unreadable a: value.currency is a new/],
   ["another type of a value", stored, storing(["a", z.number()]), /^unreadable a: value is number now/],
   ["a field of a value with a default", stored, storing(["a", WithDefault])],
+  [
+    "a type for an untyped field",
+    field(z.unknown()),
+    field(z.string()),
+    /^unreadable a: value.v no longer takes every/,
+  ],
+  [
+    "a new field of a loose object",
+    field(z.looseObject({})),
+    field(Old.partial()),
+    /^unreadable a: value.v.account no/,
+  ],
+  ["a new catch", field(z.enum(["a", "b"])), field(z.enum(["a"]).catch("a")), DOUBT],
+  ["a new coercion", field(z.number()), field(z.coerce.string()), DOUBT],
+  ["a new preprocess", field(z.number()), field(z.preprocess(String, z.string())), DOUBT],
+  ["a new pipe", field(z.string()), field(z.string().pipe(z.email())), DOUBT],
+  ["a new transform", field(z.string()), field(z.string().transform(String))],
+  ["unchanged fields of all these kinds", unusual, unusual],
   ["a new bucket", stored, storing(["a", Old], ["b", Stricter])],
   ["an unchanged bucket with two schemas", twoSchemas, twoSchemas],
   ["a removed field of a value", storing(["a", Stricter]), stored, /^bucket a: old nodes may not read/],

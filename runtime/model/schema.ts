@@ -192,7 +192,7 @@ const NATIVE_TYPES: Readonly<Record<string, string>> = { date: "Date", bigint: "
  * With these options, zod converts types that JSON Schema does not have to `{}`, and keeps the rest. Dates and bigints
  * get `x-type`, and `x-coerce` if they accept other types too. So do bytes.
  */
-const LENIENT = {
+export const LENIENT = {
   unrepresentable: "any",
   override({ zodSchema: { _zod: { def, bag } }, jsonSchema }: {
     readonly zodSchema: {

@@ -15,13 +15,15 @@ export interface Difference {
   readonly path: string;
   /** What is wrong, such as `is required now`. */
   readonly reason: string;
+  /** Whether JSON Schema cannot tell if the values fit. Only for stored data. @default {false} */
+  readonly isDoubt?: boolean;
 }
 
 /** Returns the differences with `path` in front of their own paths. */
 export function below(path: string, differences: readonly Difference[]): Difference[] {
   return differences.map((difference) => ({
+    ...difference,
     path: `${path}${difference.path === "" || difference.path.startsWith("[") ? "" : "."}${difference.path}`,
-    reason: difference.reason,
   }));
 }
 
@@ -29,17 +31,25 @@ export function below(path: string, differences: readonly Difference[]): Differe
 const MAX_COMPARISONS = 20_000;
 const MAX_DEPTH = 100;
 const NONE: readonly Difference[] = [];
+const DOUBT: Difference = {
+  path: "",
+  reason: "is not fully compared: it has catch, coerce, preprocess or pipe",
+  isDoubt: true,
+};
 
 interface Properties {
   readonly properties: JsonSchemaObject;
   readonly required: ReadonlySet<string>;
   /** Schema of all other fields; `false`: no other fields are allowed. */
   readonly additional: JsonSchemaObject | false;
+  /** Whether the schema says that it keeps other fields. Without that, zod and valibot drop them. */
+  readonly keepsOthers?: boolean;
 }
 
 /** Checks whether the values that are sent fit the schema of their receiver. */
 export class Comparison {
   readonly #input: boolean;
+  readonly #stored: boolean;
   readonly #from: JsonSchemaObject;
   readonly #to: JsonSchemaObject;
   /**
@@ -50,15 +60,19 @@ export class Comparison {
   #left = MAX_COMPARISONS;
   #depth = 0;
 
-  /** @param options `from` is the schema of the sender, `to` that of the receiver. */
+  /**
+   * @param options `from` is the schema of the sender, `to` that of the receiver. `stored` is an input that exists
+   * already, so whatever `from` allows is taken to occur.
+   */
   constructor(
     { side, from, to }: {
-      readonly side: "input" | "output";
+      readonly side: "input" | "output" | "stored";
       readonly from: JsonSchemaObject;
       readonly to: JsonSchemaObject;
     },
   ) {
-    this.#input = side === "input";
+    this.#input = side !== "output";
+    this.#stored = side === "stored";
     this.#from = from;
     this.#to = to;
   }
@@ -79,6 +93,9 @@ export class Comparison {
     if (this.#left-- <= 0 || this.#depth >= MAX_DEPTH) return NONE;
     this.#depth++;
     differences = this.#types(this.#members(from, this.#from), this.#members(to, this.#to));
+    if (this.#stored && to["x-accepts"] !== undefined && JSON.stringify(from) !== JSON.stringify(to)) {
+      differences = to["x-accepts"] === "more" ? [DOUBT] : [...differences, DOUBT];
+    }
     this.#depth--;
     known.set(to, differences);
     return differences;
@@ -86,7 +103,8 @@ export class Comparison {
 
   /** Checks that the receiver accepts each type that is sent. */
   #types(from: readonly JsonSchemaObject[], to: readonly JsonSchemaObject[]): readonly Difference[] {
-    if (from.some(isUnknown) || to.some(isUnknown)) return NONE;
+    if (to.some(isUnknown)) return NONE;
+    if (from.some(isUnknown)) return this.#stored ? [this.#other("every value")] : NONE;
     if (this.#input && to.some((taken) => taken["x-coerce"] === true)) return NONE;
     const differences: Difference[] = [];
     for (const sent of from) {
@@ -159,7 +177,8 @@ export class Comparison {
       else if (this.#input) differences.push({ path: name, reason: "is no longer accepted" });
     }
     const { additional } = sent;
-    if (additional === false || Object.keys(additional).length === 0) return differences;
+    if (additional === false) return differences;
+    if (Object.keys(additional).length === 0 && !(this.#stored && sent.keepsOthers)) return differences;
     for (const [name, schema] of Object.entries(taken.properties)) {
       if (Object.hasOwn(sent.properties, name) || differences.some(({ path }) => path === name)) continue;
       differences.push(...below(name, this.#compare(additional, schema)));
@@ -285,7 +304,9 @@ function propertiesOf(schema: JsonSchemaObject): Properties {
     ? schema.additionalProperties
     : {};
   const keys = isObject(schema.propertyNames) ? list(schema.propertyNames.enum) as string[] : [];
-  if (keys.length === 0) return { properties, required, additional };
+  if (keys.length === 0) {
+    return { properties, required, additional, keepsOthers: Boolean(schema.additionalProperties) };
+  }
   // A record with a fixed set of keys is an object with these fields.
   const fields = Object.fromEntries(keys.map((key) => [key, additional]));
   return { properties: { ...fields, ...properties }, required, additional: false };

@@ -13,7 +13,7 @@ import type { Context } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
 import type { LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
-import { jsonSchema } from "../model/schema.ts";
+import { storedSchema } from "../model/stored_schema.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
@@ -348,13 +348,13 @@ export function describeService(
     subscriptions: definition.subscriptions.map((subscription) => ({
       topic: subscription.topic,
       ...(subscription.queue === undefined ? {} : { queue: subscription.queue }),
-      event: jsonSchema(subscription.input, "input").schema,
+      event: storedSchema(subscription.input),
     })),
     ...(definition.uses === undefined ? {} : { uses: definition.uses.map(({ name }) => name) }),
     buckets: buckets.map(({ kind, name, schema }) => ({
       kind,
       name,
-      value: jsonSchema(schema, "input").schema,
+      value: storedSchema(schema),
     })),
   };
 }

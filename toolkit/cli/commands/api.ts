@@ -160,12 +160,12 @@ export default defineCommand({
     for (const pattern of unmatched) {
       writeNote(io, `--expose ${pattern} matches nothing that is running now`, "muon list");
     }
-    for (const name of listOf(flags.api_expect)) {
-      if (gateway.catalog.recordsOf(name).length > 0) continue;
+    const awaited = listOf(flags.api_expect).filter((name) => gateway.catalog.recordsOf(name).length === 0);
+    for (const name of awaited) {
       writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
     }
     io.endWithin?.(DRAIN + 1_000);
-    report(io, { url: server.url, gateway });
+    report(io, { url: server.url, gateway, isWaiting: awaited.length > 0 });
     await interrupted(io).catch(() => {});
     const signal = AbortSignal.timeout(DRAIN);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
@@ -240,13 +240,17 @@ async function handlerNamed(
 /** Prints where it listens, and what it serves. */
 function report(
   io: Io,
-  { url, gateway: { routes } }: { readonly url: string; readonly gateway: Gateway },
+  { url, gateway: { routes }, isWaiting }: {
+    readonly url: string;
+    readonly gateway: Gateway;
+    readonly isWaiting: boolean;
+  },
 ): void {
   const lines = linesOf(routes);
   if (io.json) return io.out(`${jsonLine({ url, routes: lines })}\n`);
   const { bold, dim } = styleOf(io);
   io.out(`muon api on ${bold(url)}\n`);
-  if (lines.length === 0) {
+  if (lines.length === 0 && !isWaiting) {
     io.out(
       '  No method is served yet. Give one a route, as @Method({ http: "GET /users/:id" }),\n' +
         "  or name what to serve:  muon api --expose SERVICE\n",

@@ -1,0 +1,38 @@
+/**
+ * The JSON Schema of stored events and values, for `muon check`.
+ *
+ * @module
+ */
+
+import { type AnySchema, jsonSchema, LENIENT } from "./schema.ts";
+
+/** The parts of zod's definition of a schema that are read here. */
+interface Definition {
+  readonly type: string;
+  readonly coerce?: boolean;
+  readonly in?: { readonly _zod: { readonly def: Definition } };
+  readonly out?: Definition["in"];
+}
+
+const ANNOTATING: typeof LENIENT = {
+  ...LENIENT,
+  override(context) {
+    LENIENT.override(context);
+    const accepts = acceptedBy(context.zodSchema._zod.def);
+    if (accepts !== undefined) context.jsonSchema["x-accepts"] = accepts;
+  },
+};
+
+/**
+ * Returns the JSON Schema of what a schema accepts. With zod, a part that may accept `more` or `less` than JSON Schema
+ * shows has that word as its annotation `x-accepts`.
+ */
+export function storedSchema(schema: AnySchema | undefined): Record<string, unknown> {
+  return jsonSchema(schema, "input", schema?.["~standard"].vendor === "zod" ? ANNOTATING : undefined).schema;
+}
+
+/** `preprocess` is a pipe that begins with a transform, and `transform` is a pipe that ends with a transform. */
+function acceptedBy({ type, coerce, in: first, out: last }: Definition): "more" | "less" | undefined {
+  if (coerce || type === "catch" || first?._zod.def.type === "transform") return "more";
+  return type === "pipe" && last?._zod.def.type !== "transform" ? "less" : undefined;
+}
