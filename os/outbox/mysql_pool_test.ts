@@ -35,6 +35,7 @@ function scriptedPool(clock) {
   const events = outbox({ name: "sql", open: () => ({ escapeId() {}, getConnection }) });
   return {
     server,
+    events,
     open: (mesh) => mesh.use(events),
     write: (mesh, topic, word) => mesh.use(events).publish(connection, topic, word),
   };
@@ -120,4 +121,13 @@ test("a statement that fails for another reason than a missing table takes no se
   Object.assign(world.server, { fails: true, ends: [] });
   await assert.rejects(shop.write("a", "x"), /connection lost/);
   assert.deepEqual(world.server.ends, []);
+});
+
+test("the readiness check of an outbox asks the database each time", async () => {
+  await using world = await start(scriptedPool);
+  const opened = (await world.process("a")).mesh.use(world.events);
+  await world.clock.advance(0);
+  await world.events.ready(opened);
+  world.server.fails = true;
+  await assert.rejects(world.events.ready(opened), /connection lost/);
 });

@@ -15,7 +15,7 @@ import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
 import type { Writer } from "./writer.ts";
 
 /** An outbox that takes the program's transactions. */
-export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn">;
+export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready">;
 
 /** Options of {@link openOutbox}. */
 export interface OpenOptions extends SqlOutboxOptions {
@@ -74,6 +74,10 @@ class DeferredOutbox implements TransactionalOutbox {
       cancel: async (timer) => await (await writer()).cancel(timer),
       first: async (claim) => await (await writer()).first(claim),
     };
+  }
+
+  async ready(): Promise<void> {
+    await (await this.#outbox()).ready();
   }
 
   async prepare(): Promise<void> {

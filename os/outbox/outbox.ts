@@ -131,7 +131,7 @@ export function outbox(database: Resource<unknown>, layer?: PostgresLayer<never>
   const resource: Resource<Events> = {
     name: "outbox",
     open: (context) => openEvents(database, layer, context),
-    ready: (events) => events.store.prepare(),
+    ready: (events) => events.store.ready(),
     close: (events) => events.close(),
     bind: (events, context) => counted(events.within(context as ServerCall), context),
   };

@@ -209,6 +209,12 @@ export abstract class SqlOutbox implements OutboxStore, Samples {
     });
   }
 
+  /** Resolves if the database responds and has the tables. The relay does not notice a database that has fallen silent. */
+  async ready(): Promise<void> {
+    await this.prepare();
+    await this.read(["SELECT 1"]);
+  }
+
   async look(broker: string): ReturnType<OutboxStore["look"]> {
     const inspects = this.#clock.now() - this.#inspected >= INSPECTION;
     try {

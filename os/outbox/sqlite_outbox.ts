@@ -142,6 +142,11 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return insert(uniqueId) && (insert(id) || isOfAnotherEvent(recordedTime(), claim));
   }
 
+  /** A file does not fall silent, and a query would wait for the program's transaction. */
+  override ready(): Promise<void> {
+    return this.prepare();
+  }
+
   async settle({ published, refused }: Relayed): Promise<void> {
     const remove = "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND id = $2";
     const statements = [

@@ -16,6 +16,8 @@ import type { WaitUntil } from "./visit.ts";
 
 /** How long records are used without a new read, in ms. */
 export const FRESH = 5_000;
+/** The same after a call to the service has failed, as its node may no longer be ready. */
+const FRESH_AFTER_FAILURE = 1_000;
 /** How long they are used while they are read again, in ms. Older ones are used only if the registry is away. */
 export const USABLE = 60_000;
 /** How long after its start a read holds up other requests whose records are too old, in ms. */
@@ -45,6 +47,8 @@ interface Known {
   readonly at: number;
   /** When a read was last begun. */
   asked: number;
+  /** Whether a call to the service has failed since then. */
+  hasFailed?: boolean;
   /** The result of that read, or these records if it has failed. */
   reading?: Promise<ServiceRecord[]>;
 }
@@ -87,13 +91,21 @@ export class Lookups {
     if (known === undefined || known.records.length === 0) return await this.#read(name, waitUntil);
     const now = clock.now();
     const isUsable = now - known.at < USABLE;
-    if (now - known.asked < FRESH) return isUsable ? known.records : await this.#joinRead(known);
+    const fresh = known.hasFailed ? FRESH_AFTER_FAILURE : FRESH;
+    if (now - known.asked < fresh) return isUsable ? known.records : await this.#joinRead(known);
     known.asked = now;
+    known.hasFailed = false;
     known.reading = this.#read(name, waitUntil).catch((error) => {
       log.warn("registry is unreachable; known nodes are kept", { service: name, error });
       return known.records;
     });
     return isUsable ? known.records : await known.reading;
+  }
+
+  /** Notes that a call to a service has failed, so that its records are read again sooner. */
+  callFailed(name: string): void {
+    const known = this.#known.get(name);
+    if (known !== undefined) known.hasFailed = true;
   }
 
   /** Waits for the read that another request has begun. The wait is short, or a silent registry would stall every request. */

@@ -126,7 +126,9 @@ export class Meshes {
     // A call that nobody awaits is finished, as in a process.
     const finished: Interceptor = (next) => (call) => {
       const output = next(call);
-      if (isPromise(output)) visit.until(output);
+      if (!isPromise(output)) return output;
+      visit.until(output);
+      output.then(undefined, () => this.#lookups.callFailed(call.service));
       return output;
     };
     const fetch = (url: unknown, init?: RequestInit): Promise<Response> =>

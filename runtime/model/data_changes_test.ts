@@ -99,6 +99,7 @@ const CASES: readonly [change: string, old: DescribedData, now: DescribedData, f
   ["a new coercion", field(z.number()), field(z.coerce.string()), DOUBT],
   ["a new preprocess", field(z.number()), field(z.preprocess(String, z.string())), DOUBT],
   ["a new pipe", field(z.string()), field(z.string().pipe(z.email())), DOUBT],
+  ["a new field with a catch", queued, subscribing(["a", Old.extend({ n: z.number().catch(1) })])],
   ["a new transform", field(z.string()), field(z.string().transform(String))],
   ["unchanged fields of all these kinds", unusual, unusual],
   ["a new bucket", stored, storing(["a", Old], ["b", Stricter])],

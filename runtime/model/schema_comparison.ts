@@ -164,6 +164,9 @@ export class Comparison {
     const differences: Difference[] = [];
     for (const name of taken.required) {
       if (sent.required.has(name)) continue;
+      // zod lists a field with `catch` as required, although its default also replaces a missing value.
+      const field = this.#resolve(taken.properties[name], this.#to);
+      if (this.#stored && field["x-accepts"] === "more" && "default" in field) continue;
       const reason = Object.hasOwn(sent.properties, name)
         ? this.#input ? "is required now" : "may be missing now"
         : this.#input

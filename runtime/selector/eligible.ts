@@ -45,8 +45,9 @@ export interface EligibleOptions {
 }
 
 // What makes a node preferable to another, the most important first.
-const LISTS_ENDPOINT = 32;
-const NOT_BREAKING = 16;
+const LISTS_ENDPOINT = 64;
+const NOT_BREAKING = 32;
+const REACHABLE_AND_READY = 16;
 const NOT_EJECTED = 8;
 const READY = 4;
 const NOT_TRIED = 2;
@@ -57,27 +58,29 @@ const COMPATIBLE = 1;
  *
  * A node must pass all filters. Of these, nodes are preferred that have the endpoint, then those that do not break
  * the caller, then those that are not ejected, then those that are ready, then those that this call has not tried. A
- * preference that would leave no node is dropped.
+ * preference that would leave no node is dropped. A ready node that was only slow still comes before a node that is not
+ * ready, or a few timeouts would send all calls to a bad deploy.
  */
 export function findEligible(call: PickContext, options: EligibleOptions): Eligible {
   const { nodes, limit, filters, weights, now } = options;
   const { tried, ejection } = call;
-  const most = scoreVersions(call, options.versions) | NOT_EJECTED | READY | NOT_TRIED;
+  const most = scoreVersions(call, options.versions) | REACHABLE_AND_READY | NOT_EJECTED | READY | NOT_TRIED;
   const classes = new Map<number, WeightClass>();
   let best = -1;
   let time: number | undefined;
   let until = Infinity;
   for (const node of nodes) {
     if (!passes(node, { filters, call })) continue;
-    let score = node.version.score | NOT_EJECTED | READY | NOT_TRIED;
+    let score = node.version.score | REACHABLE_AND_READY | NOT_EJECTED | READY | NOT_TRIED;
     if (node.node.metadata[LACKS] !== undefined && !hasEndpoint(node, call.endpoint)) {
       score &= ~LISTS_ENDPOINT;
     }
     if (node.ejectedUntil > 0 && ejection !== false && node.ejectedUntil > (time ??= now())) {
       score &= ~NOT_EJECTED;
+      if (!node.wasOnlySlow) score &= ~REACHABLE_AND_READY;
       until = Math.min(until, node.ejectedUntil);
     }
-    if (node.unready !== undefined) score &= ~READY;
+    if (node.unready !== undefined) score &= ~(READY | REACHABLE_AND_READY);
     if (tried.length > 0 && tried.includes(node.node.id)) score &= ~NOT_TRIED;
     if (score < best) continue;
     if (score > best) {

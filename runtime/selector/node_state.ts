@@ -68,6 +68,8 @@ export class NodeState implements Candidate {
   readonly rank: number;
   inflight = 0;
   ejectedUntil = 0;
+  /** Whether the node was last ejected because a call timed out, and not because it could not be reached. */
+  wasOnlySlow = false;
   /** Why the node is not ready, if it was asked because its record cannot say so. */
   probedUnready: string | undefined = undefined;
   readonly #group: NodeGroup;
@@ -142,8 +144,12 @@ export class NodeState implements Candidate {
       const atLeast = this.#latency || (CALLER_ERRORS.has(error.status) ? 0 : FAILING);
       this.#observe(Math.max(duration, atLeast), at);
     } else if (this.#ejections > 0) {
-      // Calls that were in flight when the node was ejected say nothing new.
+      // Calls that were in flight when the node was ejected say nothing new, unless a slow node is gone now.
       if (probe) this.#eject(error);
+      else if (this.wasOnlySlow && error.status !== "deadline_exceeded") {
+        this.wasOnlySlow = false;
+        this.#group.healthChanged();
+      }
     } else if (++this.#failures >= this.#group.ejection.consecutiveFailures || this.#isGone(error)) {
       this.#eject(error);
     }
@@ -157,6 +163,7 @@ export class NodeState implements Candidate {
 
   #eject(error: MuonError): void {
     this.#ejections++;
+    this.wasOnlySlow = error.status === "deadline_exceeded";
     const ms = this.#ejectionTime();
     this.ejectedUntil = this.#group.clock.now() + ms;
     this.#group.healthChanged();

@@ -44,10 +44,15 @@ for (const kind of ["records", "addresses"] as const) {
       who(_: void, ctx: Context): Promise<string> {
         return ctx.call("billing", "Billing.Who");
       }
+
+      @Method({ http: "GET /fails" })
+      fails(_: unknown, ctx: Context): Promise<string> {
+        return ctx.call("billing", "Billing.Unknown");
+      }
     }
     await using nodes = new BillingNodes(kind, "connect");
-    await nodes.start("a", working);
-    await nodes.start("b", broken);
+    const a = await nodes.start("a", working);
+    const b = await nodes.start("b", broken);
     const { platform } = nodes.world.system;
     const urls: string[] = [];
     const fetch = (url: string, init: RequestInit): Promise<Response> => {
@@ -61,6 +66,15 @@ for (const kind of ["records", "addresses"] as const) {
       assert.equal(await (await front.fetch(new Request("http://front/who"))).json(), "a");
     }
     assert.equal(urls.filter((url) => url.endsWith("Health")).length, kind === "addresses" ? 2 : 0);
+
+    // After a failed call, the edge does not wait 5 s for new records.
+    await front.fetch(new Request("http://front/fails"));
+    a.check = broken;
+    b.check = working;
+    await nodes.pass(2_200);
+    await front.fetch(new Request("http://front/who"));
+    await nodes.pass(0);
+    assert.equal(await (await front.fetch(new Request("http://front/who"))).json(), "b");
   });
 
   test(`${kind}: a subset is filled with ready nodes`, async () => {
@@ -172,4 +186,27 @@ test("a record names the failing check without its error, and with ops: false no
     { status: "ok", unready: { check: "see the log of the node" } },
   ]);
   assert.doesNotMatch(JSON.stringify([record, nodes.world.lines]), /hunter2/);
+});
+
+test("a ready node keeps its calls after timeouts, but not once it cannot be reached", async () => {
+  @Service("billing", { handler: "Reports" })
+  class Reports {
+    @Method()
+    slow(): Promise<void> {
+      return hanging();
+    }
+  }
+  await using nodes = new BillingNodes();
+  const registry = registryThat(nodes.world.registry, { deregister: () => Promise.resolve() });
+  const a = await nodes.start("a", working, { also: Reports, registry, stopTimeout: 100 });
+  await nodes.start("b", broken);
+  const caller = await nodes.caller();
+  await nodes.called(caller);
+  const timeOut = () => assert.rejects(caller.call("billing", "Reports.Slow", undefined, { timeout: 1_000 }));
+  await Promise.all([timeOut(), timeOut(), timeOut(), nodes.pass(1_100)]);
+  assert.match(JSON.stringify(nodes.world.lines), /ejected|left out/);
+  assert.equal(await nodes.called(caller), "a");
+  await Promise.all([timeOut(), timeOut(), timeOut(), nodes.pass(1_100)]);
+  await Promise.all([a.service.stop(), nodes.pass(1_000)]);
+  assert.equal(await nodes.called(caller), "b");
 });
