@@ -54,4 +54,6 @@ export interface ServerKind extends Program {
   readonly ready: (setup: Setup) => Promise<boolean>;
   /** The signal that stops it in an orderly way. @default {"SIGTERM"} */
   readonly stop?: NodeJS.Signals;
+  /** Whether the process `pid` has ended only because a child of a killed server still runs. @default {never} */
+  readonly tooEarly?: (output: string, pid: number) => boolean;
 }

@@ -162,6 +162,23 @@ export class Server implements AsyncDisposable {
   /** Starts the server again, on the same ports with the same data. Stops it first if it runs. */
   async restart(): Promise<void> {
     await this.stop();
+    let child = await this.#spawn();
+    const deadline = Date.now() + START;
+    while (!await this.#kind.ready(this.setup)) {
+      if (hasEnded(child) && Date.now() <= deadline && this.#kind.tooEarly?.(this.output, child.pid!)) {
+        child = await this.#spawn();
+      }
+      const problem = hasEnded(child)
+        ? "ended"
+        : Date.now() > deadline
+        ? "did not respond in time"
+        : undefined;
+      if (problem !== undefined) throw new Error(`${this.#name} ${problem}. Its output:\n${this.output}`);
+      await sleep(20);
+    }
+  }
+
+  async #spawn(): Promise<ChildProcess> {
     const [file, ...args] = this.#kind.command(this.setup);
     const output = openSync(join(this.setup.folder, "output"), "a");
     const child = spawn(file!, [...args, ...this.#args], {
@@ -172,16 +189,7 @@ export class Server implements AsyncDisposable {
     await once(child, "spawn");
     this.#child = child;
     this.#watcher.stdin!.write(`${child.pid}\n`);
-    const deadline = Date.now() + START;
-    while (!await this.#kind.ready(this.setup)) {
-      const problem = hasEnded(child)
-        ? "ended"
-        : Date.now() > deadline
-        ? "did not respond in time"
-        : undefined;
-      if (problem !== undefined) throw new Error(`${this.#name} ${problem}. Its output:\n${this.output}`);
-      await sleep(20);
-    }
+    return child;
   }
 
   async #end(signal: NodeJS.Signals): Promise<void> {

@@ -1,12 +1,15 @@
 /** Tests can start real servers, kill them and start them again, and nothing is left of them afterwards. */
 // test: once
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { createConnection } from "node:net";
+import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { spawnOn } from "../../tests/processes.ts";
-import { without } from "../programs.ts";
+import { pathOf, without } from "../programs.ts";
 import { currentRuntime } from "../runtimes.ts";
 import { startServer } from "./server.ts";
 import { type ServerName, SERVERS } from "./servers.ts";
@@ -28,6 +31,19 @@ describe("startServer", () => {
       assert.ok(!existsSync(folder));
     });
   }
+
+  test("restarts PostgreSQL that was killed during a statement", { skip: without("postgres") }, async () => {
+    await using server = await startServer("postgres");
+    const busy =
+      "DO $$ BEGIN RAISE NOTICE 'busy'; WHILE clock_timestamp() < now() + '1 s' LOOP END LOOP; END $$";
+    const client = spawn(join(pathOf("postgres"), "..", "psql"), ["-X", server.url, "-c", busy]);
+    const closed = once(client, "close");
+    await once(client.stderr, "data");
+    await server.kill();
+    await server.restart();
+    assert.ok(await listens(server.port));
+    await closed;
+  });
 
   test("keeps the data when a server is killed", { skip: without("redis") }, async () => {
     await using redis = await startServer("redis");

@@ -113,6 +113,7 @@ export const SERVERS = {
       return Promise.resolve(status === 0);
     },
     stop: "SIGINT",
+    tooEarly: (output, pid) => output.includes(`[${pid}] FATAL:  pre-existing shared memory block`),
   },
   mariadb: MARIADB,
   mysql: MYSQL,
