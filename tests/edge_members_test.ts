@@ -6,7 +6,7 @@ import { edge, leanEdge, Method, Service, Subscribe, withCalls, withRoutes } fro
 import { createService } from "../mod.ts";
 import { limit } from "../os/mod.ts";
 import { definePlugin } from "../plugin.ts";
-import { FRESH, USABLE } from "../runtime/edge/lookups.ts";
+import { USABLE } from "../runtime/edge/lookups.ts";
 import { EDGE_PROOF, EdgeKey, PROOF_AGE } from "../runtime/system/edge_key.ts";
 import { lineLogger } from "../runtime/system/log.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../testing.ts";
@@ -273,7 +273,8 @@ describe("what the edge keeps between requests", () => {
       return state.lookups;
     };
     const first = await lookupsAfter(0);
-    assert.equal(await lookupsAfter(FRESH - 1), first);
+    // Each of these calls fails, so a lookup is fresh for only 1 s.
+    assert.equal(await lookupsAfter(999), first);
     assert.equal(await lookupsAfter(1), first + 1);
     state.away = true;
     assert.equal(await lookupsAfter(USABLE), first + 2);
