@@ -50,6 +50,8 @@ export type {
   SqliteDatabase,
 } from "./outbox/layer_types.ts";
 export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
+export { allowPublic } from "./auth/allow_public.ts";
+export { clearTokenCookie, setTokenCookie, tokenOf } from "./auth/token_cookie.ts";
 export type {
   Account,
   AuthProvider,

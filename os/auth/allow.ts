@@ -4,6 +4,7 @@
  * @module
  */
 
+import { hasToken } from "../../runtime/model/authorization.ts";
 import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
@@ -59,7 +60,7 @@ export function allow(...scopes: readonly string[]): Interceptor {
   });
 }
 
-/** Marks a method as public. If a call has a token, it must be valid, and {@link accountOf} returns its account. */
+/** Admits everybody. If a call has a token, it must be valid, and {@link accountOf} returns its account. */
 export const allowAnyone: Interceptor = /* @__PURE__ */ guard(authenticator, (_, call, next) => next(call));
 
 /** `allow()` for the services of the OS, which also admit the owner of the key file. */
@@ -99,7 +100,7 @@ function byToken(call: Invocation): Account | Promise<Account> | undefined {
   const carried = call.kind === "event" ? call.values.get(CARRIED) : undefined;
   if (carried !== undefined) return call.use(authenticator).carried(carried.account);
   const authorization = call.metadata.get("authorization");
-  return authorization === undefined ? undefined : call.use(authenticator).authenticate(authorization);
+  return hasToken(authorization) ? call.use(authenticator).authenticate(authorization) : undefined;
 }
 
 async function byProof(call: Invocation, proof: string): Promise<Account | undefined> {

@@ -41,13 +41,17 @@ describe("tokens", () => {
       assert.equal(await run({ metadata: { authorization } }), "ada");
     }
     for (
-      const authorization of ["ada", "Bearer", "Bearerada", "Basic ada", "No Bearer ada", "Bearer ada bob"]
+      const authorization of ["ada", "Bearer", "Bearerada", "Token ada", "No Bearer ada", "Bearer ada bob"]
     ) {
       await assert.rejects(run({ metadata: { authorization } }), {
         status: "unauthenticated",
         detail: /send it as/,
       });
     }
+    await assert.rejects(run({ metadata: { authorization: "Basic ada" } }), {
+      status: "unauthenticated",
+      detail: /without a token/,
+    });
   });
 
   test("a token is verified again when it expires, and after it has once been refused", async () => {

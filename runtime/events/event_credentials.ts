@@ -5,6 +5,7 @@
  * @module
  */
 
+import { hasToken } from "../model/authorization.ts";
 import { type ValueKey, valueKey } from "../model/context.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -30,6 +31,9 @@ export interface VerifiedAccount {
 
 /** The account that a guard has found for a call or an event. */
 export const ACCOUNT: ValueKey<VerifiedAccount | undefined> = valueKey("account", undefined);
+
+/** Whether a guard ignores the caller's token. Forwarding that token then gives an event no account, and no error. */
+export const IS_TOKEN_IGNORED: ValueKey<boolean> = valueKey("token ignored", false);
 
 /** The {@link ACCOUNT_HEADER} of the event that is handled, and whether the handler's events get it, too. */
 export const CARRIED: ValueKey<{ readonly account: string; readonly forwards: boolean } | undefined> =
@@ -146,13 +150,15 @@ export class EventCredentials {
 
   #accountOf(metadata: Metadata, parent: Invocation | undefined): string | Promise<string> | undefined {
     const authorization = metadata.get("authorization");
-    if (authorization === undefined) return inheritedAccount(parent);
+    if (!hasToken(authorization)) return inheritedAccount(parent);
     // A guard does not look at the token of the owner.
     const isCallers = authorization === parent?.metadata.get("authorization") &&
       !parent.metadata.has(OWNER_PROOF);
     const inherited = isCallers ? inheritedAccount(parent) : undefined;
     if (inherited !== undefined) return inherited;
-    const account = (isCallers ? parent.values.get(ACCOUNT) : undefined) ?? this.verify?.(authorization);
+    const verified = isCallers ? parent.values.get(ACCOUNT) : undefined;
+    if (verified === undefined && isCallers && parent.values.get(IS_TOKEN_IGNORED)) return undefined;
+    const account = verified ?? this.verify?.(authorization);
     return isPromise(account) ? account.then(encodeAccount) : account && encodeAccount(account);
   }
 

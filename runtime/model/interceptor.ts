@@ -76,6 +76,8 @@ export type Interceptor = (next: Handler) => Handler;
 export interface Guard extends Interceptor {
   /** The resource that it checks callers with. The service opens it before it listens. */
   readonly checksWith: Resource<unknown>;
+  /** Whether it admits a caller whose token is not valid. @default {false} */
+  readonly ignoresToken?: boolean;
 }
 
 /**

@@ -35,6 +35,11 @@ export function checkGuards(
   return [...ofAll, ...ofMethods, ...definition.subscriptions.flatMap(resourcesOf)];
 }
 
+/** Whether a service or a method has a guard that admits callers whose token is not valid. */
+export function ignoresToken({ interceptors }: Intercepted): boolean {
+  return Array.isArray(interceptors) && interceptors.some((one?: Partial<Guard>) => one?.ignoresToken);
+}
+
 function resourcesOf({ interceptors }: Intercepted): readonly AnyResource[] {
   // The server reports an invalid list later.
   if (!Array.isArray(interceptors)) return [];

@@ -4,10 +4,12 @@
  * @module
  */
 
+import { IGNORES_TOKEN } from "../model/authorization.ts";
 import { type EndpointDefinition, pascalCase, type ServiceDefinition } from "../model/definition.ts";
 import { describeEndpoint, schemaHash } from "../model/description.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../model/value_record.ts";
+import { ignoresToken } from "./guards.ts";
 
 /** Most characters for the requests and responses in a record: registries refuse records above 64 KiB. */
 const MAX_VALUES = 16_384;
@@ -37,7 +39,7 @@ export function recordOf(
     version: definition.version,
     metadata: definition.metadata,
     endpoints: [
-      ...endpointRecords(definition.endpoints),
+      ...endpointRecords(definition),
       ...definition.subscriptions.map((subscription): EndpointRecord => ({
         name: `${definition.handler}.${pascalCase(subscription.member)}`,
         request: null,
@@ -58,8 +60,11 @@ function protocolOf(muon: string | undefined): Readonly<Record<string, string>> 
   return muon?.split(",").includes("mucp") ? { protocol: "mucp" } : {};
 }
 
-function endpointRecords(endpoints: readonly EndpointDefinition[]): readonly EndpointRecord[] {
-  const described = endpoints.map((endpoint) => ({ endpoint, description: describeEndpoint(endpoint) }));
+function endpointRecords(service: ServiceDefinition): readonly EndpointRecord[] {
+  const described = service.endpoints.map((endpoint) => ({
+    endpoint,
+    description: describeEndpoint(endpoint),
+  }));
   const valuesOf = (levels: number) =>
     described.map(({ description: { name, input, output } }) => {
       const method = name.slice(name.indexOf(".") + 1);
@@ -72,13 +77,13 @@ function endpointRecords(endpoints: readonly EndpointDefinition[]): readonly End
   let values = valuesOf(levels);
   while (levels > 0 && JSON.stringify(values).length > MAX_VALUES) values = valuesOf(--levels);
   return described.map(({ endpoint, description }, at) =>
-    endpointRecord(endpoint, schemaHash(description), values[at]!)
+    endpointRecord(endpoint, { service, schema: schemaHash(description) }, values[at]!)
   );
 }
 
 function endpointRecord(
   endpoint: EndpointDefinition,
-  schema: string,
+  { service, schema }: { readonly service: ServiceDefinition; readonly schema: string },
   { request, response }: { readonly request: ValueRecord | null; readonly response: ValueRecord | null },
 ): EndpointRecord {
   const { kind, timeout } = endpoint;
@@ -95,6 +100,7 @@ function endpointRecord(
       ...(endpoint.readOnly ? { readOnly: "true" } : {}),
       ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
       ...(timeout === undefined ? {} : { timeout: String(timeout) }),
+      ...([service, endpoint].some(ignoresToken) ? { [IGNORES_TOKEN]: "true" } : {}),
       schema,
     },
   };

@@ -10,6 +10,7 @@ import { type BareRequest, isPromise, RateLimit } from "../serving/rest.ts";
 import { type Account, ANONYMOUS, type Authorize, type Called } from "./authorize.ts";
 import { ipOf, networkOf } from "./client_address.ts";
 import type { Passed } from "./handler.ts";
+import { withPublicMethods } from "./public_methods.ts";
 import { parseRate } from "./rate_limit.ts";
 
 /** Who may call a gateway. */
@@ -37,7 +38,7 @@ export class Admission {
 
   /** @throws {CommandError} If `rate` is wrong. */
   constructor({ authorize, rate, trustedProxies = 0 }: AdmissionOptions, clock: Clock) {
-    this.#authorize = authorize;
+    this.#authorize = authorize && withPublicMethods(authorize);
     this.#rate = rate === undefined ? undefined : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
     this.#trustedProxies = trustedProxies;
     this.#untrusted = trustedProxies > 0 ? [] : ["forwarded", "x-forwarded-for", "x-real-ip"];

@@ -18,7 +18,9 @@ import {
   type BareRequest,
   CallHeaders,
   Cors,
+  headersWithCookieToken,
   isPromise,
+  joinVary,
   type Limits,
   limitsOf,
   type MessageSocket,
@@ -29,6 +31,7 @@ import {
   readRequestBody,
   refuse,
   type RequestHead,
+  requestWithCookieToken,
   responseOf,
   RestServer,
   type RouteMatch,
@@ -229,14 +232,15 @@ class GatewayCore implements Gateway {
     const { mesh, log = SILENT, details = false, authorize } = this.#options;
     const { target, parameters } = this.#streamAt(sent.path)!;
     const head = authorize === undefined ? sent : headWithToken(sent, target);
-    const request = { headers: { get: (name: string) => head.header(name) } };
     const limits = this.#limits;
-    const given = new CallHeaders({
+    const headers = headersWithCookieToken({
+      get: (name) => head.header(name),
       forEach: head.forEach?.bind(head) ?? ((told) => {
         for (const name of SOCKET_METADATA) if (head.header(name) !== null) told(head.header(name)!, name);
       }),
-    });
-    const admitted = this.#admit(request, peer, target).then(async ({ added, without }) => ({
+    }, this.#cors);
+    const given = new CallHeaders(headers);
+    const admitted = this.#admit({ headers }, peer, target).then(async ({ added, without }) => ({
       target: await this.#schemas!.choose(target),
       metadata: withoutInternal(given.metadata(limits.maxMetadata), without).with(added),
     }));
@@ -297,9 +301,11 @@ class GatewayCore implements Gateway {
     how: Asked & { readonly match: RouteMatch<ExposedMethod>; readonly input?: unknown },
   ): Promise<BareAnswer> | BareAnswer {
     const { peer, match, headers, input } = how;
-    const request = match.target.streams && this.#options.authorize !== undefined && isEventSource(sent)
-      ? requestWithToken(sent, match.target)
-      : sent;
+    const readsQuery = match.target.streams && this.#options.authorize !== undefined && isEventSource(sent);
+    const request = requestWithCookieToken(
+      readsQuery ? requestWithToken(sent, match.target) : sent,
+      this.#cors,
+    );
     const refused = (error: unknown) => refuse(request, error, { headers });
     const tagged = input === undefined && isTagged(request);
     const answer = ({ added: metadata, without }: Passed) => {
@@ -307,7 +313,7 @@ class GatewayCore implements Gateway {
         this.#server.answer(request, {
           peer,
           match: {
-            target: tagged ? { ...target, tagged, body: undefined, download: undefined } : target,
+            target: tagged ? { ...target, tagged, body: undefined, download: undefined, statuses: undefined } : target,
             parameters: match.parameters,
           },
           contentType: tagged ? "application/json" : undefined,
@@ -336,9 +342,8 @@ class GatewayCore implements Gateway {
     { path, upgrade, ...asked }: Asked & Pick<Unrouted, "path" | "upgrade">,
   ): Promise<ProxyAnswer> {
     const { headers } = asked;
-    const request = this.#options.authorize !== undefined && (upgrade || isEventSource(sent))
-      ? requestWithToken(sent, undefined)
-      : sent;
+    const readsQuery = this.#options.authorize !== undefined && (upgrade || isEventSource(sent));
+    const request = requestWithCookieToken(readsQuery ? requestWithToken(sent, undefined) : sent, this.#cors);
     const limits = this.#limits;
     try {
       const { handlers = [exposedMethods, openApiDocument] } = this.#options;
@@ -362,10 +367,8 @@ class GatewayCore implements Gateway {
         if (answer === undefined) continue;
         // A mix of two policies could allow what neither does, or what browsers refuse.
         const own = answer.headers["access-control-allow-origin"] !== undefined;
-        return {
-          ...answer,
-          headers: { ...own ? headers && { vary: "origin" } : headers, ...answer.headers },
-        };
+        const vary = headers && { vary: joinVary(answer.headers.vary, "origin") };
+        return { ...answer, headers: { ...!own && headers, ...answer.headers, ...vary } };
       }
     } catch (error) {
       return refuse(request, error, { headers });

@@ -5,7 +5,7 @@
  * @module
  */
 
-export { HTTP_BODY, HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
+export { declaredStatuses, HTTP_BODY, HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
 export { withNativeTypes } from "../../runtime/model/json_input.ts";
 export { Shape } from "../../runtime/model/json_shape.ts";
 export { LIMITS, type Limits, limitsOf } from "../../runtime/model/policy.ts";
@@ -16,12 +16,14 @@ export {
   refuseBodyOfGet,
   type RequestBody,
 } from "../../runtime/rest/body.ts";
+export { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
 export { errorText, refusal, statusOf, unsupported } from "../../runtime/rest/errors.ts";
 export { textOf } from "../../runtime/rest/field_value.ts";
 export { readFields, textReader } from "../../runtime/rest/fields.ts";
 export { JSON_CODEC, jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
 export { inputOf, type Schema } from "../../runtime/rest/input.ts";
 export {
+  headersForRoute,
   refuse,
   RestServer,
   type RestTarget,
@@ -42,6 +44,7 @@ export { responseOf } from "../../runtime/system/response.ts";
 export { encodeValue } from "../../runtime/transport/header_values.ts";
 export { CallHeaders, isTransport } from "../../runtime/transport/http/headers.ts";
 export type { HttpCall } from "../../runtime/transport/http/inbound.ts";
+export { joinVary } from "../../runtime/transport/http/vary.ts";
 export type { IncomingCall } from "../../runtime/transport/transport.ts";
 export { isPromise, isStream } from "../../runtime/util/async.ts";
 export { readBody } from "../../runtime/util/body.ts";

@@ -1,0 +1,64 @@
+/**
+ * Keeps a browser's token in a cookie that scripts cannot read.
+ *
+ * @module
+ */
+
+import { TOKEN_COOKIE } from "../../runtime/model/authorization.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import { SET_COOKIE } from "../../runtime/model/metadata.ts";
+import { bearerOf } from "./token_cache.ts";
+
+const ATTRIBUTES = "Path=/; Secure; HttpOnly; SameSite=Strict";
+/** Browsers silently drop a cookie whose name and value have more than 4096 bytes. */
+const LONGEST_TOKEN = 4_096 - TOKEN_COOKIE.length;
+/** The characters that the value of a cookie may have. */
+const COOKIE_VALUE = /^[!#-+\--:<-[\]-~]+$/;
+
+/**
+ * Stores a token in the caller's browser, in an `HttpOnly` cookie that expires with the token. The gateway and the routes
+ * of methods then treat the cookie as `authorization: Bearer TOKEN`, unless a foreign page has caused the request.
+ *
+ * @throws {TypeError | RangeError} If a cookie cannot hold the token.
+ *
+ * @example
+ * ```ts
+ * setTokenCookie(ctx, await ctx.use(auth).issue({ id: "ada" }));
+ * ```
+ */
+export function setTokenCookie(context: Pick<Context, "setHeader">, token: string): void {
+  if (typeof token !== "string" || !COOKIE_VALUE.test(token)) {
+    throw new TypeError(
+      "setTokenCookie needs a token: a string without spaces, quotes, commas or semicolons",
+    );
+  }
+  if (token.length > LONGEST_TOKEN) {
+    throw new RangeError(
+      `The token has ${token.length} characters, and a cookie holds ${LONGEST_TOKEN}: issue it with fewer claims or scopes`,
+    );
+  }
+  const expiry = expiryOf(token);
+  const expires = expiry === undefined ? "" : `; Expires=${expiry.toUTCString()}`;
+  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=${token}; ${ATTRIBUTES}${expires}` });
+}
+
+/** Deletes the cookie of {@link setTokenCookie}. The token stays valid until it expires or is revoked. */
+export function clearTokenCookie(context: Pick<Context, "setHeader">): void {
+  context.setHeader({ [SET_COOKIE]: `${TOKEN_COOKIE}=; ${ATTRIBUTES}; Max-Age=0` });
+}
+
+/** Returns the token that the caller has sent in a header or in the cookie, without verifying it. */
+export function tokenOf(context: Pick<Context, "metadata">): string | undefined {
+  return bearerOf(context.metadata.get("authorization"));
+}
+
+/** Returns `undefined` if the token is no JSON Web Token. Its cookie then lasts for the browser's session. */
+function expiryOf(token: string): Date | undefined {
+  const [, payload = ""] = token.split(".");
+  try {
+    const { exp } = JSON.parse(atob(payload.replaceAll("-", "+").replaceAll("_", "/")));
+    return typeof exp === "number" ? new Date(exp * 1_000) : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,19 @@
+/**
+ * What guards, ports and the gateway agree on about a caller's token.
+ *
+ * @module
+ */
+
+/** Name of the cookie with a token. With this prefix, browsers let no other subdomain set it. */
+export const TOKEN_COOKIE = "__Host-muon-token";
+
+/** Key in the metadata of an endpoint's record. It is `true` if the method takes calls whose token is not valid. */
+export const IGNORES_TOKEN = "ignoresToken";
+
+/** The schemes that a browser sends by itself, as to a proxy that has asked for a password. */
+const BROWSER_SCHEME = /^(?:Basic|Digest|Negotiate|NTLM) /i;
+
+/** Whether a value of `authorization` is meant as a token, valid or not. */
+export function hasToken(authorization: string | null | undefined): authorization is string {
+  return typeof authorization === "string" && !BROWSER_SCHEME.test(authorization);
+}

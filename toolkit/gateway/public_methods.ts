@@ -1,0 +1,29 @@
+/**
+ * Lets a caller whose token is no longer valid reach the methods with `allowPublic`, such as a login.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../mod.ts";
+import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
+import type { Authorize } from "./authorize.ts";
+
+/**
+ * Returns an {@link Authorize} for which a refused `authorization` counts as missing, if the method ignores tokens. It
+ * admits nobody who would not be admitted without that header.
+ */
+export function withPublicMethods(authorize: Authorize): Authorize {
+  const ignoringRefusedToken: Authorize = async (request, called) => {
+    try {
+      return await authorize(request, called);
+    } catch (error) {
+      if (MuonError.from(error).status !== "unauthenticated") throw error;
+      const header = (name: string): string | null => name === "authorization" ? null : request.header(name);
+      return await authorize({ ...request, header }, called);
+    }
+  };
+  return (request, called) =>
+    called.method.metadata[IGNORES_TOKEN] === "true" && request.header("authorization") !== null
+      ? ignoringRefusedToken(request, called)
+      : authorize(request, called);
+}
