@@ -25,6 +25,7 @@ import { CallLog, type LoggedCall } from "./call_log.ts";
 import { joinSpan, spanOf } from "./call_span.ts";
 import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint, type LoadProtobuf } from "./endpoint_lookup.ts";
+import { reportHandlerStart } from "./handler_start.ts";
 import { asReply, forPublic, isOfInnerCall } from "./reply_error.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
@@ -308,6 +309,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       failure = new MuonError("internal", `internal error ${errorId}`, { id: service, cause: error });
     }
     if (call.isPublic === true) failure = forPublic(failure, service);
+    else if (status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
     if (context !== undefined) beforeAnswer(call, context);
     const early = context?.counted === true;
     const isFault = CallLog.isFault(status);

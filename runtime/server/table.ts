@@ -21,7 +21,9 @@ import { Shape } from "../model/json_shape.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "../model/schema.ts";
 import type { Context } from "../model/context.ts";
 import type { Platform } from "../system/platform.ts";
+import { trackingHandlerStart } from "./handler_start.ts";
 import type { ServerCall } from "./server_call.ts";
+import type { WithOutermost } from "./shortcuts.ts";
 import { streamInput } from "./stream_input.ts";
 
 /** Counts the calls of an endpoint. */
@@ -90,7 +92,9 @@ export function serviceEntry(
   for (const endpoint of definition.endpoints) {
     refuse(interceptorsProblem(endpoint) ?? errorsProblem(endpoint), `member "${endpoint.member}": `);
     const method = memberOf(definition, implementation, endpoint.member);
+    const outermost = (endpoint.interceptors?.at(-1) as WithOutermost | undefined)?.outermost;
     const interceptors = [
+      ...outermost === undefined ? [] : [outermost],
       ...options.interceptors ?? [],
       ...definition.interceptors ?? [],
       ...endpoint.interceptors ?? [],
@@ -98,7 +102,7 @@ export function serviceEntry(
     endpoints.set(endpoint.name, {
       definition: endpoint,
       service: definition,
-      handle: intercept(interceptors, checked(endpoint, method, options.platform)),
+      handle: intercept(trackingHandlerStart(interceptors), checked(endpoint, method, options.platform)),
       stats: new EndpointStats(),
       internal: false,
     });
