@@ -60,6 +60,7 @@ export function Method(options: MethodOptions = {}, ...rest: unknown[]): unknown
     http,
     body,
     download,
+    httpStatus: options.httpStatus,
     kind,
     timeout,
     description,

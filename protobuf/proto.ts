@@ -81,6 +81,7 @@ const METHOD_OPTIONS: readonly (keyof ProtoMethodOptions)[] = [
   "http",
   "body",
   "download",
+  "httpStatus",
   "description",
   "metadata",
 ];
@@ -152,7 +153,7 @@ function endpointOf(
   if (problem !== undefined) throw new TypeError(`${name}: ${problem}`);
   const readOnly = method.idempotency === Idempotency.NO_SIDE_EFFECTS ||
     own.http?.startsWith("GET ") === true;
-  const { body: _body, download: _download, ...rest } = own;
+  const { body: _body, download: _download, httpStatus: _httpStatus, ...rest } = own;
   const [input, output] = [message(method.input, options), message(method.output, options)];
   const metadata = withHttpOptions({ ...own, input, output });
   return {

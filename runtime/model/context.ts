@@ -207,6 +207,13 @@ export interface Context extends Caller {
    * @throws {TypeError} If the headers have been sent, or a protocol reserves a key, such as `content-type`.
    */
   setHeader(metadata: MetadataInit): void;
+  /**
+   * Sets the HTTP status with which a route responds if the call succeeds, such as 201, or 303 for a redirect. Typed
+   * clients get the output as usual. For OpenAPI, also name the status in the method's option `httpStatus`.
+   *
+   * @throws {TypeError} If the headers have been sent, or the status is not from 200 to 399.
+   */
+  setHttpStatus(status: number): void;
   /** Adds trailers to the response. The caller reads them from `trailer` of the call or of its error. */
   setTrailer(metadata: MetadataInit): void;
   /** @deprecated Use {@link Context.setTrailer}. */

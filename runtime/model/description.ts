@@ -6,7 +6,7 @@
 
 import { utf8 } from "../util/bytes.ts";
 import type { EndpointDefinition } from "./definition.ts";
-import { HTTP_BODY, HTTP_DOWNLOAD } from "./http_route.ts";
+import { declaredStatuses, HTTP_BODY, HTTP_DOWNLOAD } from "./http_route.ts";
 import { IDEMPOTENCY_KEY } from "./idempotency.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "./schema.ts";
 
@@ -30,6 +30,8 @@ export interface EndpointDescription {
   readonly body?: string;
   /** Whether the route responds with the output's bytes. @default {false} */
   readonly download?: boolean;
+  /** The statuses of success that the route declares. @default {none} */
+  readonly httpStatus?: readonly number[];
   /** Description for people. */
   readonly description?: string;
   /** JSON Schema (draft 2020-12) of the input; `null` if it has no schema; `{}` if the schema cannot be converted. */
@@ -61,6 +63,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
   const input = jsonSchema(endpoint.input, "input");
   const output = jsonSchema(endpoint.output, "output");
   const { [HTTP_BODY]: body, [HTTP_DOWNLOAD]: download } = endpoint.metadata ?? {};
+  const httpStatus = declaredStatuses(endpoint.metadata);
   const errors = Object.entries(endpoint.errors ?? {}).map(([name, { data, ...rest }]) =>
     [name, { ...rest, data: data === undefined ? null : jsonSchema(data, "output").schema }] as const
   );
@@ -78,6 +81,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(body === undefined ? {} : { body }),
     ...(download === "true" ? { download: true } : {}),
+    ...(httpStatus.length === 0 ? {} : { httpStatus }),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
     input: endpoint.input === undefined ? null : input.schema,
     ...(endpoint.input !== undefined && accepts(endpoint.input, undefined) ? { inputOptional: true } : {}),

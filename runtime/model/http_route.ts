@@ -7,6 +7,7 @@
 import type { ServiceDefinition } from "./definition.ts";
 import type { Endpoint } from "./endpoint.ts";
 import { valueText } from "./errors.ts";
+import { checkStatus, isChoosableStatus } from "./http_response.ts";
 import { Shape } from "./json_shape.ts";
 import { jsonSchema } from "./schema.ts";
 
@@ -35,6 +36,8 @@ export function declareRoutes(services: readonly ServiceDefinition[]): boolean {
 export const HTTP_BODY = "http.body";
 /** Key of an endpoint's metadata that is `true` with the option {@link HttpOptions.download}. */
 export const HTTP_DOWNLOAD = "http.download";
+/** Key of an endpoint's metadata that has the option {@link HttpOptions.httpStatus}, as `200,201`. */
+export const HTTP_STATUS = "http.status";
 
 /** How a method is called at its route, if not with JSON. */
 export interface HttpOptions {
@@ -52,6 +55,19 @@ export interface HttpOptions {
    * @default {false}
    */
   readonly download?: boolean;
+  /**
+   * The HTTP status of success, such as 201, or 303 for a redirect. Of a list, the first is sent unless the handler calls
+   * `ctx.setHttpStatus`. OpenAPI describes all of them.
+   *
+   * @default {200, or 204 without an output}
+   */
+  readonly httpStatus?: number | readonly number[];
+}
+
+/** Returns the statuses that an endpoint declares with {@link HttpOptions.httpStatus}. */
+export function declaredStatuses(metadata: Endpoint["metadata"]): readonly number[] {
+  // A record may come from any program.
+  return metadata?.[HTTP_STATUS]?.split(",").map(Number).filter(isChoosableStatus) ?? [];
 }
 
 /**
@@ -60,11 +76,13 @@ export interface HttpOptions {
  * @throws {TypeError} If an option does not fit the route or the schemas.
  */
 export function withHttpOptions(
-  { http, input, output, metadata, body, download = false }:
+  { http, input, output, metadata, body, download = false, httpStatus = [] }:
     & HttpOptions
     & Pick<Endpoint, "http" | "input" | "output" | "metadata">,
 ): Endpoint["metadata"] {
-  if (body === undefined && download === false) return metadata;
+  const statuses = [httpStatus].flat();
+  for (const status of statuses) checkStatus(status, "httpStatus");
+  if (body === undefined && download === false && statuses.length === 0) return metadata;
   if (typeof download !== "boolean") {
     throw new TypeError(`download must be true or false: current value is ${valueText(download)}`);
   }
@@ -85,7 +103,12 @@ export function withHttpOptions(
       "download needs an output whose JSON Schema is bytes, a text, or { data, type, name }",
     );
   }
-  return { ...metadata, ...(body && { [HTTP_BODY]: body }), ...(download && { [HTTP_DOWNLOAD]: "true" }) };
+  return {
+    ...metadata,
+    ...(body && { [HTTP_BODY]: body }),
+    ...(download && { [HTTP_DOWNLOAD]: "true" }),
+    ...(statuses.length > 0 && { [HTTP_STATUS]: statuses.join() }),
+  };
 }
 
 const ROUTE = /^(GET|POST|PUT|PATCH|DELETE) (\/\S*)$/;

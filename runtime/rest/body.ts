@@ -48,7 +48,8 @@ export function hasBody(request: BareRequest): boolean {
   return onlyReads(request) ? request.headers.get("transfer-encoding") !== null : request.body !== null;
 }
 
-function onlyReads({ method }: BareRequest): boolean {
+/** Whether a request is a `GET` or a `HEAD`. */
+export function onlyReads({ method }: BareRequest): boolean {
   return method === "GET" || method === "HEAD";
 }
 

@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import { byteCountOf, CHOSEN_STATUS, DOWNLOAD_LENGTH, isBodiless } from "../model/http_response.ts";
 import type { Shape } from "../model/json_shape.ts";
 import type { Metadata } from "../model/metadata.ts";
 import { isObject } from "../model/record.ts";
@@ -20,6 +21,12 @@ export class Download extends HttpCall {
   readonly #shape: Shape;
   readonly #headers: Record<string, string>;
   #described = false;
+  /** The `content-length` that the method has set. Only a stream needs it. */
+  #length: number | undefined;
+  /** Bytes of the stream so far. */
+  #received = 0;
+  /** The piece that completes the length. It waits for the stream's end, or the client could not notice a failure. */
+  #lastPiece: Uint8Array | undefined;
 
   /** @param shape The output. */
   constructor(options: HttpCallOptions, shape: Shape) {
@@ -28,6 +35,12 @@ export class Download extends HttpCall {
     super({ ...options, form: { plain: headers, stream, empty: true, errorText } });
     this.#shape = shape;
     this.#headers = headers;
+  }
+
+  override header(metadata: Metadata): void {
+    const hasBody = !isBodiless(Number(metadata.get(CHOSEN_STATUS)));
+    this.#length = hasBody ? byteCountOf(metadata.get(DOWNLOAD_LENGTH)) : undefined;
+    super.header(metadata);
   }
 
   override reply(body: Uint8Array, trailer?: Metadata): void {
@@ -39,7 +52,28 @@ export class Download extends HttpCall {
   }
 
   override send(body: Uint8Array): Promise<void> | undefined {
-    return super.send(this.#contentOf(body));
+    const piece = this.#contentOf(body);
+    if (this.#length === undefined) return super.send(piece);
+    this.#headers["content-length"] = String(this.#length);
+    this.#received += piece.length;
+    if (this.#received === this.#length && !this.over) {
+      this.#lastPiece ??= piece;
+      return undefined;
+    }
+    if (this.#received > this.#length) this.#stopAtWrongLength();
+    return super.send(piece);
+  }
+
+  override end(trailer?: Metadata): void {
+    if (this.#length !== undefined && this.#received !== this.#length) return this.#stopAtWrongLength();
+    if (this.#lastPiece !== undefined) void super.send(this.#lastPiece);
+    super.end(trailer);
+  }
+
+  #stopAtWrongLength(): void {
+    const detail =
+      `${this.head.endpoint} set content-length to ${this.#length}, and sent ${this.#received} bytes`;
+    this.stop(new MuonError("internal", detail, { id: ID }));
   }
 
   #contentOf(json: Uint8Array): Uint8Array {

@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
 import { Shape } from "../model/json_shape.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import { type Limits, limitsOf } from "../model/policy.ts";
@@ -14,13 +15,15 @@ import { pathOfUrl } from "../system/request_path.ts";
 import { CallHeaders, timeoutOf } from "../transport/http/headers.ts";
 import { HttpCall, type HttpCallOptions } from "../transport/http/inbound.ts";
 import { formOf, type KnownType, knownType } from "../transport/http/response_form.ts";
+import { errorHeaders, responseHeaders } from "../transport/http/responses.ts";
 import { LAST_EVENT } from "../transport/http/text_stream.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
 import { hasBody, readRequestBody, type RequestBody } from "./body.ts";
 import { Download } from "./download.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
-import { inputOf, type InputTarget, type Schema } from "./input.ts";
+import { inputOf, type InputTarget } from "./input.ts";
+import { type OutputTarget, routeAnswer } from "./route_answer.ts";
 import type { RouteMatch } from "./route_table.ts";
 
 /**
@@ -30,13 +33,11 @@ import type { RouteMatch } from "./route_table.ts";
 export const ROUTES_ONLY = "muon-routes-only";
 
 /** The endpoint that serves a route. */
-export interface RestTarget extends InputTarget {
+export interface RestTarget extends InputTarget, OutputTarget {
   /** Name of its service. */
   readonly service: string;
   /** Name of the endpoint: `Users.Get`. */
   readonly endpoint: string;
-  /** JSON Schema of its output, if that is sent as a file. @default {it is sent as JSON} */
-  readonly download?: Schema | undefined;
   /** Timeout in ms of a request that sets none. @default {none} */
   readonly timeout?: number | undefined;
 }
@@ -68,7 +69,6 @@ export interface Admitted {
 const JSON_TYPE = "application/json";
 /** Metadata that only muon and Go Micro set. What comes from outside of the mesh is dropped. */
 const INTERNAL = /^(?:x-)?(?:micro|muon)-/;
-const RETRY_INFO = "google.rpc.RetryInfo";
 
 /** What callers can read: JSON, or a stream as lines or events. */
 const KNOWN = knownType(JSON_TYPE)!;
@@ -118,8 +118,11 @@ export class RestServer<T extends RestTarget> {
     } catch (error) {
       answer = refuse(request, error, how);
     }
-    if (request.method !== "HEAD") return answer;
-    return isPromise(answer) ? answer.then(withoutBody) : withoutBody(answer);
+    const { target } = how.match;
+    // The client of an envelope, as at `/rpc`, reads only the output. It would follow a redirect.
+    const output = how.input === undefined ? target : { download: target.download };
+    const finish = (ofCall: BareAnswer) => routeAnswer(request, ofCall, output);
+    return isPromise(answer) ? answer.then(finish) : finish(answer);
   }
 
   /** Waits for running calls. At the signal, ends the streams that are still open. */
@@ -231,7 +234,7 @@ export function refuse(
   const error = forCaller(thrown);
   return {
     status: status ?? statusOf(error),
-    headers: { ...headers, ...headersOf(error), "content-type": JSON_TYPE },
+    headers: responseHeaders({ ...errorHeaders(error), "content-type": JSON_TYPE }, { headers }),
     body: utf8(errorText(error)),
   };
 }
@@ -242,16 +245,6 @@ function forCaller(thrown: unknown): MuonError {
     : new MuonError("internal", "internal error", { id: "muon.rest" });
 }
 
-/** Headers that belong to an error: when to try again, and how to say who calls. */
-function headersOf({ status, details = [] }: MuonError): Readonly<Record<string, string>> {
-  if (status === "unauthenticated") return { "www-authenticate": "Bearer" };
-  const retry = details.find(({ type }) => type === RETRY_INFO)?.value as
-    | { retryDelay?: unknown }
-    | undefined;
-  const seconds = Number.parseFloat(String(retry?.retryDelay));
-  return seconds >= 0 ? { "retry-after": String(Math.ceil(seconds)) } : {};
-}
-
 /** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */
 export function withoutInternal(metadata: Metadata, without: readonly string[] = []): Metadata {
   if (metadata.size === 0) return metadata;
@@ -260,13 +253,9 @@ export function withoutInternal(metadata: Metadata, without: readonly string[] =
   return outside.length === entries.length ? metadata : Metadata.trusted(new Map(outside));
 }
 
-function withoutBody(answer: BareAnswer): BareAnswer {
-  const { body, headers } = answer;
-  if (body === null) return answer;
-  if (body instanceof ReadableStream) {
-    body.cancel().catch(() => {});
-    return { ...answer, body: null };
-  }
-  const { length } = typeof body === "string" ? utf8(body) : body;
-  return { ...answer, headers: { ...headers, "content-length": String(length) }, body: null };
+/** As {@link withoutInternal}, for the headers of a response. Keeps those that a {@link RestServer} reads and removes. */
+export function headersForRoute(header: Metadata): Metadata {
+  return withoutInternal(header).with(
+    [...header].filter(([key]) => key === CHOSEN_STATUS || key === DOWNLOAD_LENGTH),
+  );
 }

@@ -6,6 +6,7 @@
 
 import type { ServiceDefinition } from "../model/definition.ts";
 import {
+  declaredStatuses,
   HTTP_BODY,
   HTTP_DOWNLOAD,
   HTTP_METHODS,
@@ -84,6 +85,7 @@ export function serviceRoutes(
         input: jsonSchema(input, "input").schema,
         body: metadata[HTTP_BODY],
         download: metadata[HTTP_DOWNLOAD] === "true" ? jsonSchema(output, "output").schema : undefined,
+        statuses: declaredStatuses(metadata),
         // It would end a stream, for which it only limits the first item.
         timeout: (kind ?? "unary") === "unary" && metadata[HTTP_DOWNLOAD] !== "true" && timeout < LONGEST
           ? Math.ceil(timeout)
@@ -143,7 +145,9 @@ class ServiceRoutes implements DeclaredRoutes {
     if (this.#local && !this.#cors.knowsHost(page.get("host"))) {
       return refuse(request, foreignHost(page.get("host")!));
     }
-    if (!this.#cors.allows(origin, page)) return refuse(request, this.#cors.refusal(origin!, "muon.rest"));
+    if (!this.#cors.allows(origin, page)) {
+      return refuse(request, this.#cors.refusal(origin!, "muon.rest"), { headers: { vary: "origin" } });
+    }
     const headers = this.#cors.headers(origin, page);
     if (request.method === "OPTIONS") {
       return { status: 204, headers: { ...headers, ...this.#cors.preflight(request.headers) }, body: null };

@@ -21,6 +21,8 @@ import type { Kind } from "../model/endpoint.ts";
 import type { Entropy } from "../system/entropy.ts";
 import type { MuonError, Status } from "../model/errors.ts";
 import type { Peer } from "../system/host.ts";
+import { checkStatus, CHOSEN_STATUS, withDownloadLength } from "../model/http_response.ts";
+import { HTTP_DOWNLOAD } from "../model/http_route.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
 import { FENCE, isReservedHeader, Metadata, type MetadataInit, withHeaders } from "../model/metadata.ts";
@@ -372,13 +374,19 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
         `The headers of ${this.endpoint} have been sent: call setHeader before the first output, or use setTrailer`,
       );
     }
-    const header = withHeaders(this.#header, metadata);
+    const given = withHeaders(this.#header, metadata);
+    const header = this.definition?.metadata?.[HTTP_DOWNLOAD] === "true" ? withDownloadLength(given) : given;
     for (const [key] of header) {
       if (isReservedHeader(key)) {
         throw new TypeError(`Cannot set header "${key}": a protocol reserves this name`);
       }
     }
     this.#header = header;
+  }
+
+  setHttpStatus(status: number): void {
+    checkStatus(status, "setHttpStatus");
+    this.setHeader({ [CHOSEN_STATUS]: String(status) });
   }
 
   /** Passes the headers to the transport, once. */

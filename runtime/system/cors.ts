@@ -147,9 +147,12 @@ export class Cors {
     );
   }
 
-  /** Returns the headers that let a page read the response; `undefined` if the request is not from a page. */
+  /**
+   * Returns the headers that let a page read the response. If origins are configured, a request without a page gets
+   * `Vary`, or a cache would give its response to a page, which could not read it.
+   */
   headers(origin: string | null, headers: PageHeaders): Readonly<Record<string, string>> | undefined {
-    if (origin === null) return undefined;
+    if (origin === null) return this.#named.size > 0 ? { vary: "origin" } : undefined;
     const known = this.#isKnown(origin) || this.#isOwn(origin, headers.get("host"));
     return known
       ? { "access-control-allow-origin": origin, "access-control-allow-credentials": "true", vary: "origin" }

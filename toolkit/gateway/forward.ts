@@ -8,6 +8,7 @@ import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from ".
 import { toNode } from "../../os/nodes/places.ts";
 import type { Clock } from "../../plugin.ts";
 import {
+  headersForRoute,
   type HttpCall,
   isStream,
   jsonForOutputs,
@@ -23,6 +24,7 @@ import {
 import { tag, untag } from "../browser/tagged_json.ts";
 import { errorForOutside, LOGGED, redactedError } from "../serving/outside_error.ts";
 import { RETRY_AFTER } from "./absences.ts";
+import { checkInputSize, errorForBrowser } from "./browser_calls.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Options of {@link forwarder}. */
@@ -39,7 +41,7 @@ export interface ForwardOptions {
   readonly clock?: Clock;
 }
 
-/** Longest timeout that a caller from outside can ask for, in ms. */
+/** Longest timeout that a caller from outside can ask for, in ms, unless the method's own timeout is longer. */
 const MAX_TIMEOUT = 60_000;
 /**
  * How long server-sent events wait for their first item before they begin, in ms. A service sends its headers with that
@@ -56,14 +58,16 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
   const outputs = jsonForOutputs(limits);
   return (call, target) => {
     const { metadata, timeout } = call.head;
+    const longest = Math.max(MAX_TIMEOUT, Number(target.method.metadata.timeout) || 0);
     const how: CallOptions = {
       metadata,
-      ...(timeout > 0 ? { timeout: Math.min(timeout, MAX_TIMEOUT) } : target.streams && patienceFor(target)),
+      ...(timeout > 0 ? { timeout: Math.min(timeout, longest) } : target.streams && patienceFor(target)),
       ...(target.node && toNode(target.node)),
       ...(target.weights && { weights: target.weights }),
     };
     const decoded = json.decode(call.body!);
     const value = target.tagged ? untagged(decoded) : withNativeTypes(Shape.of(target.input), decoded);
+    if (target.tagged) checkInputSize(value, call.body!.length, limits);
     const encode = (output: unknown) => outputs.encode(target.tagged ? tag(output) : output);
     const sent = mesh.call(target.service, target.endpoint, takesStream(target) ? single(value) : value, how);
     const cancel = () => sent.cancel(call.signal.reason);
@@ -73,7 +77,7 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
       : undefined;
     const passHeader = (header: Metadata | undefined) => {
       waiting?.cancel();
-      const outside = header?.size ? withoutInternal(header) : undefined;
+      const outside = header?.size ? headersForRoute(header) : undefined;
       if (!outside?.size) return;
       if (!call.begun) return call.header(outside);
       const { service, member: method } = target;
@@ -94,7 +98,8 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
     };
     sent.then(respond).catch((thrown) => {
       const { header, trailer } = MuonError.from(thrown);
-      const error = errorForClient(thrown, { ...options, target });
+      const visible = errorForClient(thrown, { ...options, target });
+      const error = target.tagged ? errorForBrowser(visible, MuonError.from(thrown)) : visible;
       if (!call.begun) passHeader(isAway(thrown) ? RETRY_SOON : header);
       const outside = trailer && withoutInternal(trailer);
       if (call.begun) call.fail(error, outside);

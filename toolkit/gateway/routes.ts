@@ -6,6 +6,7 @@
 
 import type { EndpointRecord, Node, ServiceRecord, Weight } from "../../plugin.ts";
 import {
+  declaredStatuses,
   HTTP_BODY,
   HTTP_DOWNLOAD,
   type HttpRoute,
@@ -163,6 +164,7 @@ export function exposed(
     readOnly: metadata.readOnly === "true",
     input: schemaOf(request),
     body: metadata[HTTP_BODY],
+    statuses: declaredStatuses(metadata),
     download: metadata[HTTP_DOWNLOAD] === "true" ? schemaOf(response) : undefined,
   });
   return versions.at(-1)!;

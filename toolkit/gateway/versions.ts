@@ -51,6 +51,7 @@ function readsAlike(read: ExposedMethod, taken: ExposedMethod): boolean {
     return inner;
   };
   return read.body === taken.body && (read.download === undefined) === (taken.download === undefined) &&
+    read.statuses?.[0] === taken.statuses?.[0] &&
     (read.method.metadata.schema === taken.method.metadata.schema ||
       fits(Shape.of(read.input), Shape.of(taken.input)));
 }

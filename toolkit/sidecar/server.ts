@@ -261,7 +261,8 @@ export class SidecarServer {
     const target = address === undefined ? method : { ...method, node: findNode(records, address) };
     return await this.#calls.answer(request, {
       peer,
-      match: { target, parameters: {} },
+      // The program calls a method, not its route: it must get the output, and no redirect.
+      match: { target: { ...target, statuses: undefined }, parameters: {} },
       input,
       without,
       metadata,

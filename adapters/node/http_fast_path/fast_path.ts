@@ -151,7 +151,9 @@ class ShortRequestReader implements FastPath {
     head += date();
     head += last ? "connection: close\r\n" : this.#host.keeps;
     if (body instanceof ReadableStream) {
-      return void this.#stream(body.getReader(), `${head}transfer-encoding: chunked\r\n\r\n`, protocol);
+      const chunked = headers["content-length"] === undefined;
+      head += chunked ? "transfer-encoding: chunked\r\n\r\n" : "\r\n";
+      return void this.#stream(body.getReader(), { head, chunked }, protocol);
     }
     // The client disconnected, so nobody can receive the response.
     if (!socket.writable) return;
@@ -176,10 +178,16 @@ class ShortRequestReader implements FastPath {
     return this.#socket.write(text, "latin1");
   }
 
+  #writeChunk(bytes: Uint8Array): boolean {
+    this.#write(`${bytes.length.toString(16)}\r\n`);
+    this.#socket.write(bytes);
+    return this.#write("\r\n");
+  }
+
   /** Streams a body. Waits while the client reads slowly. */
   async #stream(
     reader: ReadableStreamDefaultReader<Uint8Array>,
-    head: string,
+    { head, chunked }: { readonly head: string; readonly chunked: boolean },
     protocol: AnswerProtocol,
   ): Promise<void> {
     const socket = this.#socket;
@@ -200,12 +208,11 @@ class ShortRequestReader implements FastPath {
         if (!socket.writable) return;
         if (done) break;
         if (value.length === 0) continue;
-        this.#write(`${value.length.toString(16)}\r\n`);
-        socket.write(value);
-        if (!this.#write("\r\n")) await new Promise<void>((resolve) => room = resolve);
+        const takesMore = chunked ? this.#writeChunk(value) : socket.write(value);
+        if (!takesMore) await new Promise<void>((resolve) => room = resolve);
       }
       const last = this.#host.draining;
-      this.#write("0\r\n\r\n");
+      if (chunked) this.#write("0\r\n\r\n");
       this.#sent(last);
     } catch (error) {
       if (socket.writable) this.#host.failed(error, { head: request, protocol });
@@ -255,7 +262,15 @@ class ShortRequestReader implements FastPath {
 const REASONS: Readonly<Record<number, string>> = {
   200: "OK",
   201: "Created",
+  202: "Accepted",
   204: "No Content",
+  206: "Partial Content",
+  301: "Moved Permanently",
+  302: "Found",
+  303: "See Other",
+  304: "Not Modified",
+  307: "Temporary Redirect",
+  308: "Permanent Redirect",
   400: "Bad Request",
   401: "Unauthorized",
   403: "Forbidden",
@@ -263,8 +278,10 @@ const REASONS: Readonly<Record<number, string>> = {
   405: "Method Not Allowed",
   408: "Request Timeout",
   409: "Conflict",
+  412: "Precondition Failed",
   413: "Payload Too Large",
   415: "Unsupported Media Type",
+  416: "Range Not Satisfiable",
   429: "Too Many Requests",
   500: "Internal Server Error",
   501: "Not Implemented",

@@ -183,10 +183,17 @@ export function answerMetadata(headers: Headers): ResponseMetadata {
   return { header: Metadata.trusted(header), trailer: Metadata.trusted(trailer) };
 }
 
-/** Whether an `Accept` header names a content type. Ignores wildcards. */
+/** Whether an `Accept` header names a content type, and does not refuse it with `q=0`. Ignores wildcards. */
 export function accepts(header: string | null, contentType: string | undefined): boolean {
-  if (header === null || contentType === undefined || !header.includes(contentType)) return false;
-  return header.split(",").some((part) => part.split(";", 1)[0]!.trim().toLowerCase() === contentType);
+  return qualityOf(header, contentType) > 0;
+}
+
+/** Returns how much an `Accept` header prefers a content type, from 0 to 1. It is 0 if the header does not name the type. */
+export function qualityOf(header: string | null, contentType: string | undefined): number {
+  const lower = header?.toLowerCase();
+  if (contentType === undefined || !lower?.includes(contentType)) return 0;
+  const named = lower.split(",").find((part) => part.split(";", 1)[0]!.trim() === contentType);
+  return named === undefined ? 0 : Number(/;\s*q=(\d*\.?\d+)/.exec(named)?.[1] ?? 1);
 }
 
 /**

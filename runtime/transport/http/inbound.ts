@@ -19,6 +19,7 @@ import { envelopedType, type MediaType } from "./media_type.ts";
 import type { AnswerForm } from "./response_form.ts";
 import { errorResponse, type HeaderRecord, responseHeaders, withCookies } from "./responses.ts";
 import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
+import { withVary } from "./vary.ts";
 
 const JSON_TYPE = "application/json";
 const NO_VALUE = utf8("{}");
@@ -116,7 +117,7 @@ export class HttpCall implements IncomingCall {
   }
 
   #respond(answer: BareAnswer): void {
-    this.#answer = withCookies(answer, this.#header);
+    this.#answer = withVary(withCookies(answer, this.#header), this.#options.request.method);
     this.#asked?.resolve(this.#answer);
   }
 

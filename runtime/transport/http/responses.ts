@@ -14,6 +14,9 @@ import { encodeValue } from "../header_values.ts";
 import { errorJson, httpStatusOf, PLAIN_TEXT_ERRORS } from "./errors.ts";
 import { writeTrailer } from "./headers.ts";
 import type { AnswerForm } from "./response_form.ts";
+import { joinVary } from "./vary.ts";
+
+const RETRY_INFO = "google.rpc.RetryInfo";
 
 /** The HTTP methods of endpoints. */
 export const ALLOW = "POST, GET, OPTIONS";
@@ -36,9 +39,7 @@ export function responseHeaders(
   const all: Record<string, string> = { ...headers, ...format };
   for (const [key, value] of header) {
     // Caches must still keep the responses for different origins apart.
-    all[key] = key === "vary" && all.vary !== undefined
-      ? `${all.vary}, ${encodeValue(value)}`
-      : encodeValue(value);
+    all[key] = key === "vary" ? joinVary(all.vary, encodeValue(value)) : encodeValue(value);
   }
   writeTrailer(trailer, all);
   exposeHeaders(all);
@@ -72,11 +73,12 @@ export function errorResponse(error: MuonError, options: ErrorResponseOptions): 
   }
   const status = options.status ?? httpStatusOf(error);
   if (form?.errorText !== undefined) {
-    const headers = responseHeaders({ "content-type": "application/json" }, options);
+    const headers = responseHeaders({ ...errorHeaders(error), "content-type": "application/json" }, options);
     return { status, headers, body: form.errorText(error) };
   }
   const isText = PLAIN_TEXT_ERRORS.has(status);
   const format = {
+    ...errorHeaders(error),
     "content-type": isText ? "text/plain; charset=utf-8" : "application/json",
     [MUON_ERROR]: writeErrorFields(error),
     ...(status === 405 ? { allow: ALLOW } : {}),
@@ -86,6 +88,16 @@ export function errorResponse(error: MuonError, options: ErrorResponseOptions): 
     headers: responseHeaders(format, options),
     body: isText ? `${error.detail}\n` : connectError(error),
   };
+}
+
+/** Returns the headers that belong to an error: when to try again, and how to say who calls. */
+export function errorHeaders({ status, details = [] }: MuonError): HeaderRecord {
+  if (status === "unauthenticated") return { "www-authenticate": "Bearer" };
+  const retry = details.find((detail) => detail?.type === RETRY_INFO)?.value as
+    | { retryDelay?: unknown }
+    | undefined;
+  const seconds = Number.parseFloat(String(retry?.retryDelay));
+  return seconds >= 0 ? { "retry-after": String(Math.ceil(seconds)) } : {};
 }
 
 /** Converts a response to the web's `Response`. */

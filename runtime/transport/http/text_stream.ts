@@ -7,7 +7,7 @@
  */
 
 import { concat, utf8 } from "../../util/bytes.ts";
-import { accepts } from "./headers.ts";
+import { accepts, qualityOf } from "./headers.ts";
 import type { StreamFormat } from "./stream_format.ts";
 import { trailerRecord } from "./stream_protocol.ts";
 
@@ -42,11 +42,13 @@ function lines(contentType: string): StreamFormat {
 }
 
 const LINES = ["application/x-ndjson", "application/jsonl"].map(lines);
+const FORMATS = [SERVER_SENT_EVENTS, ...LINES];
 
-/** Returns the text format that an `Accept` header asks for; newline-delimited JSON by default. */
+/** Returns the text format that an `Accept` header prefers; newline-delimited JSON by default. */
 export function textStreamOf(accept: string | null): StreamFormat {
-  if (accepts(accept, EVENTS)) return SERVER_SENT_EVENTS;
-  return LINES.find(({ headers }) => accepts(accept, headers["content-type"])) ?? LINES[0]!;
+  const qualities = FORMATS.map(({ headers }) => qualityOf(accept, headers["content-type"]));
+  const best = Math.max(...qualities);
+  return best > 0 ? FORMATS[qualities.indexOf(best)]! : LINES[0]!;
 }
 
 /** Whether a client accepts only server-sent events, as `EventSource` does. */

@@ -11,8 +11,9 @@ import { type HttpRoute, Shape, utf8 } from "../../serving/rest.ts";
 import { schemaOf } from "../../inspect/value_schema.ts";
 import type { GatewayHandler } from "../handler.ts";
 import type { ExposedMethod, Routes } from "../routes.ts";
-import { BINARY, requestOf } from "./openapi_request.ts";
+import { requestOf } from "./openapi_request.ts";
 import { errorResponses } from "./openapi_errors.ts";
+import { successResponses } from "./openapi_responses.ts";
 import { Components } from "./openapi_schemas.ts";
 import { securityOf } from "./openapi_security.ts";
 
@@ -100,7 +101,7 @@ export async function openApi(
       ...request,
       ...described?.once && { parameters: [...request.parameters as Schema[] ?? [], IDEMPOTENCY_KEY] },
       responses: {
-        ...responsesOf({ ...operation, output: outputs[at] }),
+        ...successResponses({ ...operation, verb, output: outputs[at] }),
         ...errors[at],
         default: ref("responses/Error"),
       },
@@ -160,23 +161,6 @@ class Paths {
       inPath: new Map(Array.from(path.matchAll(PARAMETER), ([, field], at) => [field!, names[at]![1]!])),
     };
   }
-}
-
-function responsesOf({ method: { streams, download }, described, output }: Operation): Schema {
-  if (download !== undefined) {
-    return { 200: { description: "The file", content: { "*/*": { schema: BINARY } } } };
-  }
-  if (streams) {
-    const item = { schema: output ?? {} };
-    const content = { "application/x-ndjson": item, "text/event-stream": item };
-    return { 200: { description: "A stream, one value a line or event", content } };
-  }
-  const mayBeNothing = output === undefined || Object.keys(output).length === 0 ||
-    described?.outputOptional === true;
-  return {
-    ...output && { 200: { description: "The output", content: { [JSON_TYPE]: { schema: output } } } },
-    ...mayBeNothing && { 204: { description: "Done" } },
-  };
 }
 
 function ref(path: string): Schema {

@@ -1,0 +1,65 @@
+/**
+ * Gives the response of a route its final status: the one that the method chose, 304, or 206.
+ *
+ * @module
+ */
+
+import { CHOSEN_STATUS, DOWNLOAD_LENGTH, isBodiless, isChoosableStatus } from "../model/http_response.ts";
+import { exposeHeaders } from "../system/cors.ts";
+import type { BareAnswer, BareRequest } from "../system/host.ts";
+import { onlyReads } from "./body.ts";
+import { withConditions } from "./conditional.ts";
+import { emptyAnswer, headAnswer } from "./empty_answer.ts";
+import type { Schema } from "./input.ts";
+import { withRange } from "./ranges.ts";
+
+/** How a method responds. */
+export interface OutputTarget {
+  /** JSON Schema of its output, if that is sent as a file. @default {it is sent as JSON} */
+  readonly download?: Schema | undefined;
+  /**
+   * The statuses that it declares, which may be none.
+   *
+   * @default {the caller wants only the output, and gets 200 or 204 whatever the method chooses}
+   */
+  readonly statuses?: readonly number[] | undefined;
+}
+
+/** Returns what a client gets for the response of a call. */
+export function routeAnswer(request: BareRequest, ofCall: BareAnswer, target: OutputTarget): BareAnswer {
+  let answer = withoutChoices(ofCall);
+  const status = statusFor(request, ofCall, target);
+  if (status !== answer.status) {
+    answer = isBodiless(status) ? emptyAnswer(answer, status) : { ...answer, status };
+  }
+  if (onlyReads(request)) {
+    if (answer.status === 200 || answer.status === 206) answer = withConditions(request, answer);
+    if (answer.status === 200 && target.download !== undefined) answer = withRange(request, answer);
+  }
+  if (answer.headers !== ofCall.headers) {
+    const headers = { ...answer.headers };
+    exposeHeaders(headers);
+    answer = { ...answer, headers };
+  }
+  return request.method === "HEAD" ? headAnswer(answer) : answer;
+}
+
+function statusFor(
+  request: BareRequest,
+  { status, headers }: BareAnswer,
+  { statuses }: OutputTarget,
+): number {
+  if (status >= 400 || statuses === undefined) return status;
+  const chosen = Number(headers[CHOSEN_STATUS]);
+  if (isChoosableStatus(chosen)) return chosen;
+  // After other HTTP methods, `location` may name what they have created.
+  const redirects = status === 204 && headers.location !== undefined && onlyReads(request);
+  return statuses[0] ?? (redirects ? 302 : status);
+}
+
+/** Removes the headers that are meant for this server. */
+function withoutChoices(answer: BareAnswer): BareAnswer {
+  if (!(CHOSEN_STATUS in answer.headers || DOWNLOAD_LENGTH in answer.headers)) return answer;
+  const { [CHOSEN_STATUS]: _status, [DOWNLOAD_LENGTH]: _length, ...headers } = answer.headers;
+  return { ...answer, headers };
+}

@@ -1,0 +1,30 @@
+/**
+ * Tells caches which headers of a request its response depends on.
+ * Source: {@link https://www.rfc-editor.org/rfc/rfc9110#section-12.5.5 | RFC 9110, Vary}.
+ *
+ * @module
+ */
+
+import type { BareAnswer } from "../../system/host.ts";
+
+/** `Accept` chooses between a value and the formats of streams. */
+const BY_FORMAT = "accept";
+const BY_FORMAT_AND_CALLER = `${BY_FORMAT}, authorization, cookie, x-api-key`;
+const FOR_EVERYONE = /(?:^|,)\s*(?:public|s-maxage)\b/i;
+
+/** Returns a value of `Vary` with the names of both values. */
+export function joinVary(first: string | undefined, second: string): string {
+  if (first === undefined) return second;
+  return [...new Set(`${first},${second}`.toLowerCase().match(/[^\s,]+/g))].join(", ");
+}
+
+/**
+ * Completes `Vary` in the response of a call, if caches may keep it. The response depends on who calls, unless its
+ * `cache-control` allows all callers to share it.
+ */
+export function withVary(answer: BareAnswer, method: string): BareAnswer {
+  if (method !== "GET" && method !== "HEAD") return answer;
+  const { headers } = answer;
+  const names = FOR_EVERYONE.test(headers["cache-control"] ?? "") ? BY_FORMAT : BY_FORMAT_AND_CALLER;
+  return { ...answer, headers: { ...headers, vary: joinVary(headers.vary, names) } };
+}
