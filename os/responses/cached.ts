@@ -11,12 +11,13 @@ import type { Handler, Interceptor, Invocation } from "../../runtime/model/inter
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
-import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import type { Site } from "../../runtime/server/shortcuts.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { stores } from "../kv/stores.ts";
-import { digest } from "./digest.ts";
+import { CallerFields, FOR_CACHE } from "./caller.ts";
+import { digest, exactDigest } from "./digest.ts";
 import { isOver, Loads, type Shared } from "./loads.ts";
+import { Reads } from "./reads.ts";
 import { decode, encode, replay, type Response, watchMetadata } from "./response.ts";
 import {
   BUCKET,
@@ -27,7 +28,7 @@ import {
   type ShelfLimits,
   StoreShelf,
 } from "./shelves.ts";
-import { type By, checkShared, chosenOwner, marksOf, namesOf, shortcut, unfit } from "./shortcut.ts";
+import { type By, checkShared, chosenOwner, shortcut, unfit } from "./shortcut.ts";
 
 /** Options of {@link cached}. */
 export interface CacheOptions {
@@ -46,7 +47,7 @@ export interface CacheOptions {
   /**
    * Returns whose call it is. Calls with the same result share responses: `() => "everyone"`.
    *
-   * @default {calls with the same account and metadata, also if it returns `undefined`}
+   * @default {calls with the same account that agree in all that the guards and the handler read, also if it returns `undefined`}
    */
   readonly by?: By;
 }
@@ -128,6 +129,19 @@ interface State {
   caughtUp?: Promise<void> | undefined;
 }
 
+/** A part of each key, so that releases with another format of entries share none. */
+const FORMAT = 2;
+/** Most entries that a call looks at before it runs the handler without the cache. */
+const MAX_LOOKUPS = 8;
+
+/** A call that looks for its response. */
+interface Lookup {
+  readonly call: Invocation;
+  readonly handler: Handler;
+  /** `undefined` if the option `by` has said whose call it is. */
+  readonly caller: CallerFields | undefined;
+}
+
 const UNREADABLE = "the cache cannot be read, so calls run the handler";
 const UNWRITABLE = "a response cannot be cached";
 
@@ -160,34 +174,55 @@ class Cache {
     };
   }
 
+  /**
+   * The first key has only who calls and the input. If the response there was for a call that differs, this call's values
+   * in the fields that it depends on lead to the next key.
+   */
   async respond(call: Invocation, handler: Handler): Promise<unknown> {
     const context = call.context!;
-    const owner = await chosenOwner(this.#by, context) ??
-      [context.values.get(ACCOUNT)?.id, namesOf(context), marksOf(context)];
-    const key = digest(this.#version, owner, call.input);
+    const chosen = await chosenOwner(this.#by, context);
+    const caller = chosen === undefined ? new CallerFields(context, FOR_CACHE) : undefined;
+    let key = exactDigest(FORMAT, this.#version, chosen, caller?.digestFor(), call.input);
+    for (let lookups = 0; lookups < MAX_LOOKUPS; lookups++) {
+      const result = await this.#findOrLoad(key, { call, handler, caller });
+      if ("output" in result) return result.output;
+      if (result.varies !== undefined && caller?.differenceFrom(result.varies) !== undefined) {
+        key = digest(key, caller.digestFor(result.varies));
+        continue;
+      }
+      if ("error" in result) throw result.error;
+      if (result.response === undefined) break;
+      return replay(decode<Response>(result.response), context);
+    }
+    return await handler(call);
+  }
+
+  /** Returns what another call has left under a key. If there is none, returns or throws what the handler does. */
+  async #findOrLoad(key: string, lookup: Lookup): Promise<Shared | { readonly output: unknown }> {
+    const { call, handler, caller } = lookup;
+    const context = call.context!;
     const found = await this.#tolerate(UNREADABLE, context, () => this.#find(key, context));
     // Without the generation, a running load may be older than the last invalidation.
-    if (found === undefined) return await handler(call);
-    if (found.response !== undefined) return replay(decode<Response>(found.response), context);
-    let own: { readonly output: unknown } | undefined;
+    if (found === undefined) return {};
+    if (found.response !== undefined) return decode<Shared>(found.response);
+    let own: Promise<unknown> | undefined;
+    const load = async (): Promise<Shared> => {
+      try {
+        const metadata = watchMetadata(context);
+        Reads.of(context).beginHandler(context);
+        own = Promise.resolve(handler(call));
+        return await this.#keep({ output: await own, ...metadata() }, { ...found, key }, lookup);
+      } catch (error) {
+        return { error, varies: caller?.varies() };
+      }
+    };
     const shared = await context.use(this.#state).loads.share(
       `${found.generation} ${key}`,
       context,
-      async () => {
-        try {
-          const metadata = watchMetadata(context);
-          own = { output: await handler(call) };
-          return await this.#keep({ ...own, ...metadata() }, { ...found, key }, context);
-        } catch (error) {
-          return { error };
-        }
-      },
+      load,
+      caller,
     );
-    if ("error" in shared) throw shared.error;
-    if (own !== undefined) return own.output;
-    return shared.response === undefined
-      ? await handler(call)
-      : replay(decode<Response>(shared.response), context);
+    return own === undefined ? shared : { output: await own };
   }
 
   /** A node catches up at its first call, so one that restarts again and again without serving drops nothing. */
@@ -207,15 +242,17 @@ class Cache {
   async #keep(
     loaded: Response,
     { key, generation }: Found & { key: string },
-    context: Context,
+    { call, caller }: Lookup,
   ): Promise<Shared> {
+    const context = call.context!;
     if (isOver(context) || loaded.header?.some(([name]) => name === SET_COOKIE)) return {};
-    let response: Uint8Array | undefined;
+    let shared: Shared = {};
     await this.#tolerate(UNWRITABLE, context, () => {
-      response = encode(loaded);
-      return context.use(this.#shelf).set(key, { generation, response }, context);
+      // In this order: if the output contains the account or the metadata, only encoding it reads them.
+      shared = { response: encode(loaded), ...caller && { varies: caller.varies() } };
+      return context.use(this.#shelf).set(key, { generation, response: encode(shared) }, context);
     });
-    return { response };
+    return shared;
   }
 
   /** A cache that fails must not fail the call. The log gets one line until it works again. */

@@ -5,7 +5,7 @@ import { MuonError, SILENT, topic } from "../../mod.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
-import { shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { allow, auth, cached } from "../mod.ts";
 
@@ -139,8 +139,10 @@ test("no caller gets another's response, unless by says so, and a hit passes the
 });
 
 test("the metadata for a program's own guard keeps callers apart", async () => {
-  await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000 })] }, count, { nodes: 1 });
-  for (const name of ["authorization", "cookie", "x-api-key", "muon-account", "x-user", "x-forwarded-user"]) {
+  const names = ["authorization", "cookie", "x-api-key", "muon-account", "x-user", "x-forwarded-user"];
+  const interceptors = [guardReading(...names), cached({ ttl: 60_000 })];
+  await using w = await twoNodes({ interceptors }, count, { nodes: 1 });
+  for (const name of names) {
     const run = (value) =>
       w.shop.run(1, { metadata: { [name]: value, "x-request-id": String(w.runs.length) } });
     const first = await run("a");
@@ -149,7 +151,7 @@ test("the metadata for a program's own guard keeps callers apart", async () => {
 });
 
 test("through the gateway, headers of one request or of a proxy do not prevent a hit", async () => {
-  const options = { http: "GET /prices", interceptors: [cached({ ttl: 60_000 })] };
+  const options = { http: "GET /prices", interceptors: [guardReading("x-user"), cached({ ttl: 60_000 })] };
   await using w = await twoNodes(options, count, { nodes: 1, members: ["run"] });
   await using gateway = await createGateway({ mesh: w.mesh, clock: w.clock, trustedProxies: 1 });
   const get = async (user, n) => {

@@ -12,6 +12,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
+import type { CallerFields, Varies } from "./caller.ts";
 import { decode, encode, type Response } from "./response.ts";
 
 /** Id of the errors, and name of the bucket. */
@@ -33,8 +34,12 @@ export type Ending = { readonly response: Response } | { readonly failure: Statu
 export interface Wanted {
   /** The key in the bucket. */
   readonly key: string;
-  /** Digest of what a repeat must have in common with the first call. */
+  /** Digest of the method and the input. */
+  readonly input: string;
+  /** The same with the metadata of a caller without an account. Earlier releases store and compare only this digest. */
   readonly request: string;
+  /** Who calls; `undefined` if the option `by` has decided that. */
+  readonly caller: CallerFields | undefined;
   /** Time for the handler, in ms. It begins with the write of the claim. */
   readonly timeout: number;
   /** Whether the handler may run again after a failure. */
@@ -61,6 +66,10 @@ export interface Claim extends Attempt {
 
 interface Entry {
   readonly request: string;
+  /** Missing in the entries of earlier releases, as is `varies`. */
+  readonly input?: string;
+  /** What the ending depends on. That is not known while the handler runs. */
+  readonly varies?: Varies;
   /** Id of a claim. */
   readonly claim?: string;
   /** When a claim's node counts as dead, in ms since 1970. */
@@ -82,7 +91,7 @@ export class Claims {
   /**
    * Claims a key, or returns the response of the call that has. Waits while that call runs.
    *
-   * @throws {MuonError} `invalid_argument` if it had another request; `aborted` if it left no response.
+   * @throws {MuonError} `invalid_argument` if it had another request or caller; `aborted` if it left no response.
    */
   async claim(context: Context, wanted: Wanted): Promise<Claim | { readonly response: Response }> {
     const { clock, entropy } = this.#system;
@@ -90,7 +99,7 @@ export class Claims {
     for (let pause: number = POLL.first;; pause = Math.min(2 * pause, POLL.longest)) {
       const { entry, revision } = await this.#read(attempt, context);
       if (entry?.claim === attempt.id) return await this.#begin(attempt, revision, entry.until!);
-      if (entry !== undefined && entry.request !== wanted.request) throw reused();
+      if (entry !== undefined) checkRepeat(entry, wanted);
       if (entry?.response !== undefined) return { response: entry.response };
       if (entry?.until !== undefined && clock.wall() < entry.until) {
         await sleep(clock, pause, { signal: context.signal });
@@ -129,9 +138,9 @@ export class Claims {
   }
 
   async #take(attempt: Attempt, revision: number, until: number): Promise<number | undefined> {
-    const { request, id, context, timeout } = attempt;
+    const { request, input, id, context, timeout } = attempt;
     const time = Math.ceil(timeout) + GRACE;
-    const value = encode({ request, claim: id, until } satisfies Entry);
+    const value = encode({ request, input, claim: id, until } satisfies Entry);
     try {
       return await this.#write({ ...attempt, ttl: attempt.ttl + time }, value, revision);
     } catch (error) {
@@ -151,11 +160,16 @@ export class Claims {
   }
 
   /** Returns what replaces a claim; `null`: nothing. */
-  async #valueOf({ request, again, maxBytes, context }: Attempt, ending: Ending): Promise<Uint8Array | null> {
+  async #valueOf(attempt: Attempt, ending: Ending): Promise<Uint8Array | null> {
+    const { request, input, caller, again, maxBytes, context } = attempt;
+    const entryWith = (end: Pick<Entry, "response" | "failure">): Uint8Array =>
+      encode({ request, input, ...caller && { varies: caller.varies() }, ...end } satisfies Entry);
     if (ending === "no effect" || (again && "failure" in ending)) return null;
-    if ("failure" in ending) return encode({ request, ...ending } satisfies Entry);
+    if ("failure" in ending) return entryWith(ending);
     try {
-      const value = encode({ request, ...ending } satisfies Entry);
+      // If the output contains the account or the metadata, only encoding it reads them.
+      if (caller !== undefined) encode(ending);
+      const value = entryWith(ending);
       const most = Math.min(maxBytes, (await this.store.open()).can.maxValue);
       if (value.length <= most) return value;
       throw new RangeError(`it has ${value.length} bytes, and the limit is ${most}`);
@@ -163,7 +177,7 @@ export class Claims {
       context.log.warn("the response is not kept, so a repeat of this call will fail", {
         reason: messageOf(error),
       });
-      return again ? null : encode({ request, response: { error: NOT_KEPT } } satisfies Entry);
+      return again ? null : entryWith({ response: { error: NOT_KEPT } });
     }
   }
 
@@ -213,10 +227,24 @@ const NOT_KEPT = {
   detail: "The first call with this Idempotency-Key has run, but its response could not be kept",
 } as const;
 
-function reused(): MuonError {
+const BY_ADVICE = "The service can say whose call it is with the option by of once()";
+
+/** @throws {MuonError} `invalid_argument` if a call is no repeat of the call that an entry belongs to. */
+function checkRepeat(entry: Entry, { request, input, caller }: Wanted): void {
+  if (entry.input === undefined) {
+    if (entry.request !== request) throw reused(`its method, input or metadata. ${BY_ADVICE}`);
+    return;
+  }
+  if (entry.input !== input) throw reused("its method or input");
+  const field = entry.varies && caller?.differenceFrom(entry.varies);
+  if (field !== undefined) throw reused(`the ${field}. ${BY_ADVICE}`);
+}
+
+/** It advises no new key, with which an honest retry would take effect twice. */
+function reused(difference: string): MuonError {
   return new MuonError(
     "invalid_argument",
-    "This Idempotency-Key was used with another method, input or metadata. Send a new key with a new request",
+    `The first call with this Idempotency-Key may have taken effect, and this call differs from it in ${difference}`,
     { id: ID },
   );
 }
@@ -225,7 +253,7 @@ function interrupted({ failure }: Entry): MuonError {
   const how = failure === undefined ? "has not ended in its time" : `failed with ${failure}`;
   return new MuonError(
     "aborted",
-    `The first call with this Idempotency-Key ${how}, and may have taken effect. Check that before you send a new key`,
+    `The first call with this Idempotency-Key ${how}, and may have taken effect. Find out whether it has`,
     { id: ID },
   );
 }

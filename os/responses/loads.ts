@@ -7,6 +7,7 @@
 import type { Context } from "../../runtime/model/context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
+import type { CallerFields, Varies } from "./caller.ts";
 
 /** How long calls wait for a load before one of them begins another, in ms. */
 export const LOAD_WAIT = 30_000;
@@ -15,18 +16,21 @@ const POLL = 10;
 /** A load that fails this many ms before its deadline may have failed because of it. */
 const SLACK = 10;
 
-/** What the calls that waited get. Without both, each runs the handler itself. */
+/** What the calls that waited get. Without a response or an error, each runs the handler itself. */
 export interface Shared {
   /** The encoded response. */
   readonly response?: Uint8Array | undefined;
   /** What the handler threw. */
   readonly error?: unknown;
+  /** What the result depends on. @default {only the key} */
+  readonly varies?: Varies | undefined;
 }
 
 interface Load {
   /** On the steady clock. workerd may end a request at any point, so a load may never report its end. */
   readonly until: number;
   readonly waiting: Set<() => void>;
+  readonly caller: CallerFields | undefined;
   result?: Shared | "abandoned";
 }
 
@@ -47,11 +51,21 @@ export class Loads {
    * that wait for it begins the next.
    *
    * @param load It must not reject.
+   * @param caller Does not wait for a load that has already read a field in which it differs, and gets only `varies`.
    */
-  async share(key: string, context: Context, load: () => Promise<Shared>): Promise<Shared> {
+  async share(
+    key: string,
+    context: Context,
+    load: () => Promise<Shared>,
+    caller?: CallerFields,
+  ): Promise<Shared> {
     for (;;) {
       const other = this.#running.get(key);
-      if (other === undefined || other.until <= this.#clock.now()) return await this.#run(key, context, load);
+      if (other === undefined || other.until <= this.#clock.now()) {
+        return await this.#run(key, context, load, caller);
+      }
+      const varies = other.caller?.varies();
+      if (varies !== undefined && caller?.differenceFrom(varies) !== undefined) return { varies };
       while (other.result === undefined && other.until > this.#clock.now()) {
         await this.#wait(other, context.signal);
       }
@@ -59,10 +73,16 @@ export class Loads {
     }
   }
 
-  async #run(key: string, context: Context, run: () => Promise<Shared>): Promise<Shared> {
+  async #run(
+    key: string,
+    context: Context,
+    run: () => Promise<Shared>,
+    caller: CallerFields | undefined,
+  ): Promise<Shared> {
     const load: Load = {
       until: this.#clock.now() + Math.min(LOAD_WAIT, context.remaining()),
       waiting: new Set(),
+      caller,
     };
     const end = (result: Shared | "abandoned"): void => {
       load.result ??= result;

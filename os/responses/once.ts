@@ -7,16 +7,24 @@
 import type { Detachment } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { isOfCall, MuonError, type Status } from "../../runtime/model/errors.ts";
-import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
+import { isOfCall, MuonError, type Status, valueText } from "../../runtime/model/errors.ts";
+import {
+  IDEMPOTENCY_KEY,
+  IDEMPOTENCY_KEY_RULE,
+  isIdempotencyKey,
+  KEY_REQUIRED,
+} from "../../runtime/model/idempotency.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
+import { refusedValueOf } from "../../runtime/model/schema.ts";
+import { CallerFields, forRetries } from "./caller.ts";
+import { unlistedMetadata } from "./changing_fields.ts";
 import { type Ending, ID, idempotencyKeys } from "./claims.ts";
 import { digest } from "./digest.ts";
+import { Reads, unwatched } from "./reads.ts";
 import { replay, watchMetadata } from "./response.ts";
-import { type By, checkShared, chosenOwner, marksOf, namesOf, shortcut, unfit } from "./shortcut.ts";
+import { type By, checkShared, chosenOwner, shortcut, unfit } from "./shortcut.ts";
 
 /** Options of {@link once}. */
 export interface OnceOptions {
@@ -24,8 +32,14 @@ export interface OnceOptions {
   readonly ttl?: number;
   /** Largest response that is kept, in bytes. The store may have a lower limit. @default {256 KiB} */
   readonly maxBytes?: number;
-  /** Returns whose call it is. Each has its own keys. @default {the account, also if it returns `undefined`} */
+  /**
+   * Returns whose call it is. Each result has its own keys, and nothing else then tells callers apart.
+   *
+   * @default {the account, also if it returns `undefined`}
+   */
   readonly by?: By;
+  /** Whether a call without a key fails with `invalid_argument`. muon's client then creates no key. @default {false} */
+  readonly required?: boolean;
 }
 
 /** The defaults of {@link once}. */
@@ -51,8 +65,9 @@ const FAILURES: readonly Status[] = [
 
 /**
  * Runs a method at most once for each `Idempotency-Key` of an account, among all nodes that share a store. A repeat gets
- * the first response, and waits for it if necessary. With another input it fails with `invalid_argument`. If the first
- * call failed unexpectedly or its node died, a repeat fails with `aborted`, unless the method is `idempotent`.
+ * the first response, and waits for it if necessary. It fails with `invalid_argument` if it differs in its input, in
+ * its claims, or in something that the guards or the handler have read. If the first call failed unexpectedly or its node
+ * died, a repeat fails with `aborted`, unless the method is `idempotent`.
  *
  * It must be the last interceptor of a method without streams, or the service does not start.
  *
@@ -64,9 +79,12 @@ const FAILURES: readonly Status[] = [
  * ```
  */
 export function once(options: OnceOptions = {}): Interceptor {
-  checkNames(options, { names: ["ttl", "maxBytes", "by"], of: "once" });
-  const { ttl = ONCE.ttl, maxBytes = ONCE.maxBytes, by } = options;
+  checkNames(options, { names: ["ttl", "maxBytes", "by", "required"], of: "once" });
+  const { ttl = ONCE.ttl, maxBytes = ONCE.maxBytes, by, required = false } = options;
   checkShared("once", { ttl, maxBytes, by });
+  if (typeof required !== "boolean") {
+    throw new TypeError(`once: required must be true or false: current value is ${valueText(required)}`);
+  }
   return shortcut("once", (site) => {
     const { name, idempotent, timeout = ONCE.timeout } = site.endpoint;
     if (site.definition.forward.some((key) => key.toLowerCase() === IDEMPOTENCY_KEY)) {
@@ -79,14 +97,21 @@ export function once(options: OnceOptions = {}): Interceptor {
     async function respond(call: Invocation, handler: Handler): Promise<unknown> {
       const context = call.context!;
       const key = keyOf(context);
-      if (key === undefined) return await handler(call);
-      const { owner, proof } = await callerOf(context, by);
+      if (key === undefined) {
+        if (required) throw keyMissing(name);
+        return await handler(call);
+      }
+      const chosen = await chosenOwner(by, context);
+      const { owner, proof } = ownerOf(context, chosen);
+      const input = digest(name, call.input, undefined);
       // A handler that ended with an impatient caller would leave the key without a response.
       const limit = context.deadline === undefined ? timeout : Math.max(timeout, context.remaining());
       const keys = call.use(idempotencyKeys);
       const found = await keys.claim(context, {
         key: `${call.service}/${digest(owner, key)}`,
-        request: digest(name, call.input, proof),
+        input,
+        request: proof === undefined ? input : digest(name, call.input, proof),
+        caller: chosen === undefined ? new CallerFields(context, forRetries(key)) : undefined,
         timeout: Math.min(limit, ONCE.longest),
         again: idempotent,
         ttl,
@@ -96,6 +121,7 @@ export function once(options: OnceOptions = {}): Interceptor {
         context.setHeader({ "idempotent-replayed": "true" });
         return replay(found.response, context);
       }
+      Reads.of(context).beginHandler(context);
       const metadata = watchMetadata(context);
       // A caller whose connection breaks will ask again, so the handler goes on.
       const detached = context.detach({ timeout: found.timeout });
@@ -112,7 +138,11 @@ export function once(options: OnceOptions = {}): Interceptor {
       return output;
     }
 
-    return { respond, uses: idempotencyKeys, metadata: { [IDEMPOTENCY_KEY]: "true" } };
+    return {
+      respond,
+      uses: idempotencyKeys,
+      metadata: { [IDEMPOTENCY_KEY]: required ? KEY_REQUIRED : "true" },
+    };
   });
 }
 
@@ -126,22 +156,28 @@ function keyOf({ metadata }: Context): string | undefined {
   throw new MuonError("invalid_argument", detail, { id: ID });
 }
 
+function keyMissing(endpoint: string): MuonError {
+  const detail =
+    `${endpoint} needs the header Idempotency-Key, or the call option idempotencyKey, such as a UUID`;
+  return new MuonError("invalid_argument", detail, { id: ID });
+}
+
 /**
- * Without a verified account, a repeat must have the same metadata. That is no part of the owner: after the renewal of
- * a token, the call would run again.
+ * Returns whose keys a call uses, and the metadata that nodes of earlier releases compare. Nothing may be added to the
+ * owner: a retry in which it differs, or which reaches such a node, would run again.
  */
-async function callerOf(context: Context, by: By | undefined): Promise<{ owner: unknown; proof?: unknown }> {
-  const chosen = await chosenOwner(by, context);
+function ownerOf(context: Context, chosen: string | undefined): { owner: unknown; proof?: unknown } {
   if (chosen !== undefined) return { owner: { by: chosen } };
-  const account = context.values.get(ACCOUNT)?.id;
-  if (account !== undefined) return { owner: { account } };
-  return { owner: namesOf(context), proof: marksOf(context) };
+  const { account, peer } = Reads.of(context);
+  if (account !== undefined) return { owner: { account: account.id } };
+  const metadata = unwatched(context.metadata);
+  return { owner: [metadata.get("muon-account"), peer.identity], proof: unlistedMetadata(metadata) };
 }
 
 function endingOf(thrown: unknown, endpoint: string, metadata: object): Ending {
   if (!(thrown instanceof MuonError)) return { failure: "internal" };
   const inner: boolean = isOfCall(thrown as unknown);
-  const isUnfit = thrown.detail.startsWith(`The input of ${endpoint} does not fit its schema`);
+  const isUnfit = refusedValueOf(thrown) === `input of ${endpoint}`;
   // The errors of muon's parts, such as a store, speak only of their own operation.
   if (!inner && (isUnfit || (thrown.notProcessed && !thrown.id.startsWith("muon.")))) return "no effect";
   if (declaredOf(thrown) === undefined && FAILURES.includes(thrown.status)) return { failure: thrown.status };

@@ -5,7 +5,7 @@ import { connect, MuonError, safe, SILENT } from "../../mod.ts";
 import { sleep } from "../../plugin.ts";
 import { inMemory } from "../../testing.ts";
 import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
-import { shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { allow, auth, kv, once } from "../mod.ts";
 import { GRACE } from "./claims.ts";
@@ -82,7 +82,7 @@ test("each account has its own keys, whatever its token, and a repeat passes the
 
 test("without an account, other metadata is refused; by says whose call it is", async () => {
   const by = (ctx) => ctx.metadata.get("user");
-  await using w = await twoNodes({ interceptors: [once({ by })] }, count);
+  await using w = await twoNodes({ interceptors: [guardReading("cookie", "x-user"), once({ by })] }, count);
   const run = (metadata) => w.shop.run(1, { ...K, metadata });
   assert.deepEqual([await run({ cookie: "a" }), await run({ cookie: "a" })], [1, 1]);
   assert.equal(await statusOf(run({ cookie: "b" })), "invalid_argument");
@@ -251,6 +251,25 @@ test("through the gateway, the header may have quotes", async () => {
   assert.deepEqual([await post(), await post()], [[2, null], [3, null]]);
 });
 
+test("a required key must come from the caller, also behind the gateway", async () => {
+  const options = { http: "POST /orders", interceptors: [once({ required: true })] };
+  await using w = await twoNodes(options, count, { members: ["run"] });
+  await assert.rejects(w.shop.run(), {
+    status: "invalid_argument",
+    detail: /needs the header Idempotency-Key/,
+  });
+  assert.deepEqual([await w.shop.run(1, K), await w.shop.run(1, K)], [1, 1]);
+  await using gateway = await createGateway({ mesh: w.mesh, clock: w.clock });
+  const send = (path, init) => gateway.fetch(new Request(`http://127.0.0.1${path}`, init));
+  assert.equal((await send("/orders", { method: "POST" })).status, 400);
+  assert.equal(
+    await (await send("/orders", { method: "POST", headers: { "idempotency-key": "a" } })).json(),
+    2,
+  );
+  const { paths } = await (await send("/openapi.json")).json();
+  assert.equal(paths["/orders"].post.parameters.at(-1).required, true);
+});
+
 test("what cannot work is refused at the start", async () => {
   await using world = new AuthWorld();
   const start = (definition, options) =>
@@ -267,7 +286,9 @@ test("what cannot work is refused at the start", async () => {
   await assert.rejects(start(shopWith({ ...ONCE, kind: "client" })), /does not work with streams/);
   await assert.rejects(start(shopWith(ONCE, { forward: ["Idempotency-Key"] })), /in forward/);
   await assert.rejects(start(shopWith(ONCE), storeWith({ evicts: true })), /is a cache.*--kv muon.once=URL/);
-  for (const options of [{ ttl: 0 }, { ttl: "1" }, { maxBytes: 0.5 }, { by: "a" }, { tll: 1 }]) {
+  for (
+    const options of [{ ttl: 0 }, { ttl: "1" }, { maxBytes: 0.5 }, { by: "a" }, { tll: 1 }, { required: 1 }]
+  ) {
     assert.throws(() => once(options), new RegExp(Object.keys(options)[0]));
   }
   const mesh = await world.mesh();

@@ -14,11 +14,11 @@ const away = () => Promise.reject(new MuonError("unavailable", "away"));
 describe("in memory", () => {
   const output = "a".repeat(1_000);
   /** The bytes of a response, and of its bookkeeping. */
-  const SIZE = encode({ output, header: [], trailer: [] }).length + 256;
+  const SIZE = encode({ response: encode({ output, header: [], trailer: [] }) }).length + 256;
 
   /** `misses` sends each letter, and returns those for which the handler ran. The response to `L` has one byte more. */
   async function start(maxBytes) {
-    const interceptors = [cached({ ttl: 1_000, maxBytes, invalidatedBy: ["changed"] })];
+    const interceptors = [cached({ ttl: 1_000, maxBytes, invalidatedBy: ["changed"], by: () => "everyone" })];
     const w = await twoNodes({ interceptors }, (input) => input === "L" ? `${output}!` : output, {
       nodes: 1,
     });

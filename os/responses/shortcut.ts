@@ -9,8 +9,9 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
 import { withMembers } from "../../runtime/server/served.ts";
-import type { Shortcut, Site } from "../../runtime/server/shortcuts.ts";
+import type { Shortcut, Site, WithOutermost } from "../../runtime/server/shortcuts.ts";
 import { isStream } from "../../runtime/util/async.ts";
+import { recordReads } from "./reads.ts";
 
 /** Returns whose call it is; `undefined`: the default applies. */
 export type By = (ctx: Context) => string | undefined | Promise<string | undefined>;
@@ -57,7 +58,10 @@ export function shortcut(name: string, install: (site: Site) => Installed): Inte
     };
     const changed = {
       ...endpoint,
-      interceptors: interceptors.with(-1, working),
+      interceptors: interceptors.with(
+        -1,
+        Object.assign(working, { outermost: recordReads } satisfies WithOutermost),
+      ),
       metadata: { ...endpoint.metadata, ...metadata },
     };
     const member = `${name}_${endpoint.member}`;
@@ -111,29 +115,4 @@ export async function chosenOwner(by: By | undefined, context: Context): Promise
   const owner: unknown = await by?.(context);
   if (owner === undefined || typeof owner === "string") return owner;
   throw new TypeError(`by must return a text: it returned a value of type ${typeof owner}`);
-}
-
-/** Returns who calls according to the gateway and the client certificate. */
-export function namesOf({ metadata, peer }: Context): readonly unknown[] {
-  return [metadata.get("muon-account"), peer.identity];
-}
-
-/**
- * Metadata that differs between the calls of one caller: that of muon, of tracers, of HTTP clients and of proxies. Whole
- * families are not listed if a proxy may name the user in them, as in `x-forwarded-user`.
- */
-const INCIDENTAL = new RegExp(`^(?:${
-  [
-    "idempotency-key|muon-(?:client-address|edge-proof|fence|proof)|(?:x-)?micro-id",
-    "trace(?:parent|state)|b3|x-b3-.*|x-datadog-.*|sentry-trace|(?:x-amzn|uber)-trace-id",
-    "x-cloud-trace-context|(?:x-)?(?:request|correlation)-id",
-    "user-agent|cache-control|pragma|priority",
-    "via|forwarded|x-forwarded-(?:for|port|proto)|(?:x-real|true-client|cf-connecting)-ip|cf-ray|x-amz-cf-id",
-    "x-request-start|x-envoy-(?:attempt-count|expected-rq-timeout-ms|external-address)",
-  ].join("|")
-})$`);
-
-/** Returns the metadata by which a program's own guard or handler may tell callers apart. */
-export function marksOf({ metadata }: Context): Readonly<Record<string, string>> {
-  return Object.fromEntries([...metadata.bare].filter(([key]) => !INCIDENTAL.test(key)));
 }

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { cached, once } from "../mod.ts";
 
 const K = { idempotencyKey: "k" };
@@ -64,6 +65,21 @@ for (const [name, create] of Object.entries({ once, cached })) {
     for (const key of keys) {
       const result = await w.shop.run(1, { ...K, metadata: { [key]: "a" } }).catch(({ status }) => status);
       assert.equal(result, name === "once" ? "invalid_argument" : true);
+    }
+  });
+
+  test(`${name} repeats the HTTP status that a handler chose, with its headers`, async () => {
+    const options = { http: "POST /orders", interceptors: [create({ ttl: 60_000 })] };
+    await using w = await twoNodes(options, ({ status }, ctx, run) => {
+      ctx.setHttpStatus(status);
+      ctx.setHeader({ location: `/orders/${run}` });
+    }, { nodes: 1, members: ["run"] });
+    await using gateway = await createGateway({ mesh: w.mesh, clock: w.clock });
+    for (const [status, run] of [[201, 1], [201, 1], [303, 2], [303, 2]]) {
+      const headers = { "content-type": "application/json", "idempotency-key": String(status) };
+      const init = { method: "POST", headers, body: JSON.stringify({ status }) };
+      const response = await gateway.fetch(new Request("http://127.0.0.1/orders", init));
+      assert.deepEqual([response.status, response.headers.get("location")], [status, `/orders/${run}`]);
     }
   });
 

@@ -200,7 +200,9 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     const { endpoint, timeout, keyed } = this.#route = attempt.route;
     if (this.attempt === 1) this.#limit(endpoint, timeout);
     if (keyed) {
-      if (!this.metadata.has(IDEMPOTENCY_KEY)) this.#setKey(uuid(this.#plan.client.system.entropy));
+      if (!attempt.route.requiresKey && !this.metadata.has(IDEMPOTENCY_KEY)) {
+        this.#setKey(uuid(this.#plan.client.system.entropy));
+      }
     } else if (this.#failed?.doubt !== undefined) {
       // This version of the service would ignore the key, and run the call a second time.
       attempt.end(canceled());

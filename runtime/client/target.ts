@@ -11,7 +11,13 @@ import { packageOf } from "../model/proto_file.ts";
 import type { CallOptions } from "../model/call.ts";
 import { endpointOf, type Kind, type ServiceDefinition } from "../model/definition.ts";
 import { valueText, type Where } from "../model/errors.ts";
-import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../model/idempotency.ts";
+import {
+  honoursKeys,
+  IDEMPOTENCY_KEY,
+  IDEMPOTENCY_KEY_RULE,
+  isIdempotencyKey,
+  KEY_REQUIRED,
+} from "../model/idempotency.ts";
 import type { PickContext } from "../model/selection.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import type { Node, ServiceRecord } from "../model/record.ts";
@@ -29,6 +35,8 @@ export interface Route {
   readonly idempotent: boolean;
   /** Whether it runs only once for each idempotency key. Only a record says so: other versions may not. */
   readonly keyed: boolean;
+  /** Whether the key must come from the caller. */
+  readonly requiresKey: boolean;
   /** Which side streams, if known. */
   readonly kind: Kind | undefined;
   /** Timeout of a call in ms, if the definition sets one. */
@@ -87,6 +95,7 @@ export class Target {
         endpoint: defined.name,
         idempotent: defined.idempotent,
         keyed: false,
+        requiresKey: false,
         kind: defined.kind,
         timeout: defined.timeout,
         listed: true,
@@ -108,7 +117,9 @@ export class Target {
     let route = this.#routes.get(record);
     if (route === undefined) {
       route = this.#lookUp(record);
-      if (this.#known !== undefined) route = { ...this.#known, keyed: route.keyed };
+      if (this.#known !== undefined) {
+        route = { ...this.#known, keyed: route.keyed, requiresKey: route.requiresKey };
+      }
       this.#routes.set(record, route);
     }
     this.#record = record;
@@ -197,7 +208,8 @@ export class Target {
     return {
       endpoint: found.name,
       idempotent: idempotent === "true",
-      keyed: found.metadata[IDEMPOTENCY_KEY] === "true",
+      keyed: honoursKeys(found.metadata),
+      requiresKey: found.metadata[IDEMPOTENCY_KEY] === KEY_REQUIRED,
       // Go Micro's records only say whether an endpoint streams, and its streams are bidirectional.
       kind: isKind(kind) ? kind : stream === "true" ? "bidi" : undefined,
       timeout: timeout === undefined || !(Number(timeout) > 0) ? undefined : Number(timeout),
@@ -210,6 +222,7 @@ export class Target {
       endpoint: this.endpoint,
       idempotent: false,
       keyed: false,
+      requiresKey: false,
       kind: undefined,
       timeout: undefined,
       listed: false,

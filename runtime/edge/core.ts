@@ -7,6 +7,7 @@
 
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
+import { ORIGINAL_PEER, type WatchedPeer } from "../server/shortcuts.ts";
 import { declareRoutes } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record.ts";
@@ -111,7 +112,8 @@ export class EdgeCore {
     const secret = this.settings.setting(EDGE_SECRET)?.value;
     const key = this.#key = secret === undefined ? undefined : new EdgeKey(secret, clock);
     this.#door = new Door({ closed: options.public === "routes", key, address: this.#place?.address, log });
-    const visitOf = ({ peer }: Context): Visit => this.#visits.get(peer)!;
+    const visitOf = ({ peer }: Context): Visit =>
+      this.#visits.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
     const debug = {
       node: options.id ?? this.#place?.address ?? uuid(entropy),
       started: clock.wall(),

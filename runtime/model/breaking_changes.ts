@@ -33,6 +33,8 @@ export interface DescribedEndpoint {
   readonly inputOptional?: boolean | undefined;
   /** Whether it honours an idempotency key. @default {false} */
   readonly once?: boolean | undefined;
+  /** Whether it refuses calls without such a key. @default {false} */
+  readonly requiresKey?: boolean | undefined;
   /** The errors that it declares, by name. @default {none} */
   readonly errors?: Readonly<Record<string, ErrorDescription>> | undefined;
 }
@@ -88,6 +90,9 @@ function ofEndpoint(before: DescribedEndpoint, after: DescribedEndpoint): Differ
     return [{ path: "", reason: `takes ${takesStream(after) ? "a stream" : "one input"} now` }];
   }
   const differences = ofErrors(before, after);
+  if (!before.requiresKey && after.requiresKey) {
+    differences.push({ path: "", reason: "now requires an idempotency key" });
+  }
   if (before.once && !after.once) {
     differences.push({ path: "", reason: "no longer has once(), so a repeated call runs again" });
   }

@@ -7,7 +7,7 @@
 import { utf8 } from "../util/bytes.ts";
 import type { EndpointDefinition } from "./definition.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_DOWNLOAD } from "./http_route.ts";
-import { IDEMPOTENCY_KEY } from "./idempotency.ts";
+import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "./idempotency.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "./schema.ts";
 
 /** Description of an endpoint, as `Debug.Describe` returns it. */
@@ -22,6 +22,8 @@ export interface EndpointDescription {
   readonly idempotent: boolean;
   /** Whether it honours an idempotency key. @default {false} */
   readonly once?: boolean;
+  /** Whether it refuses calls without such a key. @default {false} */
+  readonly requiresKey?: boolean;
   /** Whether it changes nothing. @default {false} */
   readonly readOnly?: boolean;
   /** Route for callers over plain HTTP: `GET /users/:id`. */
@@ -76,7 +78,8 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     member: endpoint.member,
     ...(endpoint.kind === undefined ? {} : { kind: endpoint.kind }),
     idempotent: endpoint.idempotent,
-    ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === "true" ? { once: true } : {}),
+    ...(honoursKeys(endpoint.metadata) ? { once: true } : {}),
+    ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === KEY_REQUIRED ? { requiresKey: true } : {}),
     ...(endpoint.readOnly ? { readOnly: true } : {}),
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(body === undefined ? {} : { body }),

@@ -38,7 +38,7 @@ export class Metadata implements Iterable<[string, string]> {
   #bare: Metadata | undefined = undefined;
   #trace: Traced | undefined = undefined;
 
-  private constructor(pairs: readonly string[]) {
+  protected constructor(pairs: readonly string[]) {
     this.#own = pairs;
   }
 

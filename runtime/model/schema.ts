@@ -153,9 +153,18 @@ function settle(
   const issues = result.issues.slice(0, 50).map((issue) => ({ path: pathOf(issue), message: issue.message }));
   const shown = issues.slice(0, 5).map(({ path, message }) => `${path === "" ? "(root)" : path}: ${message}`);
   const more = length > MAX_ISSUES ? "; and many more" : length > 5 ? `; and ${length - 5} more` : "";
-  throw new MuonError(status, `The ${what} does not fit its schema: ${shown.join("; ")}${more}`, {
+  const error = new MuonError(status, `The ${what} does not fit its schema: ${shown.join("; ")}${more}`, {
     details: [{ type: "muon.Issues", value: issues }],
   });
+  refusedValues.set(error, what);
+  throw error;
+}
+
+const refusedValues = new WeakMap<MuonError, string>();
+
+/** Returns the name of the value that {@link validate} has refused with an error; `undefined` for any other error. */
+export function refusedValueOf(error: MuonError): string | undefined {
+  return refusedValues.get(error);
 }
 
 /** A validation without a result must fail, or unchecked values would pass. */

@@ -6,6 +6,7 @@
 
 import type { EndpointDefinition } from "../model/definition.ts";
 import type { Interceptor } from "../model/interceptor.ts";
+import type { Peer } from "../system/host.ts";
 import type { Handled } from "./served.ts";
 
 /** Where a {@link Shortcut} is listed. */
@@ -24,6 +25,21 @@ export interface Shortcut extends Interceptor {
    * @throws {TypeError} If it cannot work there.
    */
   installShortcut(site: Site): Handled;
+}
+
+/** The last interceptor of a method, if it must also see a call before the other interceptors do. */
+export interface WithOutermost {
+  /** Runs before all other interceptors, also those of the process. */
+  readonly outermost?: Interceptor;
+}
+
+/** Key of the peer that a {@link WatchedPeer} stands for. */
+export const ORIGINAL_PEER: unique symbol = Symbol("original peer");
+
+/** The peer of a context, which a shortcut may have replaced to see what is read. */
+export interface WatchedPeer extends Peer {
+  /** The object that the transport has given. @default {this object} */
+  readonly [ORIGINAL_PEER]?: Peer;
 }
 
 /** Returns a service whose shortcuts are installed. */

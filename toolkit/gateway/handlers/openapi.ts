@@ -99,7 +99,13 @@ export async function openApi(
       tags: [service],
       ...(described?.description === undefined ? {} : { summary: described.description }),
       ...request,
-      ...described?.once && { parameters: [...request.parameters as Schema[] ?? [], IDEMPOTENCY_KEY] },
+      ...described?.once &&
+        {
+          parameters: [...request.parameters as Schema[] ?? [], {
+            ...IDEMPOTENCY_KEY,
+            ...described.requiresKey && { required: true },
+          }],
+        },
       responses: {
         ...successResponses({ ...operation, verb, output: outputs[at] }),
         ...errors[at],

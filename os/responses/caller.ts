@@ -1,0 +1,209 @@
+/**
+ * Decides whether a stored response is also the response to another call. As with HTTP's `Vary`, a response is stored with
+ * the fields that it depends on, and a later call must have the same values in these fields.
+ *
+ * @module
+ */
+
+import { isCredential } from "../../runtime/events/event_credentials.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import { FENCE, type Metadata } from "../../runtime/model/metadata.ts";
+import { TRACEPARENT } from "../../runtime/model/trace.ts";
+import { fromBase64Url, text } from "../../runtime/util/bytes.ts";
+import {
+  ATTEMPT_METADATA,
+  baggageWithoutTrace,
+  CLIENT_METADATA,
+  SCOPE_CLAIMS,
+  SESSION_CLAIMS,
+  TOKEN_CLAIMS,
+} from "./changing_fields.ts";
+import { comparable } from "./comparable.ts";
+import { digest, exactDigest } from "./digest.ts";
+import { type Field, Reads, unwatched } from "./reads.ts";
+
+/** What a response depends on besides the input, as it is stored. */
+export interface Varies {
+  /** The fields, each with a digest of its value. */
+  readonly fields: readonly (readonly [Field, string])[];
+  /** Whether further metadata would make a difference, too. */
+  readonly allMetadata: boolean;
+}
+
+/** Which read makes a field count: any, also that of a guard; only that of the handler, by name; or none. */
+type CountedRead = "any" | "handler" | "none";
+
+/** How closely callers are compared. */
+export interface Comparison {
+  /** For fields that differ in each attempt: traces, request ids, the connection, and the token's text, times and id. */
+  readonly attempt: CountedRead;
+  /** For fields that may differ in a retry: the client's address and program, and the id of its login. */
+  readonly client: CountedRead;
+  /** Identifies values. */
+  readonly digest: typeof digest;
+}
+
+/** For `cached`, where a needless difference costs only a miss. */
+export const FOR_CACHE: Comparison = { attempt: "handler", client: "any", digest: exactDigest };
+
+/**
+ * For `once`, where a needless difference refuses a retry.
+ *
+ * @param key The idempotency key. As a part of each digest, it keeps readers of the store from trying out passwords.
+ */
+export function forRetries(key: string): Comparison {
+  return { attempt: "none", client: "handler", digest: (...values) => digest(key, ...values) };
+}
+
+/** The caller of one call, as the handler gets to see it. Create it after the guards and before the handler. */
+export class CallerFields {
+  readonly #reads: Reads;
+  readonly #metadata: Metadata;
+  readonly #comparison: Comparison;
+  /** Digests of the values, by the names of their keys. They are taken at once, as the handler may change a value. */
+  readonly #values = new Map<string, string>();
+  /** The fields that say who calls. They count even if nobody reads them. */
+  readonly #identifying: readonly Field[];
+
+  constructor(context: Context, comparison: Comparison) {
+    this.#reads = Reads.of(context);
+    this.#metadata = unwatched(context.metadata);
+    this.#comparison = comparison;
+    for (const [{ name }, value] of this.#reads.values) {
+      this.#values.set(name, comparison.digest(this.#values.get(name), comparable(value)));
+    }
+    this.#identifying = this.#findIdentifying();
+  }
+
+  /** Returns what the response depends on, according to the reads so far. */
+  varies(): Varies {
+    const { fields, allMetadata } = this.#reads;
+    const read = [...fields].filter(([field, byHandler]) => this.#counts(field, byHandler));
+    return { fields: this.#digests(read.map(([field]) => field), allMetadata), allMetadata };
+  }
+
+  /** Returns a field in which this call differs from the call that a response was for; `undefined` if there is none. */
+  differenceFrom({ fields, allMetadata }: Varies): Field | undefined {
+    const stored = new Map(fields);
+    return this.#digests([...stored.keys()], allMetadata).find(([field, own]) => stored.get(field) !== own)
+      ?.[0];
+  }
+
+  /** Returns a digest of who calls, and of this call's values in the fields that another response depends on. */
+  digestFor({ fields, allMetadata }: Varies = { fields: [], allMetadata: false }): string {
+    return digest(this.#digests(fields.map(([field]) => field), allMetadata));
+  }
+
+  #digests(read: readonly Field[], allMetadata: boolean): Varies["fields"] {
+    const metadata = allMetadata ? this.#keys().map((key): Field => `metadata ${key}`) : [];
+    const fields = new Set([
+      ...this.#identifying,
+      ...read,
+      ...metadata.filter((field) => this.#counts(field, false)),
+    ]);
+    return [...fields].sort().map((
+      field,
+    ) => [field, this.#comparison.digest(this.#valueOf(field)).slice(0, 32)]);
+  }
+
+  #findIdentifying(): readonly Field[] {
+    const { account } = this.#reads;
+    if (account !== undefined) {
+      const claims = Object.keys(account.claims ?? {}).filter(isLastingClaim);
+      return ["account", ...claims.map((name): Field => `claim ${name}`)];
+    }
+    // A proxy may have checked them. Cookies are left out, as those of analytics change all the time.
+    const credentials = this.#keys().filter((key) => key !== "cookie" && isCredential(key));
+    return ["certificate", "metadata muon-account", ...credentials.map((key): Field => `credential ${key}`)];
+  }
+
+  #counts(field: Field, byHandler: boolean): boolean {
+    const counted = this.#countedRead(field);
+    return counted === "any" || (counted === "handler" && byHandler);
+  }
+
+  #countedRead(field: Field): CountedRead {
+    const { attempt, client } = this.#comparison;
+    const [kind, name] = partsOf(field);
+    switch (kind) {
+      case "metadata":
+        // muon reads these two in the handler's name: for its log, and for its stores.
+        if (name === TRACEPARENT || name === FENCE) return "none";
+        if (ATTEMPT_METADATA.test(name) || (name === "authorization" && this.#isTokenVerified)) {
+          return attempt;
+        }
+        return CLIENT_METADATA.test(name) ? client : "any";
+      case "claim":
+        if (TOKEN_CLAIMS.test(name)) return attempt;
+        return SESSION_CLAIMS.test(name) ? client : "any";
+      case "address":
+        return attempt;
+      case "value":
+        // Interceptors keep their own state there, such as the time at which the call began.
+        return "handler";
+      default:
+        return "any";
+    }
+  }
+
+  /** Whether the account stands for the `authorization` that was sent. */
+  get #isTokenVerified(): boolean {
+    const { account, sent } = this.#reads;
+    return account !== undefined && sent.get("authorization") === this.#metadata.get("authorization");
+  }
+
+  #valueOf(field: Field): unknown {
+    const { account, peer, sent } = this.#reads;
+    const [kind, name] = partsOf(field);
+    const sentAndSeen = [sent.get(name), this.#metadata.get(name)];
+    switch (kind) {
+      case "metadata":
+        return name === "baggage" ? sentAndSeen.map((value) => baggageWithoutTrace(value)) : sentAndSeen;
+      case "credential":
+        // If the gateway names the account, a token without claims says nothing more, and may be renewed.
+        return sentAndSeen.map((value) => lastingClaimsIn(value) ?? sent.get("muon-account") ?? value);
+      case "claim":
+        return comparable(account?.claims?.[name]);
+      case "value":
+        return this.#values.get(name);
+      case "account":
+        // A provider may give its accounts further fields.
+        return comparable({ ...account, id: account?.id, scopes: undefined, claims: undefined });
+      case "scopes":
+        return account?.scopes;
+      case "certificate":
+        return peer.identity;
+      case "address":
+        return peer.address.replace(/:\d+$/, "");
+    }
+  }
+
+  #keys(): readonly string[] {
+    return [...this.#reads.sent, ...this.#metadata].map(([key]) => key);
+  }
+}
+
+function partsOf(field: Field): readonly [kind: string, name: string] {
+  const [kind] = field.split(" ", 1) as [string];
+  return [kind, field.slice(kind.length + 1)];
+}
+
+function isLastingClaim(name: string): boolean {
+  return !TOKEN_CLAIMS.test(name) && !SESSION_CLAIMS.test(name) && !SCOPE_CLAIMS.test(name);
+}
+
+/**
+ * Returns the claims of a JSON Web Token that a renewal keeps; `undefined` for another credential. Anybody can have written
+ * them. But code that checks the token must read it, and then its whole text counts.
+ */
+function lastingClaimsIn(credential = ""): unknown {
+  const payload = /^(?:Bearer +)?[\w-]+\.([\w-]+)\.[\w-]+$/i.exec(credential)?.[1];
+  if (payload === undefined) return undefined;
+  try {
+    const claims = JSON.parse(text(fromBase64Url(payload)));
+    if (typeof claims.sub !== "string") return undefined;
+    return comparable(Object.fromEntries(Object.entries(claims).filter(([name]) => isLastingClaim(name))));
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,175 @@
+/** Which differences between two calls count for `once` and for `cached`. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Metadata, MuonError, valueKey } from "../../mod.ts";
+import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
+import { bearer } from "../../tests/support/auth_world.ts";
+import { guardReading, twoNodes } from "../../tests/support/shortcuts.ts";
+import { accountOf, allow, auth, cached, once } from "../mod.ts";
+
+const K = { idempotencyKey: "k" };
+const USER = valueKey("user", undefined);
+const differing = (key, others = {}) => ["a", "b"].map((value) => ({ ...others, [key]: value }));
+const jwt = (claims) => bearer(`e30.${toBase64Url(utf8(JSON.stringify(claims)))}.c2ln`).metadata;
+const header = (key) => (ctx) => ctx.metadata.get(key);
+const SESSIONS = [{ claims: { sid: "a" } }, { claims: { sid: "b" } }];
+
+class Hidden {
+  #id = 1;
+  get id() {
+    return this.#id;
+  }
+}
+class Visible {
+  id = 1;
+}
+const cyclic = {};
+cyclic.self = cyclic;
+
+/**
+ * Two calls have `metadata`, the tokens of `accounts`, or the `values` of a guard. `field` is what `once` refuses the
+ * second call for. `cached` misses if there is such a field, or with `misses`.
+ */
+const PAIRS = {
+  "a header that nobody reads": { metadata: differing("x-vercel-id") },
+  "a cookie that nobody reads": { metadata: differing("cookie") },
+  "a request id that a guard reads": {
+    metadata: differing("x-request-id"),
+    guards: [guardReading("x-request-id")],
+  },
+  "a request id that the handler reads": {
+    metadata: differing("x-request-id"),
+    read: header("x-request-id"),
+    misses: true,
+  },
+  "a trace that the log reads": { read: (ctx) => ctx.log.debug("runs") },
+  "an address that a guard reads": {
+    metadata: differing("x-real-ip"),
+    guards: [guardReading("x-real-ip")],
+    misses: true,
+  },
+  "an address that the handler reads": {
+    metadata: differing("x-real-ip"),
+    read: header("x-real-ip"),
+    field: "metadata x-real-ip",
+  },
+  "a header that only the size shows": {
+    metadata: [{}, { a: "1" }],
+    read: (ctx) => ctx.metadata.size,
+    field: "metadata a",
+  },
+  "metadata that a guard makes up": {
+    guards: [
+      (next) => (call) =>
+        next(
+          Object.assign(call, {
+            metadata: Metadata.from({ "idempotency-key": "k", a: crypto.randomUUID() }),
+          }),
+        ),
+    ],
+    read: header("a"),
+    field: "metadata a",
+  },
+  "a key that nobody reads": { metadata: differing("x-api-key"), field: "credential x-api-key" },
+  "a token for the account that the gateway names": {
+    metadata: differing("authorization", { "muon-account": "ada" }),
+  },
+  "a renewed token that nobody reads": { metadata: [jwt({ sub: "7", exp: 1 }), jwt({ sub: "7", exp: 2 })] },
+  "an issuer in a token that nobody reads": {
+    metadata: [jwt({ sub: "7", iss: "a" }), jwt({ sub: "7", iss: "b" })],
+    field: "credential authorization",
+  },
+  "a token that the handler checks": {
+    metadata: [jwt({ sub: "7", exp: 1 }), jwt({ sub: "7", exp: 2 })],
+    read: header("authorization"),
+    field: "metadata authorization",
+  },
+  "a claim that nobody reads": { accounts: [{}, { claims: { tenant: "b" } }], field: "claim tenant" },
+  "a new login": { accounts: SESSIONS, read: (ctx) => accountOf(ctx).id },
+  "a login that the output contains": { accounts: SESSIONS, read: accountOf, field: "claim sid" },
+  "a token's id that the handler reads": {
+    accounts: [{}, {}],
+    read: (ctx) => accountOf(ctx).claims.jti,
+    misses: true,
+  },
+  "scopes in a token that the handler takes": {
+    accounts: [{}, { scopes: ["a"] }],
+    read: header("authorization"),
+    field: "claim scope",
+  },
+  "a value that the handler does not read": { values: [1, 2], read() {} },
+  "equal instances": { values: [new Visible(), new Visible()] },
+  "the same cyclic object": { values: [cyclic, cyclic] },
+  "instances with private fields": { values: [new Hidden(), new Hidden()], field: "value user" },
+  "functions in a value": { values: [{ id: () => 1 }, { id: () => 2 }], field: "value user" },
+};
+
+for (const [name, create] of Object.entries({ once, cached })) {
+  for (const [what, pair] of Object.entries(PAIRS)) {
+    const { metadata, accounts, values, guards = [], read = (ctx) => void ctx.values.get(USER), field } =
+      pair;
+    const counts = field !== undefined || (name === "cached" && pair.misses === true);
+    test(`${name} ${counts ? "heeds" : "ignores"} ${what}`, async () => {
+      let calls = 0;
+      const derive = (next) => (call) => {
+        call.values.set(USER, values?.[calls++]);
+        return next(call);
+      };
+      const interceptors = [...accounts ? [allow("*")] : [], derive, ...guards, create({ ttl: 60_000 })];
+      await using w = await twoNodes({ interceptors }, (_, ctx, run) => ({ run, seen: read(ctx) }), {
+        nodes: 1,
+      });
+      const send = async (at) => {
+        const token = accounts && await w.mesh.use(auth).issue({ id: "7", ...accounts[at] });
+        return await w.shop.run(1, { ...K, ...token ? bearer(token) : { metadata: metadata?.[at] } });
+      };
+      await send(0);
+      if (name === "cached" || !counts) return assert.equal((await send(1)).run, counts ? 2 : 1);
+      const { status, detail } = await send(1).catch((error) => error);
+      assert.equal(status, "invalid_argument");
+      assert.match(detail, new RegExp(`in the ${field}\\. .* option by `));
+      assert.doesNotMatch(detail, /new key/);
+    });
+  }
+
+  test(`${name} gives a waiting call neither the output nor the error of another tenant`, async () => {
+    for (const fails of [false, true]) {
+      const gate = Promise.withResolvers();
+      await using w = await twoNodes({ interceptors: [create({ ttl: 60_000 })] }, async (_, ctx) => {
+        await gate.promise;
+        const tenant = ctx.metadata.get("tenant");
+        if (fails) throw new MuonError("not_found", tenant);
+        return tenant;
+      }, { nodes: 1 });
+      const calls = ["a", "b", "a"].map((tenant) =>
+        w.shop.run(1, { ...K, metadata: { tenant } }).catch(({ id, detail }) =>
+          id === "muon.once" ? "refused" : detail
+        )
+      );
+      await w.clock.advance(1);
+      gate.resolve();
+      await w.clock.advance(250);
+      assert.deepEqual(await Promise.all(calls), ["a", name === "once" ? "refused" : "b", "a"]);
+      assert.equal(w.runs.length, name === "once" ? 1 : 2);
+    }
+  });
+}
+
+test("cached lets no call wait for a handler that has already read another tenant", async () => {
+  const gate = Promise.withResolvers();
+  const handler = (_, ctx) => ctx.metadata.get("tenant") === "a" ? gate.promise : "quick";
+  await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000 })] }, handler, { nodes: 1 });
+  const slow = w.shop.run(1, { metadata: { tenant: "a" } }).then(String);
+  await w.clock.advance(1);
+  assert.equal(await w.shop.run(1, { metadata: { tenant: "b" } }), "quick");
+  gate.resolve("slow");
+  assert.equal(await slow, "slow");
+});
+
+test("cached runs the handler for a call that differs from eight responses in a row", async () => {
+  const keys = [..."abcdefghi"];
+  const handler = (_, ctx) => keys.find((key) => ctx.metadata.has(key));
+  await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000, in: "store" })] }, handler);
+  for (const key of [...keys, ...keys]) assert.equal(await w.shop.run(1, { metadata: { [key]: "1" } }), key);
+  assert.equal(w.runs.length, keys.length + 1);
+});

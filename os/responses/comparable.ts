@@ -1,0 +1,38 @@
+/**
+ * Prepares what a guard has derived for a digest. That may be anything, such as a connection or a function.
+ *
+ * @module
+ */
+
+import { isBytes } from "../../runtime/util/bytes.ts";
+import { isPlainObject } from "../freeze.ts";
+
+/** Deepest nesting of a value that counts as data. Each cycle exceeds it. */
+const MAX_DEPTH = 32;
+
+const ids = new WeakMap<object, string>();
+
+/** Returns what stands for a value in a digest. Data is compared by its content. Anything else equals only itself. */
+export function comparable(value: unknown): unknown {
+  if (typeof value === "symbol") return { symbol: value.description };
+  if (isData(value, 0)) return { data: value };
+  if (!ids.has(value as object)) ids.set(value as object, crypto.randomUUID());
+  return { id: ids.get(value as object) };
+}
+
+function isData(value: unknown, depth: number): boolean {
+  if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return false;
+  if (typeof value !== "object" || value === null || isBytes(value)) return true;
+  return contentOf(value)?.every((part) => isData(part, depth + 1)) ?? false;
+}
+
+/** Returns what a digest sees of an object; `undefined` if its state is hidden, or if looking would use it up. */
+function contentOf(value: object): readonly unknown[] | undefined {
+  if (Array.isArray(value) || value instanceof Map || value instanceof Set) return [...value];
+  if (value instanceof Date || value instanceof URL) return [];
+  // The `toJSON` of a program's class may leave out the field that matters.
+  if (Symbol.iterator in value || "toJSON" in value) return undefined;
+  if (Object.prototype.toString.call(value) !== "[object Object]") return undefined;
+  const fields = Object.values(value);
+  return fields.length > 0 || isPlainObject(value) ? fields : undefined;
+}
