@@ -62,6 +62,7 @@ const BUNDLED: Record<string, string> = {
   "hono/router/reg-exp-router": join(HONO, "dist", "router", "reg-exp-router", "index.js"),
   "hono/router/smart-router": join(HONO, "dist", "router", "smart-router", "index.js"),
   "hono/router/trie-router": join(HONO, "dist", "router", "trie-router", "index.js"),
+  "hono/utils/mime": join(HONO, "dist", "utils", "mime.js"),
 };
 
 /** The doc comments of members, which the declarations have, too, and the names of merged chunks. */

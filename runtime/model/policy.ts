@@ -115,10 +115,12 @@ const CALL_RULES: Readonly<Record<keyof CallPolicy, NumberRule>> = {
   maxBackoff: { from: 0 },
 };
 
+/** A message of this size still fits into the longest string of V8 when it is encoded as JSON and base64. */
+export const LARGEST_MESSAGE = 268_435_456;
+
 const COUNT: NumberRule = { from: 1, whole: true };
 const LIMIT_RULES: Readonly<Record<keyof Limits, NumberRule>> = {
-  // A message of this size still fits into the longest string of V8 when it is encoded as JSON and base64.
-  maxMessage: { ...COUNT, to: 268_435_456 },
+  maxMessage: { ...COUNT, to: LARGEST_MESSAGE },
   maxMetadata: COUNT,
   maxStreams: COUNT,
   window: COUNT,
