@@ -24,6 +24,7 @@ import { asksForSocket } from "../system/protocol_router.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
+import { requestWithCookieToken } from "./cookie_token.ts";
 import { refusal } from "./errors.ts";
 import { refuse, RestServer, type RestTarget, ROUTES_ONLY } from "./rest_server.ts";
 import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
@@ -153,7 +154,7 @@ class ServiceRoutes implements DeclaredRoutes {
       return { status: 204, headers: { ...headers, ...this.#cors.preflight(request.headers) }, body: null };
     }
     const match = this.#match(request.method, request.path ?? pathOfUrl(request.url))!;
-    return this.#server.answer(request, { peer, match, headers });
+    return this.#server.answer(requestWithCookieToken(request, this.#cors), { peer, match, headers });
   }
 
   drain(signal: AbortSignal): Promise<void> {
