@@ -18,6 +18,7 @@ import { type Program, SERVERS } from "./servers/servers.ts";
 export const PROGRAMS = {
   ...SERVERS,
   chromium: { program: "chromium", debian: "chromium" },
+  curl: { program: "curl", debian: "curl" },
   fish: { program: "fish", debian: "fish" },
   git: { program: "git", debian: "git" },
   go: {
@@ -34,6 +35,7 @@ export const PROGRAMS = {
     hint: "root on Linux, with the right to create network namespaces",
     works: (path) => outputOf(path, "-n", "sh", "-c", "ip link set lo up && nsenter -V") !== undefined,
   },
+  nginx: { program: "nginx", debian: "nginx-light" },
   pgbouncer: { program: "pgbouncer", debian: "pgbouncer" },
   python: { program: "python3", debian: "python3" },
   script: {

@@ -33,6 +33,7 @@ import { LONGEST_HEAD } from "../web/bounds.ts";
 import { lateRequests } from "../web/late_requests.ts";
 import { broken, type Report, reporter } from "../web/report.ts";
 import { bun, type BunServer, type BunServerSocket } from "./api.ts";
+import { isLastUpload, serveLastUpload } from "./last_upload.ts";
 import { WebRequest } from "../web/web_request.ts";
 
 /** How long an idle HTTP connection is kept, in s. This is Bun's maximum. Go's client closes its own after 90 s. */
@@ -191,9 +192,12 @@ class BunPeer implements Peer {
 /** A request that may take long without its connection being closed as idle. */
 class BunRequest extends WebRequest {
   readonly #server: BunServer<Data>;
+  readonly #original: Request;
 
-  constructor(request: Request, server: BunServer<Data>) {
+  /** @param original The request that the server knows, if `request` is a copy. */
+  constructor(request: Request, server: BunServer<Data>, original: Request = request) {
     super(request);
+    this.#original = original;
     this.#server = server;
   }
 
@@ -205,7 +209,7 @@ class BunRequest extends WebRequest {
 
   /** Lifts the idle timeout of the connection: a running request may be silent for longer. */
   lasts(): void {
-    this.#server.timeout(this.web, 0);
+    this.#server.timeout(this.#original, 0);
   }
 }
 
@@ -236,12 +240,21 @@ class BunHost implements Host {
 
   answer(web: Request, server: BunServer<Data>): Promise<Response> | Response | undefined {
     const request = new BunRequest(web, server);
+    const peer = new BunPeer(web, server);
+    if (!this.#draining && asksForSocket(request)) return this.#upgrade(request, { peer, server });
+    if (!isLastUpload(web)) return this.#respond(request, peer);
+    return serveLastUpload(
+      web,
+      (copy) => this.#respond(new BunRequest(copy, server, web), peer),
+      this.#clock,
+    );
+  }
+
+  #respond(request: BunRequest, peer: BunPeer): Promise<Response> | Response {
     if (this.#draining) {
       this.#late++;
       return toResponse(draining(request));
     }
-    const peer = new BunPeer(web, server);
-    if (asksForSocket(request)) return this.#upgrade(request, { peer, server });
     const protocol = this.#mounts.http(request);
     if (protocol === undefined) return toResponse(this.#mounts.notFound(request));
     try {

@@ -12,16 +12,12 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 
 /** Maximum number of bytes of a body that are buffered for a slow reader. */
 const WINDOW = 65_536;
-/**
- * Maximum number of bytes of a request's body that are read and ignored after the response. If the connection closed
- * while the client still sends, the client could lose the response. Reading to the end also lets the connection be
- * reused.
- */
-const DISCARD = 8_388_608;
+/** Maximum number of bytes of a request's body that are kept for its reader after the response. */
+const KEPT_AFTER_RESPONSE = 8_388_608;
 
 /**
  * Requests whose response was sent before their body had arrived. They are not paused again, as their reader may never
- * come back. One that does still gets the whole body, up to {@link DISCARD}.
+ * come back. One that does still gets the whole body, up to {@link KEPT_AFTER_RESPONSE}.
  */
 const answered = new WeakSet<IncomingMessage>();
 
@@ -101,6 +97,9 @@ export function bodyOf(
       message.on("data", (chunk: Uint8Array) => {
         if (!open) return;
         controller.enqueue(new Uint8Array(chunk.buffer as ArrayBuffer, chunk.byteOffset, chunk.length));
+        if (answered.has(message) && (controller.desiredSize ?? 0) < -KEPT_AFTER_RESPONSE) {
+          fail(new TypeError("The request's body was not read before its response was sent"));
+        }
         if (!open || (controller.desiredSize ?? 0) > 0 || answered.has(message)) return;
         message.pause();
         if (process.versions.bun === undefined || message.complete) return;
@@ -141,30 +140,29 @@ export function continueUnlessRefused(to: ServerResponse): void {
   setImmediate(() => sendContinue(to, 100));
 }
 
-/** Call this before the head of a response: one that is no refusal may yet read the body. */
+function beforeHead(to: ServerResponse, status: number): void {
+  sendContinue(to, status);
+  // A client whose body was too slow must not keep its connection.
+  if (status === 408 && !to.req.complete) to.shouldKeepAlive = false;
+}
+
+/** A response that is no refusal may yet read the body. */
 function sendContinue(to: ServerResponse, status: number): void {
   if (!waiting.delete(to) || to.destroyed) return;
   if (status < 400) return to.writeContinue();
   // The body may or may not follow, so no further request can.
   to.shouldKeepAlive = false;
-  // A client that did not wait is still sending, and would lose the response if `node:http` closed both sides.
-  const { socket } = to.req;
-  const { destroySoon } = socket;
-  socket.destroySoon = () => {
-    socket.destroySoon = destroySoon;
-    socket.end();
-  };
 }
 
 /**
  * Sends a response.
  *
  * @param response The response.
- * @param to Where to send it. The rest of its request is read or cut off, so that the connection can serve the next
+ * @param to Where to send it. The rest of its request is read, so that the connection can serve the next
  * one.
  */
 export async function sendResponse(response: Response, to: ServerResponse): Promise<void> {
-  sendContinue(to, response.status);
+  beforeHead(to, response.status);
   writeHead(response, to);
   if (response.body === null || to.req.method === "HEAD") {
     await response.body?.cancel();
@@ -183,7 +181,7 @@ export function sendAnswer(
   const headers: Readonly<Record<string, string | string[]>> = cookies === undefined
     ? single
     : { ...single, "set-cookie": [single["set-cookie"] ?? [], cookies].flat() };
-  sendContinue(to, status);
+  beforeHead(to, status);
   if (body instanceof ReadableStream) {
     to.statusCode = status;
     for (const name in headers) to.setHeader(name, headers[name]!);
@@ -280,10 +278,5 @@ function discardRest(message: IncomingMessage): void {
   if (message.isPaused()) message.resume();
   if (message.complete) return;
   answered.add(message);
-  let length = 0;
-  message.on("data", (chunk: Uint8Array) => {
-    length += chunk.length;
-    if (length > DISCARD) message.socket.destroy();
-  });
   message.resume();
 }

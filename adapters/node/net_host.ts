@@ -28,6 +28,7 @@ import { broken, type Report, reporter } from "../web/report.ts";
 import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
 import { NodeRequest } from "./bare_request.ts";
 import { continueUnlessRefused, headOf, sendAnswer, sendResponse, toRequest } from "./http_bridge.ts";
+import { lingerAfter } from "./lingering.ts";
 import { peekVersion } from "./peek.ts";
 import {
   type FastPath,
@@ -311,6 +312,7 @@ class NetHost implements Host {
     connection.requests++;
     connection.served++;
     connection.message = message;
+    lingerAfter(response, this.#clock);
     let gone: (() => void) | undefined = undefined;
     response.once("close", () => {
       if (--connection.requests === 0) connection.message = undefined;

@@ -17,3 +17,6 @@ export const LONGEST_HEAD = 65_536;
  * those beyond the limit. Bun has 512, which cannot be changed.
  */
 export const BACKLOG = 4_096;
+
+/** How long the rest of a request's body is read and ignored once its response is ready, in ms. nginx waits as long. */
+export const LINGER = 30_000;

@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { test } from "node:test";
+import { system } from "../../mod.ts";
+import { VirtualClock } from "../../testing.ts";
+import { eventually } from "../../tests/support/command.ts";
+import { responseOn } from "../../tests/support/raw_http.ts";
+import { LINGER } from "../web/bounds.ts";
+import { serveNet } from "./net_host.ts";
+
+const LARGE = 12_000_000;
+
+/** Sends the head of an upload to a host that responds without reading the body. */
+function upload(host, status: number, connection: string) {
+  const requests: Request[] = [];
+  host.mount({
+    name: "refusing",
+    matches: () => true,
+    fetch(request: Request) {
+      requests.push(request);
+      return new Response("no", { status });
+    },
+  });
+  const port = Number(host.addresses[0].split(":")[1]);
+  const socket = connect({ host: "127.0.0.1", port, allowHalfOpen: true }).on("error", () => {});
+  socket.write(`POST / HTTP/1.1\r\nhost: x\r\nconnection: ${connection}\r\ncontent-length: ${LARGE}\r\n\r\n`);
+  return {
+    socket,
+    requests,
+    send: (bytes: number) => new Promise((resolve) => socket.write(new Uint8Array(bytes), resolve)),
+    [Symbol.dispose]: () => void socket.destroy(),
+  };
+}
+
+test("at the runtime's host, a client gets its refusal whether it sends its body or waits", async () => {
+  for (const bytes of [LARGE, 1]) {
+    await using host = await (await system()).platform.serve({});
+    using client = upload(host, 401, "close");
+    const response = responseOn(client.socket);
+    assert.ifError(await client.send(bytes));
+    assert.equal((await response).status, 401);
+  }
+});
+
+test("after a refused body, the connection serves on, and the body is not kept in memory", async () => {
+  const clock = new VirtualClock();
+  await using host = await serveNet({}, { clock });
+  using client = upload(host, 401, "keep-alive");
+  await responseOn(client.socket);
+  assert.ifError(await client.send(LARGE));
+  for (let round = 0; round < 2; round++) {
+    client.socket.write("GET / HTTP/1.1\r\nhost: x\r\n\r\n");
+    assert.equal((await responseOn(client.socket)).status, 401);
+    await clock.advance(LINGER);
+  }
+  await assert.rejects(client.requests[0].bytes(), /not read before its response/);
+});
+
+test("a 408 ends the connection, and a client that sends on is cut off", async () => {
+  const clock = new VirtualClock();
+  await using host = await serveNet({}, { clock });
+  using client = upload(host, 408, "keep-alive");
+  const [response] = await Promise.all([responseOn(client.socket), once(client.socket, "end")]);
+  assert.equal(response.headers.get("connection"), "close");
+  assert.ifError(await client.send(LARGE / 2));
+  await clock.advance(LINGER);
+  await eventually(async () => Boolean(await client.send(1)));
+});
