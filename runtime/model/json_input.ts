@@ -46,7 +46,9 @@ export function replaceScalars(root: Shape, whole: unknown, { where, replace }: 
 }
 
 const NATIVE = ["Uint8Array", "Date", "bigint"];
-const ISO_TIME = /^(\d{4}-\d\d-\d\d)(?:T\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?(?:Z|[+-]\d\d:\d\d))?$/;
+/** Databases and Python write a space for the `T`, and offsets as `+00` or `+0000`. */
+const ISO_TIME =
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(?:Z|([+-]\d\d)(?::?(\d\d))?))?$/i;
 
 const NATIVE_TYPES: Replacement = {
   // A schema that coerces has rules of its own.
@@ -82,8 +84,10 @@ const LARGE_NUMBERS: Replacement = {
  * February 30, which `Date` reads as a day in March.
  */
 export function dateOf(text: string): Date | undefined {
-  const day = ISO_TIME.exec(text)?.[1];
-  return day !== undefined && new Date(day).toJSON()?.startsWith(day) ? new Date(text) : undefined;
+  const [, day, time = "00:00", offsetHours = "+00", offsetMinutes = "00"] = ISO_TIME.exec(text) ?? [];
+  if (day === undefined || !new Date(day).toJSON()?.startsWith(day)) return undefined;
+  const date = new Date(`${day}T${time}${offsetHours}:${offsetMinutes}`);
+  return Number.isNaN(date.getTime()) ? undefined : date;
 }
 
 /** Whether {@link withNativeTypes} changes any value of this shape. */

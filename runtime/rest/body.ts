@@ -14,7 +14,7 @@ import { EMPTY, looseText } from "../util/bytes.ts";
 import { gunzip } from "../util/compression.ts";
 import { ID, refusal, unsupported } from "./errors.ts";
 import { objectOf } from "./field_tree.ts";
-import { type Field, readFields, textReader } from "./fields.ts";
+import { charsetOf, type Field, readFields } from "./fields.ts";
 import { jsonWithin } from "./json.ts";
 import { readMultipart } from "./multipart.ts";
 
@@ -142,7 +142,7 @@ export function formFields(
   if (contentType === null) return undefined;
   if (MULTIPART_TYPE.test(contentType)) return readMultipart(bytes, { contentType, maxFields });
   if (!FORM_TYPE.test(contentType) || /^\s*[[{]/.test(looseText(bytes.subarray(0, 64)))) return undefined;
-  return readFields(bytes, { maxFields, read: textReader(contentType) });
+  return readFields(bytes, { maxFields, charset: charsetOf(contentType) });
 }
 
 /**

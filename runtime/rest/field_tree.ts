@@ -9,8 +9,8 @@ import { Shape, valuesOf } from "../model/json_shape.ts";
 import type { Limits } from "../model/policy.ts";
 import { isObject } from "../model/record.ts";
 import { overLimit, wrongField } from "./errors.ts";
-import { jsonOr, type Place, takesAnyText, textOf, valueOf } from "./field_value.ts";
-import { type Content, type Field, looseTextOf } from "./fields.ts";
+import { isUpload, jsonOr, type Place, takesAnyText, textOf, valueOf } from "./field_value.ts";
+import { CHARSET_FIELD, type Content, type Field, looseTextOf, textReader } from "./fields.ts";
 
 /** Limits for the fields of one query or form. */
 export type FieldLimits = Pick<Required<Limits>, "maxFields" | "maxDepth">;
@@ -50,6 +50,7 @@ export function objectOf(
   const root: Branch = { shape, name: "" };
   let room = limits.maxFields;
   for (const [name, value] of fields) {
+    if (name === CHARSET_FIELD && (shape.field(name) ?? shape.others) === undefined && !shape.isAny) continue;
     const steps = stepsOf(name, shape, limits.maxDepth);
     let branch = root;
     for (let at = 0; at < steps.length; at++) {
@@ -180,14 +181,17 @@ function valueAt(branch: Branch, how: Narrowed): unknown {
   ].filter((item) => item !== undefined);
 }
 
+/** Whether a part has the JSON of a whole list of files. */
+function isJsonList({ bytes, filename, type }: Content, item: Shape): boolean {
+  if (filename !== undefined || item.types.has("Uint8Array")) return false;
+  return Array.isArray(jsonOr(textReader(type)(bytes) ?? ""));
+}
+
 /** One value for a list is its JSON, its items with commas, or its only item. */
 function listOf(value: string | Content, { shape, name }: Place): unknown {
   const first = shape.item(0);
-  const isFile = typeof value !== "string" &&
-    (first.types.has("Uint8Array") ||
-      value.filename !== undefined && (first.isAny || first.hasBytes || first.file));
   let items = [value];
-  if (!isFile) {
+  if (typeof value === "string" || !isUpload(value, first) || isJsonList(value, first)) {
     const text = textOf(value, name);
     if (text === "null" && shape.types.has("null")) return null;
     const json = text.startsWith("[") ? jsonOr(text) : text;

@@ -15,6 +15,7 @@ const BOOLEANS = new Map([["true", true], ["on", true], ["1", true], ["false", f
   false,
 ]]);
 const INTEGER = /^-?(?:0|[1-9]\d*)$/;
+const BASE64 = /^[\w+/\r\n-]*={0,2}\s{0,2}$/;
 /** Formats of texts that are never empty. */
 const FILLED: readonly unknown[] = ["date", "date-time", "time", "int64"];
 
@@ -36,11 +37,44 @@ export function valueOf(value: string | Content, place: Place): unknown {
   if (typeof value === "string") return fromText(value, place.shape);
   const { shape } = place;
   if (value.filename === "" && value.bytes.length === 0) return undefined;
-  if (shape.types.has("Uint8Array")) return value.bytes;
-  if (value.filename !== undefined && (shape.isBytes || shape.isAny || shape.file !== undefined)) {
-    return fileOf(value, place);
-  }
-  return fromText(textOf(value, place.name), shape);
+  return isUpload(value, shape) ? fileOf(value, place) : fromText(textOf(value, place.name), shape);
+}
+
+/**
+ * Whether a part of a form is the content of a file, and not a text or JSON. Clients differ in which parts they give a
+ * file name, so the name decides only where the schema allows both readings.
+ */
+export function isUpload({ bytes, filename, type }: Content, shape: Shape): boolean {
+  if (shape.types.has("Uint8Array")) return true;
+  if (!shape.isBytes && !takesFile(shape)) return shape.isAny && filename !== undefined;
+  if (filename !== undefined) return true;
+  const text = textReader(type)(bytes);
+  if (text === undefined) return true;
+  if (shape.isBytes) return !/^text\/plain\b/i.test(type ?? "text/plain") || !BASE64.test(text);
+  if (text === "" || shape.types.has("string")) return false;
+  const value = fromText(text, shape);
+  if (Array.isArray(value)) return !shape.types.has("array");
+  return value === text || typeof value === "object" && value !== null && !isJsonOf(shape, value);
+}
+
+/** An object that needs more than the content, name and type of a file cannot be made from an upload. */
+function takesFile({ file, members }: Shape): boolean {
+  if (file === undefined) return false;
+  const filled: readonly unknown[] = Object.values(file);
+  return members.some((one) =>
+    one.properties !== undefined && requiredOf(one).every((name) => filled.includes(name))
+  );
+}
+
+/** Whether an object is a value for a shape, and not the content of a JSON file. */
+function isJsonOf(shape: Shape, value: object): boolean {
+  return shape.members.some((one) =>
+    one.properties !== undefined && requiredOf(one).every((name) => name in value)
+  );
+}
+
+function requiredOf({ required }: Schema): readonly string[] {
+  return Array.isArray(required) ? required : [];
 }
 
 /** Returns bytes as the schema takes them: as they are, as a text, or as a file with its name and type. */

@@ -25,6 +25,10 @@ export type Field = readonly [name: string, value: string | Content];
 /** Turns bytes into text. Returns `undefined` if they are none. */
 export type TextReader = (bytes: Uint8Array) => string | undefined;
 
+/** A hidden field of this name gets from browsers the charset of its form. */
+export const CHARSET_FIELD = "_charset_";
+
+const NAMED_CHARSET = /(?:^|&)_charset_=([\w-]+)(?:&|$)/;
 const CHARSET = /;\s*charset\s*=\s*"?([^";\s]+)/i;
 const NEEDS_DECODING = /[%+\x80-\xff]/;
 const UTF8 = readerOf("utf-8");
@@ -36,7 +40,15 @@ const [PERCENT, PLUS, SPACE] = [0x25, 0x2b, 0x20];
  * @throws {MuonError} If the charset is not known.
  */
 export function textReader(contentType: string | null | undefined): TextReader {
-  const charset = CHARSET.exec(contentType ?? "")?.[1];
+  return charsetReader(charsetOf(contentType));
+}
+
+/** Returns the charset that a content type names. */
+export function charsetOf(contentType: string | null | undefined): string | undefined {
+  return CHARSET.exec(contentType ?? "")?.[1];
+}
+
+function charsetReader(charset: string | undefined): TextReader {
   if (charset === undefined) return UTF8;
   try {
     return readerOf(charset);
@@ -60,13 +72,15 @@ function readerOf(charset: string): TextReader {
  * Returns the fields of a query or a form.
  *
  * @param encoded The bytes, or a text with one character for each of them.
+ * @param options `charset`: by default that of {@link CHARSET_FIELD}, else UTF-8.
  * @throws {MuonError} `resource_exhausted` if there are more than `maxFields`.
  */
 export function readFields(
   encoded: string | Uint8Array,
-  { maxFields, read = UTF8 }: { readonly maxFields: number; readonly read?: TextReader },
+  { maxFields, charset }: { readonly maxFields: number; readonly charset?: string | undefined },
 ): Field[] {
   const text = typeof encoded === "string" ? encoded : byteText(encoded);
+  const read = charsetReader(charset ?? NAMED_CHARSET.exec(text)?.[1]);
   const fields: Field[] = [];
   for (const [pair] of text.matchAll(/[^&]+/g)) {
     if (fields.length === maxFields) throw overLimit("maxFields", maxFields);

@@ -7,12 +7,15 @@
 
 import { looseText } from "../util/bytes.ts";
 import { overLimit, refusal } from "./errors.ts";
-import { byteText, type Field } from "./fields.ts";
+import { byteText, CHARSET_FIELD, charsetOf, type Content, type Field } from "./fields.ts";
 
 const BOUNDARY = /;\s*boundary=(?:"([^"]{1,200})"|([^";\s]{1,200}))/i;
-const PARAMETER = /;[ \t]*([\w*]+)=(?:"((?:\\"(?![;]|$)|[^"])*)"|([^;\s]*))/g;
+/** Browsers do not escape a backslash. So `\"` is a quote, unless the header ends there or a quoted parameter follows. */
+const PARAMETER = /;[ \t]*([\w*]+)=(?:"((?:\\"(?!$|;[ \t]*[\w*]+="[^;])|[^"])*)"|([^;\s]*))/g;
 /** Most bytes of the headers of one part. */
 const LONGEST_HEAD = 8_192;
+
+type Part = readonly [name: string, content: Content];
 
 /**
  * Returns the parts of a form.
@@ -27,7 +30,7 @@ export function readMultipart(
   if ((quoted ?? bare) === undefined) throw malformed("its content type has no boundary");
   const delimiter = `\r\n--${quoted ?? bare}`;
   const text = byteText(bytes);
-  const fields: Field[] = [];
+  const fields: Part[] = [];
   // The first delimiter needs no line before it.
   let at = text.startsWith(delimiter.slice(2)) ? -2 : text.indexOf(delimiter);
   if (at === -1) throw malformed("it does not have the boundary of its content type");
@@ -42,10 +45,22 @@ export function readMultipart(
     fields.push(partOf(head, bytes.subarray(Math.min(at + length + 4, end), end)));
     at = end;
   }
-  return fields;
+  return withCharset(fields);
 }
 
-function partOf(head: string, bytes: Uint8Array): Field {
+/** Gives the charset that the form names to the parts that are not files, and have no charset of their own. */
+function withCharset(parts: Part[]): Part[] {
+  const [, named] = parts.find(([name]) => name === CHARSET_FIELD) ?? [];
+  const charset = named === undefined ? "" : looseText(named.bytes);
+  if (!/^[\w-]{1,40}$/.test(charset)) return parts;
+  return parts.map(([name, content]) => {
+    const { filename, type = "text/plain" } = content;
+    const isDefault = filename === undefined && type.startsWith("text/") && charsetOf(type) === undefined;
+    return [name, isDefault ? { ...content, type: `${type}; charset=${charset}` } : content];
+  });
+}
+
+function partOf(head: string, bytes: Uint8Array): Part {
   const headers = new Map(
     head.split("\r\n").map((line) => {
       const mark = line.indexOf(":");
