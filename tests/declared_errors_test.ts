@@ -44,7 +44,8 @@ const errors = {
 @Service("seats")
 class Seats {
   @Method({ errors, http: "POST /fail" })
-  fail({ type, data = type === "Taken" ? TAKEN : undefined, status }, ctx) {
+  fail({ type, data = type === "Taken" ? TAKEN : undefined, status, length }, ctx) {
+    if (length !== undefined) data = { ...data, seat: "x".repeat(length) };
     ctx.setTrailer({ "x-why": "test" });
     throw status === undefined ? ctx.error(type, data) : new MuonError(status, "said so");
   }
@@ -103,9 +104,21 @@ for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
       [output, error.type, error.status, error.detail, error.data],
       [undefined, "Taken", "already_exists", "The seat is taken", TAKEN],
     );
-    // The largest that is allowed.
+    // This much fits into every transport.
     const data = "é".repeat(675);
     assert.equal((await safe(w.seats.fail({ type: "Text", data }))).error.data, data);
+  });
+
+  test(`large data arrives where there is room, and the status always does, over ${transport}`, async () => {
+    await using w = await world({ registry: "memory", broker: "memory", transport });
+    const taken = (length: number) => ({ type: "Taken", length });
+    const some = await w.seats.fail(taken(60_000)).catch((error) => error);
+    const hasRoom = transport !== "mucp" && transport !== "grpc";
+    assert.deepEqual([some.status, some.data?.seat.length], ["already_exists", hasRoom ? 60_000 : undefined]);
+    const detail = /its details were left out/;
+    await assert.rejects(safe(w.seats.fail(taken(300_000))), { status: "already_exists", detail });
+    await assert.rejects(safe(w.shop.book(taken(300_000))), { status: "aborted", detail });
+    await assert.rejects(w.shop.book({ type: "Text", length: 300_000 }), { status: "internal" });
   });
 
   test(
@@ -121,6 +134,28 @@ for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
     }),
   );
 }
+
+test("at a route, large data arrives or is left out with a note", async () => {
+  await using service = createService({
+    registry: "memory",
+    broker: "memory",
+    log: SILENT,
+    publicAddress: "127.0.0.1:0",
+  }).handle(Seats);
+  await service.start();
+  const fail = async (length: number) => {
+    const init = {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ type: "Taken", length }),
+    };
+    const response = await fetch(`http://${service.publicAddress}/fail`, init);
+    assert.equal(response.status, 409);
+    return await response.json();
+  };
+  assert.equal(declaredOf(await fail(250_000)).data.seat.length, 250_000);
+  assert.match((await fail(300_000)).detail, /^The seat is taken \(its details were left out/);
+});
 
 test("safe rejects with other errors, and returns an output", async () => {
   await using w = await world();
@@ -208,7 +243,6 @@ test("an error that cannot be sent is the service's fault, and says why", async 
       [{ type: "Other" }, /do not include "Other"/],
       [{ type: "toString" }, /do not include/],
       [{ type: "Taken", data: {} }, /data of the error Taken of Seats.Fail does not fit/],
-      [{ type: "Text", data: "é".repeat(700) }, /more than 4096; a character outside ASCII takes 6/],
       [{ type: "Text", data: new Map() }, /cannot be sent.* a list or an object$/],
     ]
   ) await assert.rejects(w.seats.fail(input), { status: "internal", detail });

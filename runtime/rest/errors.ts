@@ -4,6 +4,7 @@
  * @module
  */
 
+import { shortDetails } from "../model/declared_without_data.ts";
 import { MuonError, type Status } from "../model/errors.ts";
 import { LIMITS } from "../model/policy.ts";
 import { redact } from "../system/redact.ts";
@@ -31,11 +32,14 @@ const MAX_TEXT = 65_536;
 export function errorText(error: MuonError): string {
   const { details, ...rest } = error.toJSON();
   const code = tooLargeStatus(error) ?? rest.code;
-  const head = JSON.stringify({ ...rest, code, detail: redact(rest.detail).slice(0, MAX_TEXT) });
+  const detail = redact(rest.detail).slice(0, MAX_TEXT);
+  const head = JSON.stringify({ ...rest, code, detail });
   if (details === undefined) return head;
   try {
     const text = writeJson(details, LIMITS.maxDepth)!;
-    return text.length > MAX_DETAILS ? head : `${head.slice(0, -1)},"details":${text}}`;
+    if (text.length <= MAX_DETAILS) return `${head.slice(0, -1)},"details":${text}}`;
+    const note = `its details were left out: they are longer than ${MAX_DETAILS} characters`;
+    return JSON.stringify({ ...rest, code, detail: `${detail} (${note})`, details: shortDetails(error) });
   } catch {
     return head;
   }

@@ -14,9 +14,6 @@ import { isPromise } from "../util/async.ts";
 import { isBytes, toBase64 } from "../util/bytes.ts";
 import { writeJson } from "../util/json.ts";
 
-/** Most bytes of the detail as JSON in ASCII. gRPC and Go Micro send it in a header, and would leave out more. */
-const MAX_DETAIL = 4_096;
-
 /**
  * Returns a declared error with its data checked.
  *
@@ -56,10 +53,6 @@ export function declaredError(
     throw unsendable("would be transformed twice: catch the error, and throw one of ctx.error");
   }
   const value = transforms ? { ...sent, transformedBy: hashOf(schema!) } : sent;
-  const size = JSON.stringify(value).replace(/[^ -~]/g, "\\u0000").length;
-  if (size > MAX_DETAIL) {
-    throw unsendable(`has ${size} bytes as JSON, more than ${MAX_DETAIL}; a character outside ASCII takes 6`);
-  }
   return new MuonError(status, message, { id: service, details: [{ type: DECLARED, value }] });
 }
 

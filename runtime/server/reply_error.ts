@@ -6,6 +6,7 @@
 
 import { RefusedMessage } from "../broker/broker.ts";
 import { DECLARED, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
+import { declaredWithoutData, shortDetails } from "../model/declared_without_data.ts";
 import { isError, isOfCall, MuonError } from "../model/errors.ts";
 import { declaredError } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
@@ -91,6 +92,12 @@ function passedOn(
     } catch (misfit) {
       return new MuonError("internal", MuonError.from(misfit).detail, { id: service, cause: misfit });
     }
+  }
+  const name = declaredWithoutData(thrown);
+  if (name !== undefined && Object.hasOwn(endpoint.errors ?? {}, name)) {
+    const { status, message = name } = endpoint.errors![name]!;
+    const detail = `${message} (its details were left out: they were too large for a transport)`;
+    return new MuonError(status, detail, { id: service, cause: thrown, details: shortDetails(thrown)! });
   }
   // Otherwise no handler has responded: `not_found` would then mean a missing method.
   const isReply = isOfCall(thrown) ? thrown.answered && !thrown.notProcessed : declared !== undefined;

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { shortDetails } from "../../model/declared_without_data.ts";
 import { type ErrorDetail, MuonError, STATUSES, type Where } from "../../model/errors.ts";
 import { isKey, isValue, Metadata } from "../../model/metadata.ts";
 import {
@@ -184,7 +185,14 @@ export function statusFields(error: MuonError | undefined, limit: number): Heade
   if (error.details !== undefined && error.details.length > 0) {
     const details = toUnpaddedBase64(writeStatus(code, message, error.details));
     if (details.length + encodeMessage(message).length <= limit) fields.push(DETAILS, details);
-    else message += ` (its details were left out: they have ${details.length} bytes, too many for a trailer)`;
+    else {
+      message += ` (its details were left out: they have ${details.length} bytes, too many for a trailer)`;
+      const short = shortDetails(error);
+      const rest = short && toUnpaddedBase64(writeStatus(code, message, short));
+      if (rest !== undefined && rest.length + encodeMessage(message).length <= limit) {
+        fields.push(DETAILS, rest);
+      }
+    }
   }
   if (message !== "") fields.push("grpc-message", encodeMessage(message));
   return fields;

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { shortDetails } from "../../model/declared_without_data.ts";
 import type { Reading } from "../../util/body.ts";
 import {
   fromBase64,
@@ -123,7 +124,7 @@ export function errorBody(error: MuonError): ErrorBody {
   let details = error.details?.map(detailBody);
   const size = details === undefined ? 0 : utf8(JSON.stringify(details)).length;
   if (size > MAX_DETAILS) {
-    details = undefined;
+    details = shortDetails(error)?.map(detailBody);
     message += ` (its details were left out: written they have ${size} bytes, more than ${MAX_DETAILS})`;
   }
   return { code: status, message, ...(details === undefined ? {} : { details }) };

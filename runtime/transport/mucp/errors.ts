@@ -5,6 +5,7 @@
  * @module
  */
 
+import { shortDetails } from "../../model/declared_without_data.ts";
 import { MuonError, type MuonErrorOptions, type Status, STATUSES, statusOf } from "../../model/errors.ts";
 import { readJson, writeJson } from "../../util/json.ts";
 import { detailsFromJson, detailsToJson } from "../error_fields.ts";
@@ -20,8 +21,10 @@ const NOT_FOUND = /^rpc: (can't find (service|method)|service\/(endpoint|method)
 /**
  * Formats an error for the header `Micro-Error`: as Go Micro's JSON, in ASCII, which every proxy passes on unchanged.
  * If it is too long, the details are left out and the text says so. If it is still too long, the text is cut.
+ *
+ * @param longest Most characters, for an error that is sent in a body.
  */
-export function writeError(error: MuonError): string {
+export function writeError(error: MuonError, longest: number = LONGEST): string {
   const { id, code, status } = error;
   let { detail } = error;
   let written: string | undefined;
@@ -30,11 +33,12 @@ export function writeError(error: MuonError): string {
   } catch {
     // A detail that JSON cannot write.
   }
-  if (written === undefined || written.length > LONGEST) {
-    if (error.details !== undefined) detail += " (its details were left out: a header does not hold them)";
-    written = ascii({ id, code, detail, status });
+  if (written === undefined || written.length > longest) {
+    const place = longest === LONGEST ? "a header" : "the response";
+    if (error.details !== undefined) detail += ` (its details were left out: ${place} does not hold them)`;
+    written = ascii({ id, code, detail, status, details: shortDetails(error) });
   }
-  for (let keep = LONGEST; written.length > LONGEST && keep > 10; keep = keep >> 1) {
+  for (let keep = longest; written.length > longest && keep > 10; keep = keep >> 1) {
     written = ascii({ id: id.slice(0, 200), code, detail: `${detail.slice(0, keep)}…`, status });
   }
   return written;

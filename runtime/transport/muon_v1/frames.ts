@@ -4,6 +4,7 @@
  * @module
  */
 
+import { shortDetails } from "../../model/declared_without_data.ts";
 import { EMPTY, hasAt, looseText, toHex, utf8 } from "../../util/bytes.ts";
 import {
   type ErrorDetail,
@@ -253,7 +254,7 @@ export function errorTexts(error: MuonError, limit: number): ErrorTexts {
       details = utf8(writeJson(detailsToJson(error.details), LIMITS.maxDepth)!);
       if (details.length > limit) {
         detail += ` (its details were left out: they have ${details.length} bytes, more than ${limit})`;
-        details = EMPTY;
+        details = utf8(JSON.stringify(shortDetails(error)) ?? "");
       }
     } catch (cause) {
       detail += ` (its details were left out: they are no JSON: ${messageOf(cause)})`;

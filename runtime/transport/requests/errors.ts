@@ -4,6 +4,7 @@
  * @module
  */
 
+import { shortDetails } from "../../model/declared_without_data.ts";
 import { MuonError, type Status, STATUSES, withMetadata } from "../../model/errors.ts";
 import { Metadata, type MetadataInit } from "../../model/metadata.ts";
 import { LIMITS } from "../../model/policy.ts";
@@ -44,7 +45,11 @@ export function stringifyError(thrown: unknown): string {
   } catch {
     why = "JSON cannot carry them";
   }
-  return JSON.stringify({ ...fields, detail: `${detail} (its details were left out: ${why})` });
+  return JSON.stringify({
+    ...fields,
+    detail: `${detail} (its details were left out: ${why})`,
+    details: shortDetails(error),
+  });
 }
 
 /**
