@@ -158,3 +158,36 @@ test("--log_file=- is stderr", async () => {
   await mesh.call("talker", "Talker.Log", 1, { timeout: 20_000 });
   await eventually(() => service.stderr.includes("xxx"));
 });
+
+test("a line that another process is still writing gets no empty line after it", async () => {
+  const file = join(folder, "shared.log");
+  await using service = await diary({ logFile: file });
+  writeFileSync(file, '{"message":', { flag: "a" });
+  const { wait } = Atomics;
+  using stack = new DisposableStack();
+  stack.defer(() => Atomics.wait = wait);
+  // The other process finishes its line while this one pauses.
+  Atomics.wait = () => {
+    writeFileSync(file, '"other"}\n', { flag: "a" });
+    return "timed-out";
+  };
+  await service.note("own");
+  assert.deepEqual(messages(file).slice(-2), ["other", "own"]);
+});
+
+test(
+  "with --log_file /dev/stdout, lines wait for a slow reader",
+  { skip: !existsSync("/dev/stdout") },
+  async () => {
+    const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/log_burst.ts", [
+      "/dev/stdout",
+      "100",
+    ]);
+    await using program = spawnProgram("sh", {
+      args: ["-c", '"$0" "$@" | { read -r first; sleep 0.1; cat; }', file, ...args],
+      env,
+    });
+    assert.equal(await program.exited, 0);
+    assert.deepEqual([linesOf(program.stdout).length, program.stderr], [99, ""]);
+  },
+);

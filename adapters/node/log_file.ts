@@ -11,6 +11,8 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { lostNote } from "./output_writer.ts";
 
 const NEWLINE = 10;
+/** How long another process may take to finish a line that it has begun, in ms. */
+const UNFINISHED_LINE = 100;
 
 /** The files of this process by path, so that its loggers count lost lines together. */
 const files = new Map<string, LogFile>();
@@ -30,6 +32,25 @@ export function logFileWriter(path: string, report: (line: string) => void): (li
   return (line) => file.write(line);
 }
 
+/**
+ * Returns 1 or 2 if a path leads to the pipe, socket or terminal of stdout or stderr, as `/dev/stdout` does. Their readers
+ * may be slow, so lines must be able to wait.
+ */
+export function standardOutputAt(path: string): 1 | 2 | undefined {
+  const { statSync } = process.getBuiltinModule("node:fs");
+  try {
+    const target = statSync(path);
+    if (target.isFile()) return undefined;
+    return ([2, 1] as const).find((fd) => {
+      const { dev, ino } = statSync(`/dev/fd/${fd}`);
+      return dev === target.dev && ino === target.ino;
+    });
+  } catch {
+    // The path is then opened as a file, which reports what is wrong with it.
+    return undefined;
+  }
+}
+
 function open(path: string): number {
   const { constants: { O_APPEND, O_CREAT, O_NONBLOCK = 0, O_RDWR }, openSync } = process.getBuiltinModule(
     "node:fs",
@@ -43,6 +64,8 @@ class LogFile {
   #lost = 0;
   /** Size of the file after the last line that was written whole. */
   #end = 0;
+  /** Size of the file when its last line was found to be cut. */
+  #cutAt = 0;
 
   constructor(path: string, report: (line: string) => void) {
     this.#path = path;
@@ -74,18 +97,33 @@ class LogFile {
 
   /** Opens the file for each line. So rotation needs no signal, and no descriptor keeps a deleted file on the disk. */
   #append(text: string): void {
-    const { closeSync, fstatSync, readSync, writeSync } = process.getBuiltinModule("node:fs");
+    const { closeSync, fstatSync, writeSync } = process.getBuiltinModule("node:fs");
     const fd = open(this.#path);
     try {
       const { size } = fstatSync(fd);
-      const last = Uint8Array.of(NEWLINE);
-      // A full disk may have cut the last line, also one of another process.
-      if (size > 0 && size !== this.#end) readSync(fd, last, 0, 1, size - 1);
-      const bytes = utf8(last[0] === NEWLINE ? text : `\n${text}`);
+      const bytes = utf8(this.#endsInCutLine(fd, size) ? `\n${text}` : text);
       for (let done = 0; done < bytes.length;) done += writeSync(fd, bytes.subarray(done));
       this.#end = size + bytes.length;
     } finally {
       closeSync(fd);
     }
+  }
+
+  /** A full disk may have cut the last line, also one of another process. */
+  #endsInCutLine(fd: number, size: number): boolean {
+    if (size === 0 || size === this.#end) return false;
+    const { fstatSync, readSync } = process.getBuiltinModule("node:fs");
+    const last = Uint8Array.of(NEWLINE);
+    readSync(fd, last, 0, 1, size - 1);
+    if (last[0] === NEWLINE) return false;
+    if (size === this.#cutAt) return true;
+    // A file grows page by page during a write, so a line that another process is writing looks cut, too.
+    const pause = new Int32Array(new SharedArrayBuffer(4));
+    for (let waited = 0; waited < UNFINISHED_LINE; waited++) {
+      if (fstatSync(fd).size !== size) return false;
+      Atomics.wait(pause, 0, 0, 1);
+    }
+    this.#cutAt = size;
+    return true;
   }
 }

@@ -17,7 +17,7 @@ import type { Random } from "../../runtime/system/random.ts";
 import { parseArgs } from "./args.ts";
 import { machineEntropy, machineRandom } from "./random.ts";
 import { machineClock } from "./clock.ts";
-import { logFileWriter } from "./log_file.ts";
+import { logFileWriter, standardOutputAt } from "./log_file.ts";
 import { outputWriter, surviveLostOutput } from "./output_writer.ts";
 import { ownAddress } from "./own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
@@ -97,9 +97,14 @@ function machinePlatform(
   const env = own.env ?? ((name: string) => process.env[name]);
   let outlivesTerminal: boolean | undefined;
   const writeError = own.writeError ?? outputWriter(2);
+  const write = outputWriter(1);
   return {
     writeError,
-    openLog: (path) => logFileWriter(path, writeError),
+    openLog(path) {
+      const fd = standardOutputAt(path);
+      if (fd === undefined) return logFileWriter(path, writeError);
+      return fd === 1 ? write : writeError;
+    },
     openDenoKv: async (address) => (await import("./kv.ts")).openNpmKv(address),
     ...own,
     // `node:https` takes other names for a certificate in the same way on each runtime. Their own `fetch` does not.
@@ -145,7 +150,7 @@ function machinePlatform(
     parseArgs,
     tlsFaults,
     ownAddress,
-    write: outputWriter(1),
+    write,
     importModule: async (specifier) => {
       const { importModule } = await import("./import_module.ts");
       return await importModule(specifier, { conditions: [own.runtime, "node"], importMapped });

@@ -6,6 +6,7 @@
 
 import { isError, messageOf, textOf } from "../model/errors.ts";
 import { isoTime } from "../util/iso_time.ts";
+import { mergeFields } from "./log_fields.ts";
 import { guardLogger, type LogLine } from "./log_guard.ts";
 import {
   LOG_LEVELS,
@@ -17,7 +18,7 @@ import {
   type OwnLogger,
 } from "./logger.ts";
 import type { Platform, System } from "./platform.ts";
-import { flat, isSecret, redact, REDACTED, stackOf, stringify } from "./redact.ts";
+import { flat, innerErrors, isSecret, redact, REDACTED, stackOf, stringify } from "./redact.ts";
 import { StartError } from "./start_error.ts";
 
 export { guardLogger, type LogLine } from "./log_guard.ts";
@@ -215,14 +216,14 @@ function logger(
     const at = (level: LogLevel) => {
       if (LOG_LEVELS.indexOf(level) < least) return () => {};
       return (message: string, fields?: LogFields) =>
-        write({ level, message, fields: { ...base, ...fields } });
+        write({ level, message, fields: mergeFields(base, fields) });
     };
     return marked({
       debug: at("debug"),
       info: at("info"),
       warn: at("warn"),
       error: at("error"),
-      with: (fields) => made({ ...base, ...fields }),
+      with: (fields) => made(mergeFields(base, fields)),
       least,
       atLevel: (level) => logger({ ...options, level, fields: base }, write),
     });
@@ -265,7 +266,10 @@ function timeOf({ time, now }: LoggerOptions): string | undefined {
 }
 
 function show(value: unknown): string {
-  if (isError(value)) return JSON.stringify(redact(stackOf(value)));
+  if (isError(value)) {
+    const texts = [value, ...innerErrors(value) ?? []].map((one) => isError(one) ? stackOf(one) : show(one));
+    return JSON.stringify(redact(texts.join("\nincludes: ")));
+  }
   if (typeof value === "string") {
     const shown = redact(value);
     return BARE.test(shown) ? shown : JSON.stringify(shown);

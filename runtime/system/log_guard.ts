@@ -5,6 +5,7 @@
  */
 
 import { isPromise } from "../util/async.ts";
+import { mergeFields } from "./log_fields.ts";
 import {
   asOwn,
   LOG_LEVELS,
@@ -64,10 +65,13 @@ export function guardLogger(
     const at = (name: LogLevel) => {
       if (LOG_LEVELS.indexOf(name) < least) return () => {};
       return (message: string, fields?: LogFields) => {
-        const line = () => ({ level: name, message, fields: { ...all, ...fields } });
+        const line = () => ({ level: name, message, fields: mergeFields(all, fields) });
         const lost = (error: unknown) => failed(error, line());
         try {
-          const result: unknown = to[name](message, extra === undefined ? fields : { ...extra, ...fields });
+          const result: unknown = to[name](
+            message,
+            extra === undefined ? fields : mergeFields(extra, fields),
+          );
           if (isPromise(result)) Promise.resolve(result).catch(lost);
         } catch (error) {
           lost(error);
@@ -82,10 +86,10 @@ export function guardLogger(
       error: at("error"),
       with(fields) {
         const inner = tried(() => to.with(fields));
-        const given = { ...all, ...fields };
+        const given = mergeFields(all, fields);
         return typeof inner?.error === "function"
           ? guarded(inner, { extra, all: given })
-          : guarded(to, { extra: { ...extra, ...fields }, all: given });
+          : guarded(to, { extra: mergeFields(extra, fields), all: given });
       },
       enabled: (name) => tried(() => to.enabled?.(name)) !== false,
       least,

@@ -5,6 +5,7 @@
  */
 
 import { type LogFields, type Logger, type LogLevel, redact, redactFields } from "./log.ts";
+import { mergeFields } from "./log_fields.ts";
 
 type Say = (message: string, properties: Record<string, unknown>) => void;
 
@@ -46,14 +47,14 @@ function made(to: LogTapeLogger, base: LogFields): Logger {
     if (!enabled(level)) return;
     // LogTape replaces {names} in messages. Braces in muon's messages are plain text, so they are escaped.
     const plain = redact(message).replaceAll("{", "{{").replaceAll("}", "}}");
-    to[level](plain, redactFields({ ...base, ...fields }));
+    to[level](plain, redactFields(mergeFields(base, fields)));
   };
   return {
     debug: at("debug"),
     info: at("info"),
     warn: at("warn"),
     error: at("error"),
-    with: (fields) => made(to, { ...base, ...fields }),
+    with: (fields) => made(to, mergeFields(base, fields)),
     enabled,
   };
 }

@@ -326,3 +326,34 @@ test("the tokens in an address of NATS, and the password in one of PostgreSQL, a
     assert.equal(redact(text), text);
   }
 });
+
+test("the errors of an AggregateError are written, without secrets and ten at most", () => {
+  const error = new AggregateError(
+    Array.from({ length: 12 }, (_, n) => new Error(`redis://u:s3cret@host${n}`)),
+  );
+  let json = "";
+  jsonLogger((each) => json = each).error("failed", { error });
+  for (const written of [json, line("failed", { error })]) {
+    assert.match(written, /host0.*host9.*2 more errors/);
+    assert.doesNotMatch(written, /s3cret|host10/);
+  }
+});
+
+test("a field whose getter throws becomes a note", () => {
+  const fields = {
+    id: 7,
+    get user() {
+      throw new Error("not loaded");
+    },
+  };
+  const expected = { id: 7, user: "[cannot be read: not loaded]" };
+  const written: unknown[] = [];
+  const own = jsonLogger((each) => written.push(JSON.parse(each)), { time: false });
+  const record = ({ fields, ...head }) => written.push({ ...head, ...fields });
+  for (const log of [own, guardLogger(own, { failed: assert.ifError, record })]) {
+    log.info("a", fields);
+    log.with(fields).info("a");
+  }
+  assert.deepEqual(written, Array(6).fill({ level: "info", message: "a", ...expected }));
+  assert.match(line("a", { id: 7, nested: fields }), /id=7 nested=/);
+});

@@ -132,10 +132,26 @@ export function stringify(value: unknown): string | undefined {
   }
 }
 
+/** `Promise.any` may collect thousands of errors, each with a stack. */
+const MOST_INNER_ERRORS = 10;
+
 function errorFields(error: Error): Record<string, unknown> {
   const { name, message, stack, cause } = error;
   const { status, code } = error as { status?: unknown; code?: unknown };
-  return { name, message, status, code, stack, cause };
+  return { name, message, status, code, stack, cause, errors: innerErrors(error) };
+}
+
+/** Returns the first errors in an `AggregateError`, and the number of the others; `undefined` for other errors. */
+export function innerErrors(error: Error): readonly unknown[] | undefined {
+  try {
+    // The `errors` of other classes, such as those of validators, may hold the data of a request.
+    const { errors, name } = error as AggregateError;
+    if (!(error instanceof AggregateError || name === "AggregateError")) return undefined;
+    const more = errors.length - MOST_INNER_ERRORS;
+    return [...errors.slice(0, MOST_INNER_ERRORS), ...more > 0 ? [`${more} more errors`] : []];
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns the same fields, with values that JSON cannot carry converted to text. */
