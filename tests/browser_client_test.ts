@@ -80,13 +80,14 @@ test("its types need only those of a browser", async () => {
 test("a page of another origin calls through muon api", { skip: without("chromium") }, async () => {
   const left = Promise.withResolvers();
   const Values = z.object({ id: z.bigint(), at: z.date(), data: z.instanceof(Uint8Array) });
+  const needsNewToken = (next) => (call) => {
+    if (call.metadata.get("authorization") === "Bearer new") return next(call);
+    throw new MuonError("unauthenticated", "expired");
+  };
   @Service("seats")
   class Seats {
-    @Method({ input: Values, output: Values })
-    echo(values, ctx: Context) {
-      if (ctx.metadata.get("authorization") !== "Bearer new") {
-        throw new MuonError("unauthenticated", "expired");
-      }
+    @Method({ input: Values, output: Values, interceptors: [needsNewToken] })
+    echo(values) {
       return values;
     }
 

@@ -244,3 +244,35 @@ test("responses of others, and failures of the network, have a status", async ()
     status: "unavailable",
   });
 });
+
+test("a file counts against maxMessage with its own size, not with that of its base64", async () => {
+  await using mesh = await connect({ registry: "memory", broker: "memory", log: SILENT });
+  await using small = await createGateway({ mesh, expose: "lab", limits: { maxMessage: 4_000 } });
+  const client = lab({ fetch: (request) => small.fetch(request) });
+  assert.equal((await client.file({ data: new Uint8Array(3_950) })).length, 3_950);
+  await assert.rejects(client.echo("a".repeat(4_000)), {
+    status: "resource_exhausted",
+    detail: /4002 bytes: at most 4000/,
+  });
+  await assert.rejects(client.file({ data: new Uint8Array(4_001) }), { status: "resource_exhausted" });
+});
+
+test("a fetch without body streams makes calls, and is named as the reason why a stream fails", async () => {
+  const client = lab({
+    async fetch(request) {
+      const response = await gateway.fetch(request);
+      const text = await response.text();
+      return {
+        ok: response.ok,
+        status: response.status,
+        headers: response.headers,
+        text: () => Promise.resolve(text),
+      };
+    },
+  });
+  assert.equal(await client.echo(1), 1);
+  await assert.rejects(Array.fromAsync(client.items("end")), {
+    status: "unimplemented",
+    detail: /option fetch/,
+  });
+});

@@ -7,8 +7,10 @@
 import { RESERVED_MEMBERS } from "../../runtime/model/call.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
-import { CallError, isStream, valuesOf } from "./response.ts";
+import { CallError, isStream, silenceError, valuesOf } from "./response.ts";
+import { TIMEOUT_PATH, timeoutIn, unlessSilent } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
+import { type CallToken, tokensOf } from "./tokens.ts";
 import type { CallOptions, Client, ClientOptions, Stream } from "./types.ts";
 
 export { isDeclared, safe } from "../../runtime/model/declared_errors.ts";
@@ -18,6 +20,8 @@ export type { CallOptions, Client, ClientOptions, Stream } from "./types.ts";
 
 /** Longest time that a timer takes, in ms. */
 const MAX_TIMER = 2 ** 31 - 1;
+/** The lowest speed that is expected while an input is sent, in bytes per ms. */
+const SLOWEST_UPLOAD = 10;
 /** Names of headers that would not arrive as metadata. */
 const NO_METADATA = /^(?:(?:x-)?(?:micro|muon)-|content-|connect-|accept$|user-agent$)/;
 /** Header values that arrive unchanged. */
@@ -42,22 +46,31 @@ export function createClient<T>(service: string, options: ClientOptions): Client
     throw new TypeError(`createClient needs a service and a URL, as createClient("shop", { url: "/api" })`);
   }
   checkOptions(options, ["url", "token", "timeout", "metadata", "credentials", "fetch"]);
-  const base = `${`${options.url}`.replace(/\/$/, "")}/${service}/`;
-  const client = { ...options, tokenFor: tokens(options) };
+  const base = `${options.url}`.replace(/\/$/, "");
+  const client = { ...options, tokenForCall: tokensOf(options) };
   return new Proxy({}, {
     get: (plain, member) =>
       typeof member !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(member)
         ? Reflect.get(plain, member)
-        : (input: unknown, own: CallOptions = {}) => call(client, { ...own, own, url: base + member, input }),
+        : (input: unknown, own: CallOptions = {}) =>
+          call(client, {
+            ...own,
+            own,
+            input,
+            url: `${base}/${service}/${member}`,
+            timeoutUrl: `${base}${TIMEOUT_PATH}?${new URLSearchParams({ service, method: member })}`,
+          }),
   }) as Client<T>;
 }
 
 interface Caller extends ClientOptions {
-  readonly tokenFor: (renew: boolean) => Promise<string | undefined>;
+  readonly tokenForCall: (stopped: Promise<never>) => CallToken;
 }
 
 interface Call extends CallOptions {
   readonly url: string;
+  /** Where the gateway says how long the call may take. */
+  readonly timeoutUrl: string;
   readonly input: unknown;
   /** The options as they were given. */
   readonly own: CallOptions;
@@ -68,19 +81,6 @@ function checkOptions(options: unknown, names: readonly string[]): void {
     ? Object.keys(options ?? {}).find((key) => !names.includes(key))
     : `${options}`;
   if (wrong !== undefined) throw new TypeError(`"${wrong}" is none of the options ${names.join(", ")}`);
-}
-
-/** Calls that are refused together share one renewal: a refresh token may be valid only once. */
-function tokens({ token }: ClientOptions): Caller["tokenFor"] {
-  let renewal: Promise<string | undefined> | undefined;
-  const ask = async (renew: boolean) => {
-    try {
-      return typeof token === "function" ? await token({ renew }) : token;
-    } catch (cause) {
-      throw new CallError("unauthenticated", "the function for the token has failed", { cause });
-    }
-  };
-  return (renew) => renewal ?? (renew ? renewal = ask(true).finally(() => renewal = undefined) : ask(false));
 }
 
 /** Only the response says whether a method streams, so the result is both a promise and a stream. */
@@ -111,7 +111,7 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
   signal?.addEventListener("abort", cancel);
   if (signal?.aborted) cancel();
 
-  const opened = Promise.race([stopped, open(client, { ...asked, timeout, signal: control.signal })])
+  const opened = Promise.race([stopped, open(client, { ...asked, timeout, signal: control.signal }, stopped)])
     .then((response) => {
       clearTimeout(timer);
       if (!response.streams) stop();
@@ -160,26 +160,45 @@ interface Opened {
   readonly streams: boolean;
 }
 
-async function open(client: Caller, asked: Call): Promise<Opened> {
+async function open(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
   sendable("the call", () => checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey"]));
   const body = sendable("the input", () => JSON.stringify(tag(asked.input)));
   const attempt = async (token: string | undefined) => {
     asked.signal!.throwIfAborted();
     const request = sendable("the call", () => requestOf(client, { ...asked, body, token }));
-    const response = await (client.fetch ?? fetch)(request);
+    const response = await send(client, request, { ...asked, body });
     const rest = valuesOf(response);
     return { first: await rest.next(), rest, streams: isStream(response) };
   };
-  const token = await client.tokenFor(false);
+  const { current, renew } = client.tokenForCall(stopped);
+  const token = await current;
   try {
     return await attempt(token);
   } catch (error) {
+    const { status, notProcessed } = error as CallError;
     // A declared error is a result of the method, which has run.
-    if ((error as CallError).status !== "unauthenticated" || declaredOf(error)) throw error;
-    const renewed = await client.tokenFor(true);
+    if (status !== "unauthenticated" || declaredOf(error)) throw error;
+    if (notProcessed === false) {
+      // The handler may have refused the token, so the next call needs a new one.
+      renew().catch(() => {});
+      throw error;
+    }
+    const renewed = await renew();
     if (!renewed || renewed === token) throw error;
     return await attempt(renewed);
   }
+}
+
+/** Sends a request. If its call has no timeout, the gateway is asked whether a late response may still come. */
+function send(client: Caller, request: Request, asked: Call & { readonly body: string }): Promise<Response> {
+  const { credentials = "same-origin" } = client;
+  const fetchResponse = client.fetch ?? fetch;
+  const response = fetchResponse(request);
+  if ((asked.own?.timeout ?? client.timeout) !== undefined) return response;
+  return unlessSilent(response, silenceError, async (waited) => {
+    const told = await fetchResponse(new Request(asked.timeoutUrl, { signal: asked.signal!, credentials }));
+    return waited < await timeoutIn(told) + asked.body.length / SLOWEST_UPLOAD;
+  });
 }
 
 function sendable<T>(what: string, make: () => T): T {

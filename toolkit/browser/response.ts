@@ -6,12 +6,15 @@
 
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { type Status, STATUSES, statusOf } from "../../runtime/model/status.ts";
+import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
 import { untag } from "./tagged_json.ts";
 
 /** What a {@link CallError} has beside its status and text. */
 export interface CallErrorOptions {
   /** Machine-readable information, such as the fields that a schema has refused. @default {none} */
   readonly details?: readonly { readonly type: string; readonly value: unknown }[] | undefined;
+  /** Whether the handler certainly did not run. @default {not known} */
+  readonly notProcessed?: boolean | undefined;
   /** The original error. @default {none} */
   readonly cause?: unknown;
 }
@@ -26,6 +29,8 @@ export class CallError extends Error {
   readonly detail: string;
   /** Machine-readable information, if there is any. */
   readonly details: CallErrorOptions["details"];
+  /** For `unauthenticated` from a service: whether the handler certainly did not run. Otherwise `undefined`. */
+  readonly notProcessed: boolean | undefined;
 
   /** Creates an error. A declared one also gets `type` and `data`. */
   constructor(status: Status, detail: string, options: CallErrorOptions = {}) {
@@ -33,8 +38,14 @@ export class CallError extends Error {
     this.status = status;
     this.detail = detail;
     this.details = options.details;
+    this.notProcessed = options.notProcessed;
     Object.assign(this, declaredOf(options));
   }
+}
+
+/** Creates the error for a connection on which nothing arrives. */
+export function silenceError(): CallError {
+  return new CallError("unavailable", `the connection was silent for ${LONGEST_SILENCE} ms`);
 }
 
 /** Whether a response is a stream. */
@@ -50,7 +61,7 @@ export function isStream(response: Response): boolean {
 export async function* valuesOf(response: Response): AsyncGenerator<unknown, void> {
   if (!isStream(response)) {
     const type = typeOf(response);
-    const text = type === "application/json" ? await response.text() : "";
+    const text = type === "application/json" ? await wholeText(response) : "";
     if (response.ok && text !== "") return yield valueOf(text);
     const { status } = response;
     throw errorOf(text) ?? new CallError(
@@ -58,12 +69,16 @@ export async function* valuesOf(response: Response): AsyncGenerator<unknown, voi
       `the response is not from a muon gateway: HTTP ${status}, ${type || "no content type"}`,
     );
   }
-  const reader = response.body!.getReader();
-  const decoder = new TextDecoder();
+  if (!response.body?.getReader) {
+    throw new CallError(
+      "unimplemented",
+      "this fetch cannot read streams: pass another one in the option fetch",
+    );
+  }
   let rest = "";
   let event = "";
-  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const lines = decoder.decode(chunk.value, { stream: true }).split("\n");
+  for await (const piece of piecesOf(response.body)) {
+    const lines = piece.split("\n");
     lines[0] = rest + lines[0];
     rest = lines.pop()!;
     // The gateway writes the data of an event in one line, after its name. Only the last event has a name.
@@ -76,6 +91,25 @@ export async function* valuesOf(response: Response): AsyncGenerator<unknown, voi
     }
   }
   throw new CallError("unavailable", "the stream was cut off before its end");
+}
+
+async function wholeText(response: Response): Promise<string> {
+  // React Native's `fetch` has no stream for a body.
+  if (!response.body?.getReader) return await unlessSilent(response.text(), silenceError);
+  let text = "";
+  for await (const piece of piecesOf(response.body)) text += piece;
+  return text;
+}
+
+/** Yields the text of a body as it arrives. The time that the consumer takes is no silence. */
+async function* piecesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<string, void> {
+  const reader = body.getReader();
+  const decoder = new TextDecoder();
+  while (true) {
+    const { done, value } = await unlessSilent(reader.read(), silenceError);
+    if (done) return;
+    yield decoder.decode(value, { stream: true });
+  }
 }
 
 function typeOf({ headers }: Response): string | undefined {
@@ -97,9 +131,9 @@ function unreadable(cause?: unknown): CallError {
 /** Returns `undefined` if the text is not an error of the gateway. */
 function errorOf(text: string): CallError | undefined {
   try {
-    const { status, detail, details } = JSON.parse(text);
+    const { status, detail, details, notProcessed } = JSON.parse(text);
     if (!STATUSES.includes(status) || typeof detail !== "string") return undefined;
-    return new CallError(status, detail, { details });
+    return new CallError(status, detail, { details, notProcessed });
   } catch {
     return undefined;
   }

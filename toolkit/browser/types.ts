@@ -11,9 +11,10 @@ import type { CallError } from "./response.ts";
 /** Options of a call, the second argument of a client's methods. */
 export interface CallOptions {
   /**
-   * Timeout in ms. For a stream: of its first item. The gateway allows a service 60 s at most.
+   * Timeout in ms. For a stream: of its first item. The gateway allows a service 60 s, or the method's own timeout
+   * if that is longer.
    *
-   * @default {that of the method, else the gateway's 5 s; none for a stream}
+   * @default {that of the method, else the gateway's 5 s; none for a stream. A silent connection fails after 60 s}
    */
   readonly timeout?: number | undefined;
   /** Cancels the call, also on the server. @default {none} */
@@ -34,7 +35,8 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
   readonly url: string | URL;
   /**
    * Bearer token, or a function that is asked for it before each call. If a call is refused as `unauthenticated`, the
-   * function is asked once more, with `renew: true`. If it returns another token, the call is repeated.
+   * function is asked once more, with `renew: true`. If it returns another token, and the handler has not run, the call
+   * is repeated. The function has 60 s to return.
    *
    * @default {none}
    */

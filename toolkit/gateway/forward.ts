@@ -7,6 +7,7 @@
 import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
 import { toNode } from "../../os/nodes/places.ts";
 import type { Clock } from "../../plugin.ts";
+import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import {
   headersForRoute,
   type HttpCall,
@@ -37,7 +38,7 @@ export interface ForwardOptions {
   readonly details: boolean;
   /** Limits of this process. @default {LIMITS} */
   readonly limits?: Required<Limits>;
-  /** Clock for {@link FIRST_EVENT}. @default {server-sent events begin at once} */
+  /** Clock for {@link FIRST_EVENT}, and for the `recheck` of a method. @default {neither applies} */
   readonly clock?: Clock;
 }
 
@@ -86,9 +87,13 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
         method,
       });
     };
+    const beginChecks = () =>
+      clock && target.recheck && repeatCheck(clock, target.recheck, (error) => call.stop(error));
+    let checks = target.streams ? beginChecks() : undefined;
     const respond = async (output: unknown) => {
       passHeader(await sent.header);
       if (!isStream(output)) return call.reply(encode(output), withoutInternal(await sent.trailer));
+      checks ??= beginChecks();
       call.begin();
       for await (const item of output) {
         if (call.over) return;
@@ -96,7 +101,8 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
       }
       call.end(withoutInternal(await sent.trailer));
     };
-    sent.then(respond).catch((thrown) => {
+    sent.then(respond).then(() => checks?.cancel(), (thrown) => {
+      checks?.cancel();
       const { header, trailer } = MuonError.from(thrown);
       const visible = errorForClient(thrown, { ...options, target });
       const error = target.tagged ? errorForBrowser(visible, MuonError.from(thrown)) : visible;

@@ -46,6 +46,7 @@ import { checkServiceName } from "../../runtime/model/definition.ts";
 import { Absences, notAvailable } from "./absences.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
 import type { Called } from "./authorize.ts";
+import { methodTimeouts, withRoomForBase64 } from "./browser_calls.ts";
 import { forwarder } from "./forward.ts";
 import type { GatewayHandler, Passed, Unrouted } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
@@ -71,6 +72,8 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly details?: boolean;
   /** Limits for requests. The mesh needs a `maxMessage` that is as large. @default {LIMITS} */
   readonly limits?: Partial<Limits> | undefined;
+  /** The `policy.timeout` of the mesh, in ms. It tells browsers when a response is overdue. @default {not known} */
+  readonly defaultTimeout?: number | undefined;
   /** Log. @default {none} */
   readonly log?: Logger;
   /** Clock. @default {that of the runtime} */
@@ -133,6 +136,7 @@ class GatewayCore implements Gateway {
   readonly #exposure: Exposure;
   readonly #cors: Cors;
   readonly #server: RestServer<ExposedMethod>;
+  readonly #browserServer: RestServer<ExposedMethod>;
   readonly #admission: Admission;
   readonly #absences: Absences;
   readonly #limits: Required<Limits>;
@@ -158,11 +162,9 @@ class GatewayCore implements Gateway {
     for (const name of expect) checkServiceName(name);
     this.#absences = new Absences(expect);
     const limits = this.#limits = limitsOf(options.limits);
-    this.#server = new RestServer({
-      clock,
-      limits,
-      accept: forwarder({ mesh, log, details, limits, clock }),
-    });
+    const accept = forwarder({ mesh, log, details, limits, clock });
+    this.#server = new RestServer({ clock, limits, accept });
+    this.#browserServer = new RestServer({ clock, limits: withRoomForBase64(limits), accept });
   }
 
   async open(): Promise<void> {
@@ -267,8 +269,8 @@ class GatewayCore implements Gateway {
     return found.find((match) => match.target.method.metadata.stream === "true");
   }
 
-  drain(signal: AbortSignal): Promise<void> {
-    return this.#server.drain(signal);
+  async drain(signal: AbortSignal): Promise<void> {
+    await Promise.all([this.#server.drain(signal), this.#browserServer.drain(signal)]);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -310,10 +312,12 @@ class GatewayCore implements Gateway {
     const tagged = input === undefined && isTagged(request);
     const answer = ({ added: metadata, without }: Passed) => {
       const call = (target: ExposedMethod) =>
-        this.#server.answer(request, {
+        (tagged ? this.#browserServer : this.#server).answer(request, {
           peer,
           match: {
-            target: tagged ? { ...target, tagged, body: undefined, download: undefined, statuses: undefined } : target,
+            target: tagged
+              ? { ...target, tagged, body: undefined, download: undefined, statuses: undefined }
+              : target,
             parameters: match.parameters,
           },
           contentType: tagged ? "application/json" : undefined,
@@ -362,7 +366,7 @@ class GatewayCore implements Gateway {
         call: (target, input) => this.#call(sent, { ...asked, match: { target, parameters: {} }, input }),
         admit: (name) => this.#admit(request, asked.peer, { record: { name }, method: NO_METHOD }),
       };
-      for (const handler of handlers) {
+      for (const handler of [methodTimeouts(this.#options.defaultTimeout), ...handlers]) {
         const answer = await handler(unrouted);
         if (answer === undefined) continue;
         // A mix of two policies could allow what neither does, or what browsers refuse.

@@ -24,4 +24,5 @@ export { proxy, type ProxyOptions } from "./handlers/proxy.ts";
 export { rpc } from "./handlers/rpc.ts";
 export { seedApi } from "./handlers/seed_api.ts";
 export { seedPaths } from "./handlers/seed_paths.ts";
+export { staticFiles, type StaticFilesOptions } from "./handlers/static_files.ts";
 export type { Exposure } from "../inspect/exposure.ts";

@@ -2,6 +2,8 @@
 import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
+import { CALL_POLICY } from "../../../runtime/model/policy.ts";
+import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import { exposureOf, matchesAny } from "../../inspect/exposure.ts";
 import { createGateway, type Gateway } from "../../gateway/gateway.ts";
 import type { GatewayHandler } from "../../gateway/handler.ts";
@@ -10,6 +12,7 @@ import { exposedMethods } from "../../gateway/handlers/exposed_methods.ts";
 import { openApiHandler } from "../../gateway/handlers/openapi.ts";
 import { rpc } from "../../gateway/handlers/rpc.ts";
 import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
+import { staticFiles } from "../../gateway/handlers/static_files.ts";
 import { routeNames } from "../../gateway/route_name.ts";
 import type { Routes } from "../../gateway/routes.ts";
 import { type Limits, limitsOf, parseOrigin } from "../../serving/rest.ts";
@@ -49,6 +52,8 @@ export default defineCommand({
     api_host: { type: "string", help: "Names by which clients reach it, separated by commas" },
     ...API_AUTH_FLAGS,
     api_cors: { type: "string", help: "Origins whose pages may call, separated by commas" },
+    api_static: { type: "string", help: "Folder of files that everyone may read, such as a web application" },
+    api_static_fallback: { type: "string", help: "Page in that folder for paths without a file: index.html" },
     api_rate: { type: "string", help: "Requests that each client may send: 50/s, 300/m or 1000/h" },
     api_limits: { type: "string", help: "Limits for requests: maxMessage=16777216,bodyTimeout=30000" },
     api_routed: { type: "boolean", help: "Apply the routes and load weights in the store of --kv" },
@@ -79,7 +84,7 @@ export default defineCommand({
     if (extra !== undefined) {
       throw wrongUse(`api takes no name, and ${extra} was given`, `muon api --expose ${extra}`);
     }
-    const { flags, options: { tls }, system: { clock } } = line;
+    const { flags, options: { tls, policy }, system: { clock } } = line;
     const { api_address: address, api_trusted_proxies: trustedProxies } = flags;
     const { hostname } = await checked(
       () => parseAddress(address, "--api_address"),
@@ -110,8 +115,13 @@ export default defineCommand({
       () => listOf(flags.api_cors).map((origin) => parseOrigin(origin, "--api_cors")),
       "muon help api",
     );
+    const { files, fallback } = await checked(
+      () => staticHandlers(flags.api_static, flags.api_static_fallback),
+      "--api_static dist --api_static_fallback index.html",
+    );
     const handlers: GatewayHandler[] = [
       exposedMethods,
+      ...files,
       openApiHandler({ auth: line.flags.api_auth }),
       docsPage,
     ];
@@ -119,6 +129,7 @@ export default defineCommand({
     const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
     handlers.push(
       ...await handlerNamed(name, { mesh, clock, namespace, topics, expose: flags.expose, line }),
+      ...fallback,
     );
     await using gateway = await checked(async () =>
       await createGateway({
@@ -130,6 +141,7 @@ export default defineCommand({
         cors: [...origins, ...hosts.flatMap((host) => [`https://${host}`, `http://${host}`])],
         rate: flags.api_rate,
         limits,
+        defaultTimeout: isProvider(policy) ? undefined : policy?.timeout ?? CALL_POLICY.timeout,
         trustedProxies,
         details: flags.api_details,
         clock,
@@ -172,6 +184,21 @@ export default defineCommand({
     throw io.signal.reason;
   },
 });
+
+/** A file wins over muon's own pages, but the fallback gets only what no other handler serves. */
+function staticHandlers(
+  folder: string | undefined,
+  fallback: string | undefined,
+): Readonly<Record<"files" | "fallback", readonly GatewayHandler[]>> {
+  if (folder === undefined) {
+    if (fallback !== undefined) throw new TypeError("--api_static_fallback needs the folder of --api_static");
+    return { files: [], fallback: [] };
+  }
+  return {
+    files: [staticFiles(folder)],
+    fallback: fallback === undefined ? [] : [staticFiles(folder, { fallback })],
+  };
+}
 
 /** What requests may have must pass the mesh. Lower limits are not for the responses and schemas of services. */
 function meshLimits(requests: Limits, given: Partial<Limits> | undefined): Limits {

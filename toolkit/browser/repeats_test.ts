@@ -1,0 +1,112 @@
+/** The browser's client repeats only a call that has not run. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  type Context,
+  createService,
+  type Interceptor,
+  Method,
+  MuonError,
+  Service,
+  SILENT,
+} from "../../mod.ts";
+import { allow, allowPublic, auth } from "../../os/mod.ts";
+import { inMemory } from "../../testing.ts";
+import { createGateway } from "../gateway/mod.ts";
+import { createClient } from "./mod.ts";
+
+const ownGuard: Interceptor = (next) => (call) => {
+  if (call.metadata.get("authorization") === "Bearer old") throw new MuonError("unauthenticated", "expired");
+  return next(call);
+};
+const copying: Interceptor = (next) => (call) => next({ ...call, context: call.context });
+const refusingAfterwards: Interceptor = (next) => async (call) => {
+  await next(call);
+  throw new MuonError("unauthenticated", "expired", { notProcessed: true });
+};
+let runs = 0;
+
+@Service("shop", { passOn: ["unauthenticated"], forward: ["authorization"] })
+class Shop {
+  @Method({ interceptors: [allow("*")] })
+  guarded() {
+    runs++;
+  }
+
+  @Method({ interceptors: [ownGuard] })
+  async *guardedStream() {
+    yield runs++;
+  }
+
+  @Method({ interceptors: [allowPublic] })
+  async passesOn(_: void, ctx: Context) {
+    runs++;
+    await ctx.client<Shop>("shop").guarded().catch((error: MuonError) => {
+      ctx.setTrailer(error.trailer);
+      throw error;
+    });
+  }
+
+  @Method()
+  async *verifies(_: void, ctx: Context) {
+    runs++;
+    yield await ctx.use(auth).verify("old");
+  }
+
+  @Method({ interceptors: [refusingAfterwards, copying] })
+  refusedLate() {
+    runs++;
+  }
+}
+
+for (const transport of ["memory", "ws", "http"]) {
+  test(`${transport}: a guard's refusal is repeated, and a handler's only renews the token`, async () => {
+    await using service = createService({ ...inMemory({ isolated: true }), transport, log: SILENT }).handle(
+      Shop,
+    );
+    await service.start();
+    await using gateway = await createGateway({ mesh: service, expose: "shop" });
+    const valid = await service.use(auth).issue({ id: "ada" });
+    const refused = "unauthenticated";
+    const table = {
+      guarded: "ok",
+      guardedStream: "ok",
+      passesOn: refused,
+      verifies: refused,
+      refusedLate: refused,
+    };
+    for (const [method, expected] of Object.entries(table)) {
+      runs = 0;
+      let stored = "old";
+      const shop = createClient("shop", {
+        url: "http://localhost",
+        fetch: (request) => gateway.fetch(request),
+        token: ({ renew }) => renew ? stored = valid : stored,
+      });
+      const status = await Array.fromAsync(shop[method]()).then(() => "ok", (error) => error.status);
+      assert.deepEqual([status, runs, stored], [expected, 1, valid], method);
+    }
+  });
+}
+
+test("calls share a renewal, also one whose refusal arrives after it", async () => {
+  const delayed = Promise.withResolvers<void>();
+  let renewals = 0;
+  let valid = 1;
+  const shop = createClient<{ early(): void; late(): void }>("shop", {
+    url: "http://localhost",
+    token: ({ renew }) => String(renew ? ++renewals : renewals),
+    async fetch({ url, headers }) {
+      if (url.endsWith("late")) await delayed.promise;
+      return Response.json({}, { status: headers.get("authorization") === `Bearer ${valid}` ? 200 : 401 });
+    },
+  });
+  const late = shop.late();
+  await Promise.all([shop.early(), shop.early()]);
+  delayed.resolve();
+  await late;
+  assert.equal(renewals, 1);
+  valid = 2;
+  await shop.early();
+  assert.equal(renewals, 2);
+});

@@ -1,0 +1,83 @@
+/**
+ * What is special to the calls of the browser's client: whether they may be repeated, how long they may take, and their size.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../mod.ts";
+import { LARGEST_MESSAGE } from "../../runtime/model/policy.ts";
+import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
+import { TIMEOUT_PATH } from "../browser/silence.ts";
+import { type Limits, refusal } from "../serving/rest.ts";
+import type { GatewayHandler } from "./handler.ts";
+
+/** An error whose JSON has `notProcessed`. A header would not do: a stream may have sent its headers already. */
+class ErrorWithProgress extends MuonError {
+  override toJSON(): ReturnType<MuonError["toJSON"]> & { notProcessed: boolean } {
+    return { ...super.toJSON(), notProcessed: this.notProcessed };
+  }
+}
+
+/**
+ * Adds to an `unauthenticated` error whether the handler certainly did not run.
+ *
+ * @param error The error that the client may see.
+ * @param original The error of the gateway's call.
+ */
+export function errorForBrowser(error: MuonError, original: MuonError): MuonError {
+  const { status, detail, id, code, details } = error;
+  if (status !== "unauthenticated") return error;
+  const notProcessed = isRefusedBeforeHandler(original);
+  return new ErrorWithProgress(status, detail, { id, code, notProcessed, ...details && { details } });
+}
+
+function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: MuonError): boolean {
+  if (!answered) return notProcessed;
+  const started = trailer.get(HANDLER_STARTED);
+  // Older services send no trailer. The errors of their `allow` have this id, and lose it when they are passed on.
+  return started === undefined ? id === "muon.auth" : started === "false";
+}
+
+/**
+ * Creates the handler that serves `{ timeout }`: how long a call of a method may take, in ms. JSON writes no limit as
+ * `null`, and leaves out a limit that is not known.
+ */
+export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandler {
+  return ({ request, path, query, routes }) => {
+    if (request.method !== "GET" || path !== TIMEOUT_PATH) return undefined;
+    const { service = "", method = "" } = Object.fromEntries(query());
+    const declared = routes.find(service, method)?.method.metadata.timeout;
+    return {
+      status: 200,
+      headers: { "content-type": "application/json", "cache-control": "no-store" },
+      body: JSON.stringify({ timeout: declared === undefined ? defaultTimeout : Number(declared) }),
+    };
+  };
+}
+
+/** Returns limits with room for the third that base64 adds to bytes. {@link checkInputSize} applies the real limit. */
+export function withRoomForBase64(limits: Required<Limits>): Required<Limits> {
+  return { ...limits, maxMessage: Math.min(Math.ceil(limits.maxMessage * 4 / 3), LARGEST_MESSAGE) };
+}
+
+/**
+ * Checks the size of an input, in which a file counts with its own size.
+ *
+ * @param sent Bytes of the input as tagged JSON.
+ * @throws {MuonError} `resource_exhausted` if the input is too large.
+ */
+export function checkInputSize(input: unknown, sent: number, { maxMessage }: Limits): void {
+  if (sent <= maxMessage) return;
+  const size = sent - Math.ceil(fileBytesIn(input) / 3);
+  if (size <= maxMessage) return;
+  throw refusal(
+    "resource_exhausted",
+    `the input has ${size} bytes: at most ${maxMessage} are taken (limit maxMessage)`,
+  );
+}
+
+function fileBytesIn(value: unknown): number {
+  if (ArrayBuffer.isView(value)) return value.byteLength;
+  if (typeof value !== "object" || value === null) return 0;
+  return Object.values(value).reduce<number>((sum, item) => sum + fileBytesIn(item), 0);
+}

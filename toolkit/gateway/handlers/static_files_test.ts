@@ -1,0 +1,108 @@
+/** `--api_static`. */
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { after, test } from "node:test";
+import { seeded } from "../../../runtime/system/random.ts";
+import { inMemory } from "../../../testing.ts";
+import { runMuon, startMuon } from "../../../tests/support/command.ts";
+import type { Unrouted } from "../handler.ts";
+import { staticFiles } from "./static_files.ts";
+
+const parent = mkdtempSync(join(tmpdir(), "muon-static-"));
+after(() => rmSync(parent, { recursive: true }));
+const folder = join(parent, "public");
+const LARGE = "0123456789".repeat(60_000);
+const FILES = {
+  "index.html": "home",
+  "help/index.html": "help",
+  "grüß e.js": "script",
+  "empty.txt": "",
+  "large": LARGE,
+  ".well-known/a.txt": "known",
+  ".env": "secret",
+  "../public2/key": "secret",
+};
+for (const [name, text] of Object.entries(FILES)) {
+  mkdirSync(dirname(join(folder, name)), { recursive: true });
+  writeFileSync(join(folder, name), text);
+}
+symlinkSync(join(parent, "public2"), join(folder, "link"));
+
+/** Asks the handler itself, as `fetch` would normalize the path. */
+function answerTo(path: string) {
+  return staticFiles(folder)(
+    { path, request: { method: "GET", path, headers: new Headers() } } as unknown as Unrouted,
+  );
+}
+
+test("muon api serves a folder, with 304, ranges and a fallback for pages", async () => {
+  await using api = startMuon(
+    `api --api_address 127.0.0.1:0 --api_static ${folder} --api_static_fallback index.html`,
+    {
+      code: inMemory({ isolated: true }),
+    },
+  );
+  const url = await api.printed(/muon api on (http:\S+)/);
+  const get = async (path: string, init: RequestInit = {}) => {
+    const response = await fetch(url + path, { redirect: "manual", ...init });
+    return {
+      status: response.status,
+      text: await response.text(),
+      headers: Object.fromEntries(response.headers),
+    };
+  };
+  const served = {
+    "/": "home",
+    "/help/": "help",
+    "/empty.txt": "",
+    "/large": LARGE,
+    "/.well-known/a.txt": "known",
+  };
+  for (const [path, text] of Object.entries(served)) assert.equal((await get(path)).text, text, path);
+  const { headers } = await get("/grüß e.js");
+  assert.equal(headers["content-type"], "text/javascript; charset=utf-8");
+  const known = { headers: { "if-none-match": headers.etag! } };
+  assert.equal((await get("/grüß e.js", known)).status, 304);
+  writeFileSync(join(folder, "grüß e.js"), "new script");
+  assert.equal((await get("/grüß e.js", known)).text, "new script");
+  assert.equal((await get("/large", { headers: { range: "bytes=300001-300003" } })).text, "123");
+  assert.equal((await get("/large", { method: "HEAD" })).headers["content-length"], "600000");
+  assert.equal((await get("/help?a=1")).headers.location, "./help/?a=1");
+  assert.equal((await get("/")).headers["content-security-policy"], "frame-ancestors 'self'");
+  assert.equal((await get("/", { method: "POST" })).status, 404);
+  for (const path of ["/cart/7", "/.env", "/link/key", "/.well-known/", "/large/a"]) {
+    assert.equal((await get(path)).status, 404, path);
+  }
+  const asPage = { headers: { accept: "text/html" } };
+  assert.equal((await get("/cart/7", asPage)).text, "home");
+  assert.match((await get("/openapi.json", asPage)).text, /"openapi"/);
+});
+
+test("no path reaches a hidden file or leaves the folder", async () => {
+  const random = seeded(48);
+  const pick = (...all: string[]) => all[Math.floor(random.next() * all.length)]!;
+  const step = () =>
+    pick("", ".", "..", "%2e%2e", "help", "link", "%00", "%", "a".repeat(300)) + pick("/", "/", "%2f", "\\");
+  for (let round = 0; round < 500; round++) {
+    const path = `/${step()}${pick("", step())}${pick(".env", "%2eenv", "key", "public2/key")}`;
+    assert.equal(await answerTo(path), undefined, path);
+  }
+});
+
+test("a file that changes while it is sent fails the response", async () => {
+  writeFileSync(join(folder, "changing"), LARGE);
+  const reader = ((await answerTo("/changing"))!.body as ReadableStream).getReader();
+  await reader.read();
+  writeFileSync(join(folder, "changing"), "short");
+  await assert.rejects(reader.read(), /was changed while it was sent/);
+});
+
+test("a missing folder or fallback is refused at the start", async () => {
+  const start = (flags: string) =>
+    runMuon(`api --api_address 127.0.0.1:0 ${flags}`, { code: inMemory({ isolated: true }) });
+  assert.match(await start(`--api_static ${folder}/none`), /no such folder[^]*exit 2/);
+  assert.match(await start(`--api_static ${folder} --api_static_fallback help`), /must be a file[^]*exit 2/);
+  assert.match(await start("--api_static_fallback index.html"), /needs the folder[^]*exit 2/);
+});
