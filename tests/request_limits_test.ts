@@ -13,7 +13,7 @@ const JSON_TYPE = { "content-type": "application/json" };
 const FORM_TYPE = { "content-type": "application/x-www-form-urlencoded" };
 
 // Bun has no limit for its heap.
-test("a service with a heap of 256 MB refuses megabytes of wrong items on every transport, and takes right ones", async () => {
+test("a service with a heap of 256 MB refuses megabytes of wrong items on every transport, takes right ones, and bounds a batch", async () => {
   await using shop = spawnOn(currentRuntime(), "tests/fixtures/small_heap.ts", {
     env: { NODE_OPTIONS: "--max-old-space-size=256", DENO_V8_FLAGS: "--max-old-space-size=256" },
   });
@@ -38,6 +38,11 @@ test("a service with a heap of 256 MB refuses megabytes of wrong items on every 
   assert.equal((await post({ copies: ",".repeat(1_300_000) })).status, 400);
   assert.equal((await post({ coupons: Array(1_300_000).fill("") })).status, 400);
   assert.equal((await post({ ids: Array(2_000_000).fill(1) })).bytes.toString(), "2000000");
+  const form = { headers: FORM_TYPE, body: `ids=${"x,".repeat(2_000_000)}` };
+  assert.equal((await rawRequest(open, "POST /orders", form)).status, 400);
+  const batch = Array(100).fill({ jsonrpc: "2.0", id: 1, method: "Shop.Text", params: [3_000_000] });
+  const { bytes } = await rawRequest(own, "POST /", { headers: JSON_TYPE, body: JSON.stringify(batch) });
+  assert.deepEqual([JSON.parse(bytes.toString()).length, bytes.length < 4_000_000], [100, true]);
 });
 
 @Service("shop")

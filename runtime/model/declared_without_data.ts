@@ -24,6 +24,11 @@ export function declaredWithoutData({ details }: MuonError): string | undefined 
 }
 
 function nameIn(details: MuonError["details"], detailType: string): string | undefined {
-  const { type } = Object(details?.find((detail) => detail?.type === detailType)?.value);
-  return typeof type === "string" && type.length <= LONGEST_NAME ? type : undefined;
+  try {
+    const { type } = Object(details?.find((detail) => detail?.type === detailType)?.value);
+    return typeof type === "string" && type.length <= LONGEST_NAME ? type : undefined;
+  } catch {
+    // Details that throw when they are read must not keep the error from being sent.
+    return undefined;
+  }
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { honoursKeys } from "../model/idempotency.ts";
 import { joinMarshals, type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
@@ -132,6 +133,13 @@ export class EndpointLookup {
   takesStream(service: string, endpoint: string): boolean | undefined {
     const definition = this.entry(service === "" ? this.serviceOf(endpoint) : service, endpoint)?.definition;
     return definition && (definition.kind === "client" || definition.kind === "bidi");
+  }
+
+  /** Whether an endpoint runs only once for each idempotency key. */
+  honoursKeys(service: string, endpoint: string): boolean {
+    return honoursKeys(
+      this.entry(service === "" ? this.serviceOf(endpoint) : service, endpoint)?.definition.metadata,
+    );
   }
 
   /**

@@ -137,7 +137,10 @@ export function routesFirst(protocol: Protocol, routes: RoutesProtocol | undefin
     matches: (head) => routes.replaces(head) || protocol.yields!(head),
     async fetch(request, peer) {
       const response = await routes.fetch!(request, peer);
-      return !request.bodyUsed && await hasNoRoute(response) ? protocol.fetch!(request, peer) : response;
+      const { method, url } = request;
+      const isUnrouted = !request.bodyUsed && await hasNoRoute(response) &&
+        !routes.declares({ method, path: new URL(url).pathname, header: () => null });
+      return isUnrouted ? protocol.fetch!(request, peer) : response;
     },
   }, protocol];
 }

@@ -218,7 +218,7 @@ export interface Protocol {
   readonly name: string;
   /** Whether this protocol handles the request. */
   matches(head: RequestHead): boolean;
-  /** Whether it matches the request only to say "not found". A service asks its own routes first. @default {false} */
+  /** Whether a service asks its own routes first, as when the protocol would only say "not found". @default {false} */
   yields?(head: RequestHead): boolean;
   /** Handles an HTTP request. */
   fetch?(request: Request, peer: Peer): Promise<Response> | Response;

@@ -116,9 +116,7 @@ export class ProtocolRouter {
     this.#onUnserved?.(head);
     const isJson = head.method === "POST" && head.path === "/" &&
       /^application\/json(;|$)/.test(head.header("content-type") ?? "");
-    const hint = isJson
-      ? "; JSON-RPC needs a service's own port, and the content type application/json-rpc"
-      : "";
+    const hint = isJson ? "; JSON-RPC needs a service's own port, and the transport mucp" : "";
     return refusal(
       404,
       new MuonError("not_found", `nothing is served at ${head.method} ${head.path}${hint}`, {

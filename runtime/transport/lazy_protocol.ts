@@ -17,6 +17,8 @@ export interface LazyProtocolOptions {
   readonly name: string;
   /** Whether the protocol handles a request. */
   readonly matches: (head: RequestHead) => boolean;
+  /** Whether the routes of the program get a request first. @default {never} */
+  readonly yields?: (head: RequestHead) => boolean;
   /** Loads the server. If this fails, the request fails, and the next one tries again. */
   readonly load: () => Promise<HttpProtocol>;
 }
@@ -25,12 +27,14 @@ export interface LazyProtocolOptions {
 export class LazyProtocol implements HttpProtocol {
   readonly name: string;
   readonly matches: (head: RequestHead) => boolean;
+  readonly yields?: (head: RequestHead) => boolean;
   readonly #load: () => Promise<HttpProtocol>;
   #server: Promise<HttpProtocol> | undefined;
 
-  constructor({ name, matches, load }: LazyProtocolOptions) {
+  constructor({ name, matches, yields, load }: LazyProtocolOptions) {
     this.name = name;
     this.matches = matches;
+    if (yields !== undefined) this.yields = yields;
     this.#load = load;
   }
 

@@ -195,6 +195,8 @@ export interface CallHandler {
   serves?(service: string, handler?: string): boolean;
   /** Whether the input of an endpoint is a stream; `undefined` if there is no such endpoint. @default {not known} */
   takesStream?(service: string, endpoint: string): boolean | undefined;
+  /** Whether an endpoint runs only once for each idempotency key. @default {no endpoint does} */
+  honoursKeys?(service: string, endpoint: string): boolean;
   /** Counts and logs a call that the transport refused. */
   refused?(call: RefusedCall): void;
 }

@@ -5,11 +5,13 @@
  * @module
  */
 
+import { MAX_BATCH } from "../../runtime/transport/mucp/json_rpc_2.ts";
 import { VERSION } from "../cli/version.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { readJson } from "../process/command_line.ts";
 import { isObject } from "../inspect/json_schema.ts";
 import { errorForOutside } from "../serving/outside_error.ts";
+import { utf8 } from "../serving/rest.ts";
 import type { Tools } from "./tools.ts";
 
 /** The version without `initialize`, in which each request names its version. */
@@ -21,7 +23,7 @@ const SERVER = { name: "muon", version: VERSION };
 /** Versions that begin with `initialize`, the latest first. */
 const VERSIONS = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"] as const;
 
-/** Longest message that is read, in bytes. */
+/** Longest message that is read, and most that the results of a batch have together, in bytes. */
 export const MAX_MESSAGE = 4_194_304;
 
 /** Numbers of JSON-RPC's errors. */
@@ -43,6 +45,9 @@ export type McpMessage = Json;
 const INSTRUCTIONS =
   "Each tool calls a method of a running service. If a call fails, its text says which argument is " +
   "wrong: correct it and call again.";
+
+const NO_ROOM = "The request has run, but its result was left out: " +
+  `the results of a batch may have ${MAX_MESSAGE} bytes together`;
 
 /** Who has sent a message. */
 export interface Sender {
@@ -101,7 +106,20 @@ export class McpServer {
       return failure(null, CODES.parse, "The message is not JSON");
     }
     if (!Array.isArray(message)) return await this.#one(message, sender);
-    const responses = await Promise.all(message.map((one) => this.#one(one, sender)));
+    if (message.length <= MAX_BATCH) return await this.#batch(message, sender);
+    return failure(null, CODES.request, `A batch may have ${MAX_BATCH} messages, and has ${message.length}`);
+  }
+
+  async #batch(messages: readonly unknown[], sender: Sender): Promise<readonly McpMessage[] | undefined> {
+    let room = MAX_MESSAGE;
+    const responses = await Promise.all(messages.map(async (message) => {
+      const response = await this.#one(message, sender);
+      if (response?.result === undefined) return response;
+      const size = utf8(JSON.stringify(response)).length;
+      if (size > room) return failure(response.id, CODES.internal, NO_ROOM);
+      room -= size;
+      return response;
+    }));
     const given = responses.filter((response) => response !== undefined);
     return given.length === 0 ? undefined : given;
   }

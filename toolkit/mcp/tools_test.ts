@@ -70,6 +70,31 @@ test("long integers keep their digits, wrong bytes are named, and a long result 
   assert.match(content[0].text, /^x{80}\n\(cut off after 80 of 81 characters/);
 });
 
+test("the limits hold for the sum of a batch, and for the sum of a stream", async () => {
+  let runs = 0;
+  @Service("texts")
+  class Texts {
+    @Method()
+    async *pages() {
+      runs++;
+      yield* Array(3).fill("x".repeat(60_000));
+    }
+  }
+  await using mcp = await serve([Texts]);
+  const batch = async (length: number) => {
+    const calls = Array.from(
+      { length },
+      (_, id) => ({ id, method: "tools/call", params: { name: "texts_pages" } }),
+    );
+    return await (await mcp.post(JSON.stringify(calls))).json();
+  };
+  assert.deepEqual([(await batch(101)).error.code, runs], [-32600, 0]);
+  const { results, errors } = Object.groupBy(await batch(43), ({ error }) => error ? "errors" : "results");
+  assert.deepEqual([results.length, errors.length], [41, 2]);
+  assert.match(errors[0].error.message, /has run/);
+  assert.ok(results[0].result.content[0].text.endsWith("of 120001 characters; ask for less)"));
+});
+
 test("a client cancels its own call, and not another's with the same id", async () => {
   const [begun, finish] = [Promise.withResolvers(), Promise.withResolvers()];
   const signals = new Map();

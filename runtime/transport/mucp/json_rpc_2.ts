@@ -8,7 +8,8 @@
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { EMPTY, looseText, text, utf8, withoutBom } from "../../util/bytes.ts";
 import { readRawJson } from "../../util/json.ts";
-import { writeError } from "./errors.ts";
+import { MAX_DETAILS } from "../http/errors.ts";
+import { LONGEST, writeError } from "./errors.ts";
 
 /** Most requests in a batch. They run at the same time. */
 export const MAX_BATCH = 100;
@@ -23,8 +24,19 @@ const INTERNAL_ERROR = -32603;
 export interface JsonRpcHost {
   /** Whether a client of Go Micro sent the body. Those send no batches, so a bare list, or no JSON, is a wrong call of 1.0. */
   readonly fromGoMicro: boolean;
-  /** Runs a call. Returns its output, or its error. */
-  call(endpoint: string, input: Uint8Array): Promise<Uint8Array | MuonError>;
+  /** Whether an object without `"jsonrpc": "2.0"` is a call of version 1.0. */
+  readonly takesVersion1: boolean;
+  /** Most bytes of the outputs and errors of a batch together. */
+  readonly maxMessage: number;
+  /**
+   * Runs a call, and returns what `write` makes of its output or its error. It calls `write` as soon as the handler
+   * responds, so that an output which is not sent takes no memory while the rest of a batch runs.
+   */
+  call(
+    endpoint: string,
+    input: Uint8Array,
+    write: (result: Uint8Array | MuonError) => string,
+  ): Promise<string>;
   /** Told of a request that no handler gets. */
   refused(error: MuonError): void;
 }
@@ -37,28 +49,73 @@ export function serveJsonRpc2(body: Uint8Array, host: JsonRpcHost): Promise<Uint
   if (host.fromGoMicro && !looseText(body).includes('"jsonrpc"')) return undefined;
   const refuse = (code: number, why: string) =>
     Promise.resolve(utf8(refusal(host, { id: "null", code, why })));
+  let json: string;
   let parsed: unknown;
   try {
-    parsed = readRawJson(text(withoutBom(body)));
+    json = text(withoutBom(body));
+    parsed = readRawJson(json);
   } catch (error) {
     return refuse(PARSE_ERROR, `cannot read JSON: ${messageOf(error)}`);
   }
   if (!Array.isArray(parsed)) {
     const { jsonrpc } = Object(parsed);
-    if (jsonrpc === undefined || jsonrpc === "1.0") return undefined;
-    return respond(parsed, host).then((response) => utf8(response ?? ""));
+    const isVersion1 = /^\s*\{/.test(json) && (jsonrpc === undefined || jsonrpc === "1.0");
+    if (isVersion1 && host.takesVersion1) return undefined;
+    return respond(parsed, host, new ResultWriter(Infinity)).then((response) => utf8(response ?? ""));
   }
   if (parsed.length === 0 || parsed.length > MAX_BATCH) {
     return refuse(INVALID_REQUEST, `a batch must have 1 to ${MAX_BATCH} requests, and has ${parsed.length}`);
   }
-  return Promise.all(parsed.map((request) => respond(request, host))).then((all) => {
+  const writer = new ResultWriter(host.maxMessage);
+  return Promise.all(parsed.map((request) => respond(request, host, writer))).then((all) => {
     const responses = all.filter((response) => response !== undefined);
     return responses.length === 0 ? EMPTY : utf8(`[${responses.join(",")}]`);
   });
 }
 
+/** Returns the response to a body that could not be read. */
+export function unreadableBody(error: MuonError): Uint8Array {
+  return utf8(failure("null", { code: INVALID_REQUEST, error }));
+}
+
+/** Writes the results of calls, within a limit for their sum. */
+class ResultWriter {
+  readonly #limit: number;
+  #written = 0;
+
+  constructor(limit: number) {
+    this.#limit = limit;
+  }
+
+  /** Returns the response for a result. Beyond the limit, an output becomes an error, and an error becomes short. */
+  write(id: string, result: Uint8Array | MuonError): string {
+    const room = this.#limit - this.#written;
+    if (result instanceof MuonError) {
+      const response = failure(
+        id,
+        { code: codeOf(result), error: result },
+        room < MAX_DETAILS ? LONGEST : MAX_DETAILS,
+      );
+      this.#written += response.length;
+      return response;
+    }
+    if (result.length <= room) {
+      this.#written += result.length;
+      return `{"jsonrpc":"2.0","id":${id},"result":${looseText(result) || "null"}}`;
+    }
+    const detail = `the call has run, but its output of ${result.length} bytes was left out: ` +
+      `the outputs of a batch may have ${this.#limit} bytes together (limit maxMessage)`;
+    const error = new MuonError("resource_exhausted", detail, { id: "muon.mucp", code: 413 });
+    return failure(id, { code: error.code, error });
+  }
+}
+
 /** Returns the response to a request; `undefined` for a notification, once its handler has ended. */
-async function respond(request: unknown, host: JsonRpcHost): Promise<string | undefined> {
+async function respond(
+  request: unknown,
+  host: JsonRpcHost,
+  writer: ResultWriter,
+): Promise<string | undefined> {
   const { jsonrpc, method, params, id: given } = Object(request) as Readonly<Record<string, unknown>>;
   const id = written(given ?? null);
   const invalid = (why: string, to = "null") => refusal(host, { id: to, code: INVALID_REQUEST, why });
@@ -80,10 +137,11 @@ async function respond(request: unknown, host: JsonRpcHost): Promise<string | un
       : `a method has one input, and "params" has ${inputs.length}: give them names`;
     response = refusal(host, { id, code: INVALID_PARAMS, why });
   } else {
-    const result = await host.call(method, utf8(input));
-    response = result instanceof MuonError
-      ? failure(id, { code: codeOf(result), error: result })
-      : `{"jsonrpc":"2.0","id":${id},"result":${looseText(result) || "null"}}`;
+    response = await host.call(
+      method,
+      utf8(input),
+      (result) => given === undefined ? "" : writer.write(id, result),
+    );
   }
   return given === undefined ? undefined : response;
 }
@@ -113,9 +171,13 @@ function refusal(
   return failure(id, { code, error });
 }
 
-function failure(id: string, { code, error }: { readonly code: number; readonly error: MuonError }): string {
-  const message = JSON.stringify(error.detail || error.status);
+function failure(
+  id: string,
+  { code, error }: { readonly code: number; readonly error: MuonError },
+  longest: number = LONGEST,
+): string {
+  const message = JSON.stringify(error.detail.slice(0, longest) || error.status);
   return `{"jsonrpc":"2.0","id":${id},"error":{"code":${code},"message":${message},"data":${
-    writeError(error)
+    writeError(error, longest)
   }}}`;
 }

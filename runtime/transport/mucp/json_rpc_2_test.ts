@@ -4,8 +4,10 @@ import { after, before, test } from "node:test";
 import { JSONRPCClient } from "json-rpc-2.0";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../../mod.ts";
+import { once } from "../../../os/mod.ts";
 import { MAX_BATCH } from "./json_rpc_2.ts";
 
+const PLAIN = { "content-type": "application/json; charset=utf-8" };
 const noted: unknown[] = [];
 
 @Service("calc")
@@ -26,13 +28,29 @@ class Calc {
     throw new MuonError("not_found", "größer", { details: [{ type: "calc.Hint", value: 1 }] });
   }
 
+  @Method({ interceptors: [once()] })
+  pay(value: unknown) {
+    return noted.push(value);
+  }
+
+  @Method()
+  text(length: number) {
+    return "x".repeat(length);
+  }
+
+  @Method()
+  complain(length: number) {
+    throw new MuonError("aborted", "no", { details: [{ type: "calc.Text", value: "x".repeat(length) }] });
+  }
+
   @Method()
   crash() {
     throw new Error("a bug");
   }
 }
 
-const service = createService({ registry: "memory", broker: "memory", log: SILENT }).handle(Calc);
+const options = { registry: "memory", broker: "memory", log: SILENT, settings: { kv: "memory:" } } as const;
+const service = createService(options).handle(Calc);
 before(() => service.start());
 after(() => service.stop());
 
@@ -43,7 +61,7 @@ const post = (body: string, headers = {}) =>
     body,
   });
 const client = new JSONRPCClient(async (request) => {
-  const response = await post(JSON.stringify(request));
+  const response = await post(JSON.stringify(request), PLAIN);
   if (response.status === 200) client.receive(await response.json());
 });
 const request = (method: string, params?: unknown, id?: unknown) => ({ jsonrpc: "2.0", method, params, id });
@@ -98,7 +116,9 @@ test("malformed requests are refused, and none of a batch that is too long runs"
   assert.equal(await refusal(request("Calc.Note", "bar", 1)), error(-32600, 1));
   assert.equal(await refusal(request("Calc.Note", {}, {})), error(-32600));
   assert.equal(await refusal({ ...request("Calc.Note", {}, 1), jsonrpc: "3.0" }), error(-32600, 1));
-  assert.equal(await refusal([]), error(-32600));
+  for (const body of [[], 1, null, '"a"', " ".repeat(4_200_000)]) {
+    assert.equal(await refusal(body), error(-32600));
+  }
   assert.equal(await refusal([1, null]), `[${error(-32600)},${error(-32600)}]`);
   assert.equal(await refusal(Array(MAX_BATCH + 1).fill(request("Calc.Note", [1]))), error(-32600));
   assert.equal(noted.length, before);
@@ -132,8 +152,62 @@ test("the text of a plain Error goes only to clients of Go Micro, in any envelop
   }
 });
 
-test("a body that is no JSON is a parse error, and the wrong content type gets a hint", async () => {
+test("a body that is no JSON is a parse error, and other JSON than JSON-RPC gets 404", async () => {
   for (const body of ["", "{"]) assert.equal((await (await post(body)).json()).error.code, -32700);
   const response = await post("{}", { "content-type": "application/json" });
-  assert.match(`${response.status} ${await response.text()}`, /^404 .*application\/json-rpc/);
+  assert.match(`${response.status} ${await response.text()}`, /^404 .*must be an object with/);
+});
+
+test("the program's own POST / gets plain JSON, and its other routes do not matter", async () => {
+  const cases = [
+    [(app) => app.post("/", (c) => c.text("mine")), "mine"],
+    [(app) => app.post("/", (c) => c.notFound()), "404 Not Found"],
+    [
+      (app) => app.use((_, next) => next()).get("/", (c) => c.text("mine")),
+      '{"jsonrpc":"2.0","id":1,"result":"x"}',
+    ],
+  ];
+  for (const [routes, expected] of cases) {
+    await using own = createService(options).handle(Calc).app(routes);
+    await own.start();
+    const init = { method: "POST", headers: PLAIN, body: JSON.stringify(request("Calc.Text", [1], 1)) };
+    assert.equal(await (await fetch(`http://${own.address}/`, init)).text(), expected);
+  }
+});
+
+test("the outputs and errors of a batch share maxMessage, and notifications take none of it", async () => {
+  const outputs = await client.requestAdvanced([
+    request("Calc.Text", [3_000_000]),
+    ...[3_000_000, 3_000_000, 5].map((length, id) => request("Calc.Text", [length], id)),
+  ]);
+  assert.deepEqual(outputs.map(({ result, error }) => result?.length ?? error.code), [3_000_000, 413, 5]);
+  assert.match(outputs[1].error.message, /has run.*limit maxMessage/);
+  const errors = await client.requestAdvanced(
+    Array.from({ length: 30 }, (_, id) => request("Calc.Complain", [200_000], id)),
+  );
+  assert.ok(errors.every(({ error }) => error.data.status === "aborted"));
+  assert.equal(errors.filter(({ error }) => error.data.details !== undefined).length, 20);
+});
+
+test("each call of a batch runs once for the batch's idempotency key", async () => {
+  const results = async (key: string, ...requests: unknown[]) =>
+    (await (await post(JSON.stringify(requests), { "idempotency-key": key })).json()).map(({ result }) =>
+      result
+    );
+  const batch = (
+    id: number,
+  ) => [
+    request("Calc.Text", [1], id),
+    ...[5, 5, 6].map((sum, at) => request("Calc.Pay", [sum], id + at + 1)),
+  ];
+  const key = "k".repeat(255);
+  const before = noted.length;
+  const first = await results(key, ...batch(0));
+  assert.deepEqual(await results(`"${key}"`, ...batch(10)), first);
+  // As an older node has stored it.
+  assert.deepEqual(await results(key, request("Calc.Pay", [5], 1)), [first[1]]);
+  await results(`${key}k`, ...batch(0));
+  assert.equal(noted.length, before + 3);
+  await results("another", ...batch(0));
+  assert.equal(noted.length, before + 6);
 });

@@ -17,7 +17,7 @@ import type { Transport } from "../transport.ts";
 import { tlsFor } from "../node_tls.ts";
 import { LazyProtocol } from "../lazy_protocol.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
-import { isMucpRequest } from "./request_match.ts";
+import { isPlainJsonPost, isServedByMucp } from "./request_match.ts";
 
 /** Name of the protocol in a node's record. */
 const NAME = "mucp";
@@ -83,7 +83,8 @@ export function createMucpTransport(options: MucpOptions): Transport {
     protocol: (accept) =>
       new LazyProtocol({
         name: NAME,
-        matches: isMucpRequest,
+        matches: isServedByMucp,
+        yields: isPlainJsonPost,
         async load() {
           const { MucpServer } = await import("./server.ts");
           return new MucpServer({ clock, wheel, limits, accept });

@@ -23,6 +23,17 @@ const AMBIGUOUS: readonly string[] = [JSON_TYPE, PROTOBUF_TYPE, BYTES_TYPE, BSON
 /** Content types whose body names the endpoint. */
 const ENVELOPED: readonly string[] = [JSON_RPC_TYPE, PROTO_RPC_TYPE, BSON_RPC_TYPE, BSON_RPC_ALIAS];
 
+/** Whether the protocol `mucp` serves a request. */
+export function isServedByMucp(head: RequestHead): boolean {
+  return isMucpRequest(head) || isPlainJsonPost(head);
+}
+
+/** Whether only the body can tell that a request is one of JSON-RPC. A route of the program gets such a request first. */
+export function isPlainJsonPost(head: RequestHead): boolean {
+  return head.method === "POST" && head.path === "/" && essence(head.header("content-type")) === JSON_TYPE &&
+    !isMucpRequest(head);
+}
+
 /**
  * Whether a client of Go Micro sent the request. If headers name the endpoint, Go Micro ignores method and path. muon
  * requires POST, which all clients use.

@@ -6,21 +6,20 @@
  */
 
 import { readBody } from "../../util/body.ts";
-import { EMPTY, utf8 } from "../../util/bytes.ts";
+import { looseText } from "../../util/bytes.ts";
 import { type Clock, sleep } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
+import { pathOfUrl } from "../../system/request_path.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
 import { TRACEPARENT } from "../../model/trace.ts";
-import { headersRefusal } from "../metadata_limit.ts";
 import type { CallHandler, ServedProtocol } from "../transport.ts";
+import { withKeyForPosition } from "./batch_keys.ts";
 import { BSON_RPC, hasTwoDocuments } from "./bson_rpc.ts";
 import { BSON_TYPE, BYTES_TYPE, essence, JSON_TYPE } from "./content_types.ts";
-import type { Envelope, EnvelopedCall } from "./envelope.ts";
 import { envelopeOf } from "./envelopes.ts";
-import { writeError } from "./errors.ts";
 import {
   ENDPOINT,
   ERROR,
@@ -35,14 +34,13 @@ import {
   TARGET,
   TIMEOUT,
   TOPIC,
-  writeTrailer,
 } from "./headers.ts";
 import { type Answering, InboundCall, unimplementedStream } from "./inbound.ts";
 import { JSON_RPC } from "./json_rpc.ts";
-import { serveJsonRpc2 } from "./json_rpc_2.ts";
-import { isMucpRequest } from "./request_match.ts";
+import { serveJsonRpc2, unreadableBody } from "./json_rpc_2.ts";
+import { Reply } from "./reply.ts";
+import { isPlainJsonPost, isServedByMucp } from "./request_match.ts";
 
-const NOTHING = utf8("{}");
 /**
  * A drain ends after this time without a call, in ms. Go Micro's clients cannot be told to use another node, and do not
  * retry. So calls are served until the clients have learnt from the registry that the node is gone.
@@ -64,7 +62,7 @@ export interface MucpServerOptions {
 /** Server of the protocol `mucp`: `POST /` with `Micro-*` headers, and the envelopes of Go Micro's first generation. */
 export class MucpServer implements ServedProtocol {
   readonly name = "mucp";
-  readonly matches = isMucpRequest;
+  readonly matches = isServedByMucp;
   readonly #options: MucpServerOptions;
   #inflight = 0;
   /** When the last call ended, in ms on the steady clock. */
@@ -151,7 +149,14 @@ export class MucpServer implements ServedProtocol {
       (headerOf(headers, TARGET) !== undefined && headerOf(headers, PROTOCOL) === undefined);
     let envelope = reply.envelope = envelopeOf(type, first);
     if (isStream(headers)) throw unimplementedStream(endpoint ?? "the endpoint");
-    let input = await readBody(request, { limit: limits.maxMessage, what: "input", id: "muon.mucp" });
+    let input: Uint8Array;
+    try {
+      input = await readBody(request, { limit: limits.maxMessage, what: "input", id: "muon.mucp" });
+    } catch (error) {
+      if (envelope !== JSON_RPC || isFromGoMicro(headers) || !(error instanceof MuonError)) throw error;
+      this.#refused({ request, peer, error });
+      return reply.plain(unreadableBody(error), Metadata.EMPTY, isPlainJson(request) ? 413 : 200);
+    }
     if (type === BSON_TYPE && hasTwoDocuments(input)) envelope = reply.envelope = BSON_RPC;
     const second = envelope === JSON_RPC
       ? this.#jsonRpc2(input, { request, peer, reply, endpoint })
@@ -170,7 +175,11 @@ export class MucpServer implements ServedProtocol {
       );
     }
     const contentType = envelope?.payload ?? type;
-    const { result, trailer } = await this.#run(input, { request, peer, reply, endpoint, contentType });
+    const { result, trailer } = await this.#run(
+      input,
+      { request, peer, reply, endpoint, contentType },
+      (outcome) => outcome,
+    );
     return result instanceof MuonError
       ? reply.failure(explained(result, { endpoint, type, contentType }), trailer)
       : reply.success(result, { contentType, trailer });
@@ -183,51 +192,65 @@ export class MucpServer implements ServedProtocol {
   ): Promise<Response> | undefined {
     const { request, peer, reply } = exchange;
     const trailers: Metadata[] = [];
+    const { accept, limits: { maxMessage } } = this.#options;
+    const service = fromHeader(headerOf(request.headers, SERVICE) ?? "");
+    const isPlain = isPlainJson(request);
+    // Other JSON, such as a webhook at the wrong address, must not seem to be accepted.
+    const status = isPlain && !looseText(body).includes('"jsonrpc"') ? 404 : 200;
+    let keys = 0;
     return serveJsonRpc2(body, {
+      takesVersion1: !isPlain,
+      maxMessage,
       fromGoMicro: isFromGoMicro(request.headers),
       refused: (error) => this.#refused({ request, peer, error }),
-      call: async (method, input) => {
+      call: async (method, input, write) => {
         try {
           const call = { ...exchange, endpoint: endpoint ?? method, contentType: JSON_TYPE };
-          const { result, trailer } = await this.#run(input, call);
-          trailers.push(trailer);
-          return result;
+          const keyPosition = accept.honoursKeys?.(service, call.endpoint) ? keys++ : 0;
+          return await this.#run(input, { ...call, keyPosition }, ({ result, trailer }) => {
+            trailers.push(trailer);
+            return write(result);
+          });
         } catch (thrown) {
           const error = MuonError.from(thrown, { id: "muon.mucp" });
           this.#refused({ request, peer, error, endpoint: method });
-          return error;
+          return write(error);
         }
       },
-    })?.then((response) => reply.plain(response, trailers.length === 1 ? trailers[0]! : Metadata.EMPTY));
+    })?.then((response) =>
+      reply.plain(response, trailers.length === 1 ? trailers[0]! : Metadata.EMPTY, status)
+    );
   }
 
-  /** Passes a call to its handler, and returns its output or its error. */
-  async #run(
+  /** Passes a call to its handler, and returns what `convert` makes of its output or its error. */
+  async #run<T>(
     body: Uint8Array,
-    { request, peer, reply, endpoint, contentType }: Exchange & {
+    { request, peer, reply, endpoint, contentType, keyPosition = 0 }: Exchange & {
       readonly endpoint: string;
       readonly contentType: string;
+      readonly keyPosition?: number;
     },
-  ): Promise<Outcome> {
+    convert: (outcome: Outcome) => T,
+  ): Promise<T> {
     const { headers } = request;
     const { clock, wheel, limits, accept } = this.#options;
     const timeout = timeoutOf(headers.get(TIMEOUT));
     const head = {
       service: fromHeader(headerOf(headers, SERVICE) ?? ""),
       endpoint,
-      metadata: readMetadata(headers, limits.maxMetadata),
+      metadata: withKeyForPosition(readMetadata(headers, limits.maxMetadata), keyPosition),
       contentType,
       timeout,
       idempotent: false,
     };
-    const { promise, resolve } = Promise.withResolvers<Outcome>();
+    const { promise, resolve } = Promise.withResolvers<T>();
     const answering: Answering = {
       reply: (output, trailer) => {
         const refusal = reply.refusal(trailer);
         if (refusal !== undefined) call.watcher?.ended(refusal.status, refusal.detail);
-        resolve({ result: refusal ?? output, trailer });
+        resolve(convert({ result: refusal ?? output, trailer }));
       },
-      fail: (error, trailer) => resolve({ result: error, trailer }),
+      fail: (error, trailer) => resolve(convert({ result: error, trailer })),
     };
     const arrived = clock.now();
     const deadline = timeout === 0 ? undefined : arrived + timeout;
@@ -254,77 +277,6 @@ interface Outcome {
   readonly trailer: Metadata;
 }
 
-/** The response to a request. Its status is 200: Go Micro's clients take any other for a broken transport. */
-class Reply {
-  /** Envelope of the input. The output uses the same. */
-  envelope: Envelope | undefined;
-  /** The call in the envelope, once it is read. */
-  call: EnvelopedCall | undefined;
-  readonly #request: Headers;
-  readonly #maxMetadata: number;
-
-  /** @param maxMetadata Most metadata in the response, in bytes. Callers do not tell their own limit. */
-  constructor(request: Headers, maxMetadata: number) {
-    this.#request = request;
-    this.#maxMetadata = maxMetadata;
-  }
-
-  success(
-    output: Uint8Array,
-    { contentType, trailer }: { readonly contentType: string; readonly trailer: Metadata },
-  ): Response {
-    const headers = this.#headers();
-    writeTrailer(headers, trailer);
-    // Go Micro reads an empty body as incomplete JSON.
-    let body = output.length === 0 && contentType === JSON_TYPE ? NOTHING : output;
-    if (this.envelope !== undefined && this.call !== undefined) {
-      body = this.envelope.writeResult(this.call, body);
-    }
-    headers["content-length"] = String(body.length);
-    return new Response(body as Uint8Array<ArrayBuffer>, { headers });
-  }
-
-  failure(error: MuonError, trailer: Metadata = Metadata.EMPTY): Response {
-    const headers = this.#headers();
-    // A trailer that cannot be sent must not hide the error.
-    if (this.refusal(trailer) === undefined) writeTrailer(headers, trailer);
-    const written = writeError(error);
-    headers[ERROR] = written;
-    headers[`x-${ERROR}`] = written;
-    const body = this.envelope?.writeFailure(this.call, written) ?? EMPTY;
-    headers["content-length"] = String(body.length);
-    return new Response(body.length === 0 ? null : body as Uint8Array<ArrayBuffer>, { headers });
-  }
-
-  /** Returns a response whose body is complete. Only JSON-RPC 2.0 has them without a body, with the status 204. */
-  plain(body: Uint8Array, trailer: Metadata): Response {
-    const headers = this.#headers();
-    if (this.refusal(trailer) === undefined) writeTrailer(headers, trailer);
-    if (body.length === 0) return new Response(null, { status: 204, headers });
-    headers["content-length"] = String(body.length);
-    return new Response(body as Uint8Array<ArrayBuffer>, { headers });
-  }
-
-  /** Returns an error if the trailer is too large to send. */
-  refusal(trailer: Metadata): MuonError | undefined {
-    if (trailer.size === 0) return undefined;
-    return headersRefusal(trailer, { limit: this.#maxMetadata, id: "muon.mucp" });
-  }
-
-  /** Returns the headers of the request that Go Micro's servers repeat in their responses. */
-  #headers(): Record<string, string> {
-    const headers: Record<string, string> = {
-      // Not `??`: if the header is empty, Bun adds a second one.
-      "content-type": this.#request.get("content-type") || JSON_TYPE,
-    };
-    for (const name of [ID, SERVICE, METHOD, ENDPOINT]) {
-      const value = this.#request.get(name);
-      if (value !== null) headers[name] = value;
-    }
-    return headers;
-  }
-}
-
 /**
  * Returns the error for web pages, which may send requests to any address, even loopback. Browsers send an `Origin`; Go
  * Micro's clients do not. The response has a real HTTP status, because no Go Micro client reads it.
@@ -337,6 +289,10 @@ function pageRefusal(origin: string): MuonError {
     } may not call over mucp: call over http, by POST /<service>.<Handler>/<Method>`,
     { id: "muon.mucp" },
   );
+}
+
+function isPlainJson({ method, url, headers }: Request): boolean {
+  return isPlainJsonPost({ method, path: pathOfUrl(url), header: (name) => headers.get(name) });
 }
 
 /** Whether a client of Go Micro or of muon has sent a request. Those of the first generation have only the timeout. */

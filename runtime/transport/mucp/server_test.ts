@@ -72,7 +72,7 @@ function plain(metadata: Metadata): Record<string, string> {
 }
 
 describe("the mucp server", () => {
-  test("the mucp protocol matches only requests of Go Micro's clients", () => {
+  test("the mucp protocol matches only requests of Go Micro's clients and of JSON-RPC", () => {
     const { protocol } = served();
     const matches = (headers: Record<string, string>, path = "/", method = "POST") =>
       protocol.matches({ method, path, header: (name) => headers[name] ?? null });
@@ -83,7 +83,8 @@ describe("the mucp server", () => {
     assert.ok(matches({ "content-type": "application/json", timeout: "5000000000" }));
     assert.ok(matches({ "content-type": "application/proto-rpc" }));
     assert.ok(matches({ "content-type": "application/octet-stream", timeout: "5000000000" }));
-    assert.ok(!matches({ "content-type": "application/json" }));
+    assert.ok(matches({ "content-type": "application/json" }));
+    assert.ok(!matches({ "content-type": "application/protobuf" }));
     assert.ok(!matches({ "content-type": "application/grpc", timeout: "1" }), "gRPC's");
     assert.ok(!matches({ "content-type": "application/json", timeout: "1" }, "/?id=t.x-1"), "the broker's");
     assert.ok(!matches({ "micro-endpoint": "A.B" }, "/", "GET"));
