@@ -1,7 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as v from "valibot";
+import { z } from "zod";
 import { seeded } from "../system/random.ts";
 import { dateOf } from "./json_input.ts";
+import { validate } from "./schema.ts";
+
+test("the error for a wrong date names a form that works", () => {
+  for (const schema of [z.date(), v.date()]) {
+    assert.throws(() => validate(schema, "31.1.2026", "input"), /2026-01-31T12:00:00Z/);
+  }
+  assert.throws(() => validate(z.number(), "1", "input"), /received string$/);
+});
 
 test("a time is read in the forms that databases and other languages write", () => {
   const random = seeded(48);

@@ -138,6 +138,15 @@ export function accepts(schema: AnySchema, value: unknown): boolean {
   return false;
 }
 
+const DATE_HINT =
+  ". In JSON, a method takes a date as 2026-01-31, or with time and offset as 2026-01-31T12:00:00Z";
+
+/** zod and valibot name the type that they miss in the field `expected`. */
+function expectsDate(issue: object): boolean {
+  const { expected } = issue as { readonly expected?: unknown };
+  return expected === "date" || expected === "Date";
+}
+
 function settle(
   result: StandardResult<unknown>,
   what: string,
@@ -153,9 +162,14 @@ function settle(
   const issues = result.issues.slice(0, 50).map((issue) => ({ path: pathOf(issue), message: issue.message }));
   const shown = issues.slice(0, 5).map(({ path, message }) => `${path === "" ? "(root)" : path}: ${message}`);
   const more = length > MAX_ISSUES ? "; and many more" : length > 5 ? `; and ${length - 5} more` : "";
-  const error = new MuonError(status, `The ${what} does not fit its schema: ${shown.join("; ")}${more}`, {
-    details: [{ type: "muon.Issues", value: issues }],
-  });
+  const hint = status === "invalid_argument" && result.issues.slice(0, 5).some(expectsDate) ? DATE_HINT : "";
+  const error = new MuonError(
+    status,
+    `The ${what} does not fit its schema: ${shown.join("; ")}${more}${hint}`,
+    {
+      details: [{ type: "muon.Issues", value: issues }],
+    },
+  );
   refusedValues.set(error, what);
   throw error;
 }
