@@ -25,7 +25,7 @@ for (const oldPart of ["client", "gateway", "service"]) {
         spawnOn(currentRuntime(), join(cwd, file), { args, env, cwd });
       await using service = start(folderOf("service"), SHOP);
       await service.ready(/muon: shop/);
-      await using gateway = start(folderOf("gateway"), "toolkit/cli/main.ts", [
+      await using gateway = start(folderOf("gateway"), "toolkit/cli/muon.ts", [
         "api",
         "--api_address=127.0.0.1:0",
         "--expose=shop",

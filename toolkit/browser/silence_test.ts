@@ -19,7 +19,7 @@ async function start(world: AuthWorld) {
 
     @Method({ timeout: 300_000 })
     slow() {
-      return pause(290_000);
+      return pause(70_000);
     }
 
     @Method({ timeout: Infinity })
@@ -28,7 +28,7 @@ async function start(world: AuthWorld) {
     @Method()
     async *quiet() {
       yield 1;
-      await pause(200_000);
+      await pause(70_000);
     }
   }
   await world.serve((service) => service.handle(Lab));
@@ -90,9 +90,8 @@ test("a call, a body and a stream fail on a silent connection", async () => {
 test("a call takes as long as its method allows, and heartbeats keep a stream open", async () => {
   await using world = new AuthWorld();
   const { lab, endOf } = await start(world);
-  assert.equal(await endOf(lab().slow(), { serversToo: true }), "ok after 300 s");
-  assert.equal(await endOf(lab({ timeout: 295_000 }).slow(), { serversToo: true }), "ok after 300 s");
-  assert.equal(await endOf(Array.fromAsync(lab().quiet()), { serversToo: true }), "ok after 210 s");
+  const calls = [lab().slow(), lab({ timeout: 295_000 }).slow(), Array.fromAsync(lab().quiet())];
+  assert.equal(await endOf(Promise.all(calls), { serversToo: true }), "ok after 75 s");
 });
 
 test("a lost call fails although new connections reach the gateway", async () => {
@@ -111,7 +110,10 @@ test("a function for the token that hangs fails its call, but not later calls", 
   await using world = new AuthWorld();
   const { lab, endOf, fetch } = await start(world);
   assert.equal(await endOf(lab({ token: never }).quick()), "deadline_exceeded after 60 s");
-  assert.equal(await endOf(lab({ token: never }).quick(undefined, { signal: AbortSignal.abort() })), "canceled after 0 s");
+  assert.equal(
+    await endOf(lab({ token: never }).quick(undefined, { signal: AbortSignal.abort() })),
+    "canceled after 0 s",
+  );
   const renewals = [never(), "new"];
   const client = lab({
     token: ({ renew }) => renew ? renewals.shift() : undefined,

@@ -22,12 +22,12 @@ class ErrorWithProgress extends MuonError {
  * Adds to an `unauthenticated` error whether the handler certainly did not run.
  *
  * @param error The error that the client may see.
- * @param original The error of the gateway's call.
+ * @param original The error of the gateway's call. @default {the gateway itself ends a running call}
  */
-export function errorForBrowser(error: MuonError, original: MuonError): MuonError {
+export function errorForBrowser(error: MuonError, original?: MuonError): MuonError {
   const { status, detail, id, code, details } = error;
   if (status !== "unauthenticated") return error;
-  const notProcessed = isRefusedBeforeHandler(original);
+  const notProcessed = original !== undefined && isRefusedBeforeHandler(original);
   return new ErrorWithProgress(status, detail, { id, code, notProcessed, ...details && { details } });
 }
 

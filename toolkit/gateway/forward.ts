@@ -87,8 +87,8 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
         method,
       });
     };
-    const beginChecks = () =>
-      clock && target.recheck && repeatCheck(clock, target.recheck, (error) => call.stop(error));
+    const stop = (error: MuonError) => call.stop(target.tagged ? errorForBrowser(error) : error);
+    const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
     let checks = target.streams ? beginChecks() : undefined;
     const respond = async (output: unknown) => {
       passHeader(await sent.header);
