@@ -5,6 +5,7 @@
  * @module
  */
 
+import { charsetOf } from "../../../runtime/rest/fields.ts";
 import {
   type BareAnswer,
   JSON_CODEC,
@@ -33,7 +34,7 @@ export function seedApi(namespace: string): GatewayHandler {
     if (method === undefined) return undefined;
     const sent = await body();
     const isForm = /^application\/x-www-form-urlencoded/i.test(sent.contentType ?? "");
-    const form = isForm ? readFields(sent.bytes, { ...limits, read: textReader(sent.contentType) }) : [];
+    const form = isForm ? readFields(sent.bytes, { ...limits, charset: charsetOf(sent.contentType) }) : [];
     const answer = await call(method, {
       method: request.method,
       path,
