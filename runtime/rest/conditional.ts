@@ -43,5 +43,5 @@ function isWeakMatch(tag: string, etag: string | undefined): boolean {
 
 /** Returns `NaN`, for which no comparison holds, unless the header is an HTTP date. `Date` alone reads `2999` as a year. */
 function timeOf(header: string | null | undefined): number {
-  return header?.endsWith(" GMT") ? Date.parse(header) : NaN;
+  return header?.endsWith(" GMT") ? new Date(header).getTime() : NaN;
 }

@@ -6,15 +6,7 @@
  */
 
 import { charsetOf } from "../../../runtime/rest/fields.ts";
-import {
-  type BareAnswer,
-  JSON_CODEC,
-  pathOfUrl,
-  readFields,
-  textOf,
-  textReader,
-  utf8,
-} from "../../serving/rest.ts";
+import { type BareAnswer, JSON_CODEC, pathOfUrl, readFields, textOf, utf8 } from "../../serving/rest.ts";
 import type { GatewayHandler } from "../handler.ts";
 import { seedTarget } from "./seed_paths.ts";
 import { bodyText, headersOf, type Pairs, pairsOf } from "./seed_request.ts";
