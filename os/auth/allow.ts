@@ -9,6 +9,7 @@ import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { ACCOUNT, CARRIED } from "../../runtime/events/event_credentials.ts";
+import { RECHECKS } from "../../runtime/server/rechecks.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
@@ -31,7 +32,8 @@ export function authorOf(context: Pick<Context, "values">): { readonly author: s
 
 /**
  * Admits callers whose token has all of these scopes; `"*"` admits any valid token. Without scopes, the rules decide.
- * Other callers get `unauthenticated` if they have no valid token, else `permission_denied`.
+ * Other callers get `unauthenticated` if they have no valid token, else `permission_denied`. An open stream ends with
+ * `unauthenticated` within 10 s after its token is revoked, or a rule denies it.
  *
  * @throws {TypeError} If a scope is not valid.
  *
@@ -75,7 +77,7 @@ type Authorize = (account: Account | undefined, call: Invocation, next: Handler)
 /** Creates a guard. A call with a known token passes it without a promise. */
 function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
   const interceptor: Interceptor = (next) => {
-    // A watch of the store has no end. Without a check of each item, it would outlast its token and its rule.
+    // A watch of the store may carry secrets, so not one item passes after its token or its rule has ended.
     const stream: Handler = async (call) => {
       const output = await next(call);
       return isStream(output)
@@ -85,6 +87,7 @@ function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
     const enter = (account: Account | undefined, call: Invocation) => {
       call.values.set(ACCOUNT, account);
       if (account === OWNER) return next(call);
+      if (call.kind !== "unary" && call.kind !== "event") addRecheck(account, call, authorize);
       return authorize(account, call, call.kind === "server" && isOsService(call.service) ? stream : next);
     };
     return (call) => {
@@ -94,6 +97,18 @@ function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
     };
   };
   return Object.assign(interceptor, { checksWith });
+}
+
+/** Leaves the server a check to repeat, in case the call has a stream. */
+function addRecheck(admitted: Account | undefined, call: Invocation, authorize: Authorize): void {
+  // A later interceptor may replace the metadata.
+  const { metadata, values } = call;
+  const recheck = async (): Promise<void> => {
+    const account = admitted &&
+      await call.use(authenticator).recheck(metadata.get("authorization")!, admitted);
+    await authorize(account, call, () => {});
+  };
+  values.set(RECHECKS, [...values.get(RECHECKS), recheck]);
 }
 
 function byToken(call: Invocation): Account | Promise<Account> | undefined {

@@ -64,6 +64,13 @@ export interface AuthProvider extends Partial<AsyncDisposable> {
    */
   verify(token: string): Promise<VerifiedToken>;
   /**
+   * Verifies all but the times of a token. muon calls it for open streams, once the claim `exp` has passed.
+   *
+   * @throws {MuonError} As {@link AuthProvider.verify}.
+   * @default {an expired token can no longer be revoked}
+   */
+  verifyExpired?(token: string): Promise<VerifiedToken>;
+  /**
    * Returns the account for the claims of a token that the publisher of an event has verified.
    *
    * @throws {MuonError} `unauthenticated` if this process does not accept such a token, as one for another audience.

@@ -45,7 +45,7 @@ export interface Auth {
    * @throws {MuonError} `unimplemented` if `--auth` names an OpenID provider.
    */
   issue(account: NewAccount, options?: IssueOptions): Promise<string>;
-  /** Revokes a token of {@link Auth.issue} in all processes. Does nothing if it is not valid. */
+  /** Revokes a token of {@link Auth.issue} in all processes, and ends its streams, also if it has expired. Ignores other tokens. */
   revoke(token: string, options?: AuthorOptions): Promise<void>;
   /** Returns the rule that decides about a call. Without one, the call is denied. */
   decide(account: Account | undefined, called: Called): Rule | undefined | Promise<Rule | undefined>;
@@ -66,6 +66,8 @@ const LOG_PAUSE = 10_000;
 export class Authenticator implements Auth, Disposable {
   /** The rules in the store. */
   readonly rules: RuleStore;
+  /** Whether an open stream ends when its token expires: `--auth_expired_streams end`. */
+  readonly endsExpiredStreams: boolean;
   readonly #context: ResourceContext;
   readonly #mirror: Mirror<Rule>;
   readonly #tokens: TokenCache;
@@ -78,7 +80,12 @@ export class Authenticator implements Auth, Disposable {
   constructor(context: ResourceContext) {
     const store = context.use(stores).of(BUCKET);
     this.#context = context;
-    this.#tokens = new TokenCache((token) => this.#verify(token), context.system.clock);
+    this.endsExpiredStreams = endsExpiredStreams(context);
+    this.#tokens = new TokenCache({
+      verify: (token) => this.#verify(token),
+      verifyExpired: (token) => this.#verifyExpired(token),
+      endsExpiredStreams: this.endsExpiredStreams,
+    }, context.system.clock);
     context.use(eventCredentials).verify = (authorization) => this.authenticate(authorization);
     this.rules = new RuleStore(context);
     this.#mirror = new Mirror(context, {
@@ -125,6 +132,19 @@ export class Authenticator implements Auth, Disposable {
   /** Returns the account for a value of `authorization`; without a promise, if the token is known. */
   authenticate(authorization: string): Account | Promise<Account> {
     return this.#tokens.authenticate(authorization);
+  }
+
+  /** As {@link TokenCache.recheck}. */
+  recheck(authorization: string, admitted: Account): Promise<Account> {
+    return this.#tokens.recheck(authorization, admitted);
+  }
+
+  async #verifyExpired(token: string): Promise<VerifiedToken | undefined> {
+    try {
+      return await (await this.#context.use(provider)).verifyExpired?.(token);
+    } catch (error) {
+      throw this.forCaller(error);
+    }
   }
 
   async #verify(token: string): Promise<VerifiedToken> {
@@ -249,6 +269,12 @@ export class Authenticator implements Auth, Disposable {
   [Symbol.dispose](): void {
     this.#mirror[Symbol.dispose]();
   }
+}
+
+function endsExpiredStreams({ setting }: ResourceContext): boolean {
+  const chosen = setting("--auth_expired_streams", "keep");
+  if (chosen === "end" || chosen === "keep") return chosen === "end";
+  throw new TypeError(`The setting auth_expired_streams must be end or keep: current value is "${chosen}"`);
 }
 
 /** {@link auth} with its internal methods. */

@@ -48,12 +48,13 @@ export interface Jwk {
  * Verifies the signature and the times of a token, and returns its claims.
  *
  * @param keysFor Returns the issuer's public keys. It gets the id of the key that the token names.
+ * @param clock `undefined`: the times are not checked.
  * @throws {MuonError} `unauthenticated` if the token is not valid; `unavailable` if `keysFor` fails.
  */
 export async function verifyJwt(
   token: string,
   keysFor: (kid: string | undefined) => Promise<readonly Jwk[]>,
-  clock: Clock,
+  clock: Clock | undefined,
 ): Promise<JwtClaims> {
   const { createLocalJWKSet, errors, jwtVerify } = await load();
   try {
@@ -62,9 +63,9 @@ export async function verifyJwt(
       return await createLocalJWKSet({ keys: [...keys] })(header);
     }, {
       algorithms: ALGORITHMS,
-      clockTolerance: CLOCK_TOLERANCE,
+      clockTolerance: clock === undefined ? Number.MAX_SAFE_INTEGER : CLOCK_TOLERANCE,
       requiredClaims: ["exp"],
-      currentDate: new Date(clock.wall()),
+      currentDate: new Date(clock?.wall() ?? 0),
     });
     return payload;
   } catch (cause) {

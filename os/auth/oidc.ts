@@ -7,6 +7,7 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { fetcher, secureUrl } from "../fetch.ts";
 import {
   type Account,
@@ -56,7 +57,15 @@ export class OidcAuth implements AuthProvider {
     await Promise.all(this.#issuers.map((issuer) => issuer.known ?? issuer.refresh()));
   }
 
-  async verify(token: string): Promise<VerifiedToken> {
+  verify(token: string): Promise<VerifiedToken> {
+    return this.#verify(token, this.#options.system.clock);
+  }
+
+  verifyExpired(token: string): Promise<VerifiedToken> {
+    return this.#verify(token, undefined);
+  }
+
+  async #verify(token: string, clock: Clock | undefined): Promise<VerifiedToken> {
     const issuer = await this.#issuerOf(token);
     // What is no JWT is refused without the provider.
     if (issuer.known === undefined) await unverifiedClaims(token);
@@ -68,7 +77,7 @@ export class OidcAuth implements AuthProvider {
         published = await issuer.refresh();
       }
       return published.keys;
-    }, this.#options.system.clock);
+    }, clock);
     const { metadata, keys } = published;
     // A token that names no key may have been signed with any of them.
     const signers = keys.filter((key) => keyId === undefined || key.kid === keyId);

@@ -6,6 +6,7 @@
 
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { type AuthorOptions, Changes } from "../changes.ts";
 import { secureUrl } from "../fetch.ts";
@@ -73,7 +74,15 @@ export class StoreAuth implements AuthProvider {
     await Promise.all([this.#keys.load(), this.#revoked.load()]);
   }
 
-  async verify(token: string): Promise<VerifiedToken> {
+  verify(token: string): Promise<VerifiedToken> {
+    return this.#verify(token, this.#context.system.clock);
+  }
+
+  verifyExpired(token: string): Promise<VerifiedToken> {
+    return this.#verify(token, undefined);
+  }
+
+  async #verify(token: string, clock: Clock | undefined): Promise<VerifiedToken> {
     await this.ready();
     let keyId = "";
     const claims = await verifyJwt(token, async (kid = "") => {
@@ -81,7 +90,7 @@ export class StoreAuth implements AuthProvider {
       // The watch may not have reported a new key yet.
       const key = this.#keys.entries.get(kid) ?? (await this.#publicKeys.get(kid))?.value;
       return key === undefined ? [] : [key];
-    }, this.#context.system.clock);
+    }, clock);
     const account = this.accountOf(claims);
     const isRevoked = () =>
       [claims.jti, claims.sid].some((id) => typeof id === "string" && this.#revoked.entries.has(id));
@@ -138,20 +147,16 @@ export class StoreAuth implements AuthProvider {
   }
 
   /** Like {@link StoreAuth.verify}, but returns `undefined` for a token that is not valid. */
-  async inspect(token: string): Promise<VerifiedToken | undefined> {
-    try {
-      return await this.verify(token);
-    } catch (error) {
-      if (error instanceof MuonError && error.status === "unauthenticated") return undefined;
-      throw error;
-    }
+  inspect(token: string): Promise<VerifiedToken | undefined> {
+    return this.verify(token).catch(ignoreInvalid);
   }
 
   async revoke(token: string, { author }: AuthorOptions = {}): Promise<void> {
-    const found = await this.inspect(token);
+    // An expired token may still have open streams.
+    const found = await this.verifyExpired(token).catch(ignoreInvalid);
     if (found === undefined) return;
     const { account: { id, claims: { jti } }, expires } = found;
-    const step = this.#revocation(String(jti), expires - this.#context.system.clock.wall());
+    const step = this.#revocation(String(jti), Math.max(0, expires - this.#context.system.clock.wall()));
     await this.#record.commit(step, { action: "token.revoked", id, author, before: { jti } });
   }
 
@@ -238,6 +243,11 @@ export class StoreAuth implements AuthProvider {
     this.#revoked[Symbol.dispose]();
     return Promise.resolve();
   }
+}
+
+function ignoreInvalid(error: unknown): undefined {
+  if (error instanceof MuonError && error.status === "unauthenticated") return undefined;
+  throw error;
 }
 
 export default definePlugin({ kind: "auth", name: "store", create: (context) => new StoreAuth(context) });

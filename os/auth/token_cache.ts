@@ -22,15 +22,25 @@ export function bearerOf(authorization: string | null | undefined): string | und
   return /^Bearer +(\S+)$/i.exec(authorization ?? "")?.[1];
 }
 
+/** How a {@link TokenCache} verifies tokens. */
+export interface Verifier {
+  /** Verifies the token of a new call. */
+  verify(token: string): Promise<VerifiedToken>;
+  /** Verifies all but the times of a token; `undefined` if the provider cannot. */
+  verifyExpired(token: string): Promise<VerifiedToken | undefined>;
+  /** Whether an open stream ends when its token expires. */
+  readonly endsExpiredStreams: boolean;
+}
+
 /** Verifies each token once. */
 export class TokenCache {
-  readonly #verify: (token: string) => Promise<VerifiedToken>;
+  readonly #verifier: Verifier;
   readonly #clock: Clock;
   /** By the whole value of `authorization`, so that a known token needs no parsing. */
   readonly #tokens = new Map<string, VerifiedToken>();
 
-  constructor(verify: (token: string) => Promise<VerifiedToken>, clock: Clock) {
-    this.#verify = verify;
+  constructor(verifier: Verifier, clock: Clock) {
+    this.#verifier = verifier;
     this.#clock = clock;
   }
 
@@ -42,11 +52,31 @@ export class TokenCache {
     return isValid ? known.account : this.#learn(authorization);
   }
 
+  /**
+   * Returns the account of an open stream as it is now.
+   *
+   * @param admitted The account with which the stream was opened.
+   * @throws {MuonError} `unauthenticated` if the stream must end.
+   */
+  async recheck(authorization: string, admitted: Account): Promise<Account> {
+    const expiry = admitted.claims?.exp;
+    const hasExpired = typeof expiry === "number" && expiry * 1_000 <= this.#clock.wall();
+    if (!hasExpired) return await this.authenticate(authorization);
+    if (this.#verifier.endsExpiredStreams) throw invalidToken("it has expired");
+    const known = this.#tokens.get(authorization);
+    if (known?.isCurrent?.() === true) return known.account;
+    const verified = await this.#verifier.verifyExpired(bearerOf(authorization)!);
+    if (verified === undefined) return admitted;
+    // Whatever the provider says, this entry must admit no new call.
+    remember(this.#tokens, authorization, { ...verified, expires: 0 });
+    return deepFreeze(verified.account);
+  }
+
   async #learn(authorization: string): Promise<Account> {
     this.#tokens.delete(authorization);
     const token = bearerOf(authorization);
     if (token === undefined) throw invalidToken("send it as authorization: Bearer TOKEN");
-    const verified = await this.#verify(token);
+    const verified = await this.#verifier.verify(token);
     remember(this.#tokens, authorization, verified);
     return deepFreeze(verified.account);
   }

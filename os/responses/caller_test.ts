@@ -2,10 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Metadata, MuonError, valueKey } from "../../mod.ts";
+import { Values } from "../../runtime/model/context.ts";
 import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import { bearer } from "../../tests/support/auth_world.ts";
 import { guardReading, twoNodes } from "../../tests/support/shortcuts.ts";
 import { accountOf, allow, auth, cached, once } from "../mod.ts";
+import { CallerFields, FOR_CACHE } from "./caller.ts";
+import { Reads, recordReads } from "./reads.ts";
 
 const K = { idempotencyKey: "k" };
 const USER = valueKey("user", undefined);
@@ -172,4 +175,32 @@ test("cached runs the handler for a call that differs from eight responses in a 
   await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000, in: "store" })] }, handler);
   for (const key of [...keys, ...keys]) assert.equal(await w.shop.run(1, { metadata: { [key]: "1" } }), key);
   assert.equal(w.runs.length, keys.length + 1);
+});
+
+test("the certificate, an address that is read, and baggage that OpenTelemetry has taken count", () => {
+  const fieldsOf = ({ address = "192.0.2.1:1", identity = "CN=a", baggage = "team=a" }) => {
+    const span = { within: (work) => work() };
+    const call = {
+      metadata: Metadata.from({ baggage }),
+      peer: { address, identity },
+      values: new Values(),
+      span,
+    };
+    return recordReads(({ context }) => {
+      const fields = new CallerFields(context, FOR_CACHE);
+      Reads.of(context).beginHandler(context);
+      assert.equal(context.peer.address, address);
+      return fields;
+    })(Object.assign(call, { context: call }));
+  };
+  const varies = fieldsOf({}).varies();
+  const others = [{ address: "192.0.2.1:22" }, { address: "192.0.2.2:1" }, { identity: "CN=b" }, {
+    baggage: "team=b",
+  }];
+  assert.deepEqual(others.map((other) => fieldsOf(other).differenceFrom(varies)), [
+    undefined,
+    "address",
+    "certificate",
+    "metadata baggage",
+  ]);
 });

@@ -9,6 +9,7 @@ import { ACCOUNT, type VerifiedAccount } from "../../runtime/events/event_creden
 import { type Context, type ValueKey, Values } from "../../runtime/model/context.ts";
 import type { Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { Metadata, type MetadataInit } from "../../runtime/model/metadata.ts";
+import type { Parent } from "../../runtime/server/server_call.ts";
 import { ORIGINAL_PEER, type WatchedPeer } from "../../runtime/server/shortcuts.ts";
 import { isPlainObject } from "../freeze.ts";
 
@@ -75,6 +76,8 @@ export class Reads {
 /** Begins to record. It runs before all other interceptors, as a guard can hand what it reads to the handler in any way. */
 export const recordReads: Interceptor = (next) => (call) => {
   const reads = new Reads(call.context!);
+  // OpenTelemetry has taken the baggage already, and gives it to the handler through its own API.
+  if ((call as Invocation & Parent).span?.within !== undefined) reads.add("metadata baggage");
   call.metadata = new WatchedMetadata(reads.sent, reads);
   Object.defineProperties(call, {
     values: { value: new WatchedValues(call.values, reads) },

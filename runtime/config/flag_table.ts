@@ -28,6 +28,7 @@ export type Extra =
   | "authAudience"
   | "authAudienceClaims"
   | "authScopeClaims"
+  | "authExpiredStreams"
   | "authIssuer"
   | "authId"
   | "eventCredentials"
@@ -340,6 +341,14 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: "text",
     mesh: true,
     help: "Issuers that tokens may name, if not the URL of --auth",
+  },
+  auth_expired_streams: {
+    sets: "authExpiredStreams",
+    yields: true,
+    kind: ["end", "keep"],
+    mesh: true,
+    help: "Open streams whose token has expired",
+    initial: "keep",
   },
   auth_id: {
     sets: "authId",

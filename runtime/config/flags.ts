@@ -168,6 +168,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     authAudienceClaims: _audienceClaims,
     authScopeClaims: _scopeClaims,
     authIssuer: _issuer,
+    authExpiredStreams: _expiredStreams,
     authId: _id,
     eventCredentials: _credentials,
     settings: _settings,

@@ -119,6 +119,7 @@ describe("each flag", () => {
       "auth",
       "auth_audience",
       "auth_audience_claims",
+      "auth_expired_streams",
       "auth_id",
       "auth_issuer",
       "auth_scope_claims",

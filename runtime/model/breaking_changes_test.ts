@@ -7,7 +7,7 @@ import type { EndpointDefinition } from "./definition.ts";
 import { describeEndpoint } from "./description.ts";
 import type { AnySchema } from "./schema.ts";
 
-type Method = Partial<Pick<EndpointDefinition, "input" | "output" | "kind" | "errors">>;
+type Method = Partial<Pick<EndpointDefinition, "input" | "output" | "kind" | "errors" | "metadata">>;
 
 /** What breaks a caller of one method when another takes its place, a line each. */
 function breaks(old: Method, now: Method | undefined): string[] {
@@ -298,4 +298,11 @@ test("a declared error that is gone or has changed breaks callers, and a new one
   assert.deepEqual(withErrors({ Taken: { ...taken, data: z.object({}) } }), [
     "errors.Taken.data.seat is gone",
   ]);
+});
+
+test("a method that begins to require an idempotency key breaks its callers", () => {
+  const optional = { metadata: { "idempotency-key": "true" } };
+  const required = { metadata: { "idempotency-key": "required" } };
+  assert.deepEqual(breaks(optional, required), ["now requires an idempotency key"]);
+  assert.deepEqual([breaks(required, optional), breaks(required, required)], [[], []]);
 });

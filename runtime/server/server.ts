@@ -8,7 +8,7 @@ import { captureContext } from "../system/async_context.ts";
 import { CallStats } from "../model/call_stats.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Marshal } from "../codec/codec.ts";
-import type { Clock } from "../system/clock.ts";
+import type { Clock, Timer } from "../system/clock.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { type Entropy, uuid } from "../system/entropy.ts";
@@ -26,6 +26,7 @@ import { joinSpan, spanOf } from "./call_span.ts";
 import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint, type LoadProtobuf } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
+import { RECHECKS, repeatCheck, stopCall } from "./rechecks.ts";
 import { asReply, forPublic, isOfInnerCall } from "./reply_error.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
@@ -197,6 +198,11 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     }
     if (isPromise(output)) {
       const bound = context;
+      // A handler may read a stream for long before it returns, and its guards may not have run yet.
+      if (body === undefined || context.kind === "server") {
+        const { cancel } = repeatGuards(call, context);
+        output.then(cancel, cancel);
+      }
       output.then(
         (value) => answer(call, entry, { marshal, started, context: bound, output: value }),
         (error) => fail(call, entry, { error, started, context: bound }),
@@ -232,6 +238,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
 
   async function stream(call: IncomingCall, entry: TableEntry, answered: Answered): Promise<void> {
     const { marshal, started, context, output } = answered;
+    const checks = context.values.get(RECHECKS).length > 0 ? repeatGuards(call, context) : undefined;
     try {
       const sent = await sendStream(call, { context, marshal, output: output as AsyncIterable<unknown> });
       if (call.over || calls.verbose) beforeAnswer(call, context);
@@ -240,7 +247,19 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       done(entry, context, started, { items: sent });
     } catch (error) {
       fail(call, entry, { error, started, context });
+    } finally {
+      checks?.cancel();
     }
+  }
+
+  /** Ends a call when one of its guards no longer admits the caller. */
+  function repeatGuards(call: IncomingCall, { values }: ServerCall): Pick<Timer, "cancel"> {
+    const checks = repeatCheck(clock, async () => {
+      // A handler that ignores its signal may never end.
+      if (call.over) return checks.cancel();
+      for (const check of values.get(RECHECKS)) await check();
+    }, (error) => stopCall(call, error));
+    return checks;
   }
 
   /** Called just before the response is sent. */

@@ -5,6 +5,7 @@
  */
 
 import type { Clock } from "../../plugin.ts";
+import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
 import { type BareAnswer, LIMITS, utf8 } from "../serving/rest.ts";
 import type { Io } from "./command.ts";
 import { type Failure, writeFailure } from "./errors.ts";
@@ -24,6 +25,8 @@ interface Client extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
   readonly clock: Clock;
   /** Columns, as the client sent them. */
   readonly width: unknown;
+  /** Checks the client again while the command runs. @default {its permission cannot end} */
+  readonly recheck?: Recheck | undefined;
 }
 
 /**
@@ -33,7 +36,7 @@ interface Client extends Pick<Io, "json" | "terminal" | "colour" | "input"> {
  */
 export function streamCommand(
   request: Request,
-  { clock, width, ...client }: Client,
+  { clock, width, recheck, ...client }: Client,
   run: (io: Io, send: (output: CommandOutput) => void) => Promise<number>,
 ): BareAnswer {
   const ended = new AbortController();
@@ -64,6 +67,18 @@ export function streamCommand(
       width: typeof width === "number" && width >= 20 ? width : Infinity,
       signal,
     };
+    if (recheck !== undefined) {
+      const checks = repeatCheck(clock, recheck, ({ status, detail }) => {
+        const failure: Failure = {
+          status,
+          detail,
+          next: "run it again with a valid key or token",
+          exitCode: 1,
+        };
+        writeFailure({ ...io, err: (err) => send({ err, code: 1 }) }, failure);
+      });
+      signal.addEventListener("abort", checks.cancel, { once: true });
+    }
     keepAlive();
     void run(io, send).then((code) => send({ code }));
   };

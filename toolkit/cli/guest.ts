@@ -33,6 +33,8 @@ export interface Guest {
   readonly changes: boolean;
   /** Without `changes`: asks the guest to confirm a change, and to send the command again. */
   confirm?(what: string): void;
+  /** Is told each method that the guest calls. @default {nothing} */
+  calls?(called: { readonly record: ServiceRecord; readonly method: EndpointRecord }): void;
   /** Whether methods also need `changes`, unless they declare `readOnly`. @default {false} */
   readonly callsAreChanges?: boolean;
   /** Whether it gets errors as a caller from outside does, without the text of internal ones. @default {false} */
@@ -153,6 +155,7 @@ export function exposedMethod(
   if (guest.callsAreChanges && endpoint.metadata.readOnly !== "true") {
     allowChange(guest, `${service.name} ${memberOf(endpoint)}`);
   }
+  guest.calls?.({ record: service, method: endpoint });
   return endpoint;
 }
 

@@ -129,6 +129,8 @@ function wranglerOf(name: string): string {
   "compatibility_flags": ["nodejs_compat"],
   // main.ts starts a server only in a process.
   "define": { "import.meta.main": "false" },
+  // A stream of a method with allow(…) ends when its token expires.
+  "vars": { "MUON_AUTH_EXPIRED_STREAMS": "end" },
   // For kv, table, lock and @Every.
   "durable_objects": { "bindings": [{ "name": "MUON", "class_name": "MuonObject" }] },
   "migrations": [{ "tag": "muon", "new_sqlite_classes": ["MuonObject"] }],
@@ -190,7 +192,10 @@ export class ${type} {
   }
 }
 
-if (import.meta.main) await createService({ namespace: project.namespace }).handle(${type}).run();
+// A stream of a method with allow(…) ends when its token expires.
+const settings = { auth_expired_streams: "end" };
+
+if (import.meta.main) await createService({ namespace: project.namespace, settings }).handle(${type}).run();
 `,
     "main_test.ts": `import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -6,12 +6,14 @@
 
 import type { Peer } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
+import type { Recheck } from "../../runtime/server/rechecks.ts";
 import { type BareRequest, isPromise, RateLimit } from "../serving/rest.ts";
-import { type Account, ANONYMOUS, type Authorize, type Called } from "./authorize.ts";
+import { type Account, ANONYMOUS, type Authorize, type Called, checkSameAccount } from "./authorize.ts";
 import { ipOf, networkOf } from "./client_address.ts";
 import type { Passed } from "./handler.ts";
 import { withPublicMethods } from "./public_methods.ts";
 import { parseRate } from "./rate_limit.ts";
+import { rememberHeaders } from "./sent_headers.ts";
 
 /** Who may call a gateway. */
 export interface AdmissionOptions {
@@ -51,25 +53,33 @@ export class Admission {
    */
   admit(request: WithHeaders, peer: Peer, called: Called): Passed | Promise<Passed> {
     const address = this.#addressOf(request, peer);
-    if (this.#authorize === undefined) return this.#pass(address);
+    const authorize = this.#authorize;
+    if (authorize === undefined) return this.#pass(address);
     const failed = (error: unknown): never => {
       // Who guesses keys is limited by address.
       this.#rate?.take(networkOf(address));
       throw error;
     };
     const { record: { name: service }, method: { name, metadata } } = called;
-    const header = (name: string): string | null => request.headers.get(name);
+    const method = metadata.member ?? name;
+    const { first, again } = rememberHeaders((name) => request.headers.get(name));
+    const pass = (admitted: Account): Passed =>
+      this.#pass(address, admitted, async () => {
+        checkSameAccount(
+          admitted,
+          await authorize({ header: again, address, service, method, admitted }, called),
+        );
+      });
     let account: Account | Promise<Account>;
     try {
-      account = this.#authorize({ header, address, service, method: metadata.member ?? name }, called);
+      account = authorize({ header: first, address, service, method }, called);
     } catch (error) {
       return failed(error);
     }
-    if (!isPromise(account)) return this.#pass(address, account);
-    return account.then((known) => this.#pass(address, known), failed);
+    return isPromise(account) ? account.then(pass, failed) : pass(account);
   }
 
-  #pass(address: string, caller?: Account): Passed {
+  #pass(address: string, caller?: Account, recheck?: Recheck): Passed {
     const account = caller === ANONYMOUS ? undefined : caller;
     this.#rate?.take(account === undefined ? networkOf(address) : `account ${account.name}`);
     return {
@@ -80,6 +90,7 @@ export class Admission {
         ...address !== "" && { "muon-client-address": address },
       },
       account,
+      recheck,
     };
   }
 

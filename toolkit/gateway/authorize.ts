@@ -15,7 +15,8 @@ import { endpointOf } from "../process/command_line.ts";
 import { wrongUse } from "../cli/command.ts";
 import type { Exposure } from "../inspect/exposure.ts";
 import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";
-import type { TokenOptions, VerifyToken } from "./tokens.ts";
+import { rememberHeaders } from "./sent_headers.ts";
+import type { TokenOptions, TokenVerifier } from "./tokens.ts";
 
 /** What is known about a request before its caller is. */
 export interface AuthorizeRequest {
@@ -27,6 +28,13 @@ export interface AuthorizeRequest {
   readonly service: string;
   /** Method that is called, as on a typed client: `place`. */
   readonly method: string;
+  /**
+   * The result of the first check, if an open stream or WebSocket is checked again. `header` then knows only the headers
+   * that the first check has read.
+   *
+   * @default {the request is new}
+   */
+  readonly admitted?: Account | undefined;
 }
 
 /** Who calls. */
@@ -54,7 +62,7 @@ export interface Called {
 }
 
 /**
- * Returns who calls.
+ * Returns who calls. It is asked again every 4 s while a stream or a WebSocket is open, and a refusal then ends that.
  *
  * @throws {MuonError} `unauthenticated` if that is not known, `permission_denied` if the caller may not call this method.
  */
@@ -80,7 +88,35 @@ export interface Caller {
  *
  * @throws {MuonError} `unauthenticated` if that is not known.
  */
-export type Identify = (request: Pick<AuthorizeRequest, "header">) => Promise<Caller>;
+export type Identify = (request: Pick<AuthorizeRequest, "header" | "admitted">) => Promise<Caller>;
+
+/** @throws {MuonError} `unauthenticated` if the credentials of an open call now belong to another account, or to none. */
+export function checkSameAccount(admitted: Account, current: Account): void {
+  if (current.name !== admitted.name) throw unknownCaller(`the caller is no longer ${admitted.name}`);
+}
+
+/** Who has sent a request that may last long. */
+export interface Identified {
+  /** The caller when the request arrived. */
+  readonly caller: Caller;
+  /** Returns the same caller with what it may do now. Rejects if its credentials no longer hold. */
+  current(): Promise<Caller>;
+}
+
+/** Finds out who sends a request, and keeps the credentials for later checks. */
+export async function identifyAndRemember(
+  identify: Identify,
+  header: AuthorizeRequest["header"],
+): Promise<Identified> {
+  const { first, again } = rememberHeaders(header);
+  const caller = await identify({ header: first });
+  const current = async (): Promise<Caller> => {
+    const found = await identify({ header: again, admitted: caller.account });
+    checkSameAccount(caller.account, found.account);
+    return found;
+  };
+  return { caller, current };
+}
 
 /** Returns what is exposed to one caller. */
 export function exposureFor(caller: Pick<Caller, "refusal">, all: Exposure): Exposure {
@@ -204,14 +240,14 @@ function checkTokenFlags(
 /** Each credential that is sent, and of a kind that the server takes, must be valid. */
 function byCredentials({ findKey, verify, optional }: {
   readonly findKey: FindKey | undefined;
-  readonly verify: VerifyToken | undefined;
+  readonly verify: TokenVerifier | undefined;
   readonly optional: boolean;
 }): Identify {
   const wanted = [
     ...verify ? ["a token as authorization: Bearer TOKEN"] : [],
     ...findKey ? ["a key as authorization: Bearer KEY, or as x-api-key"] : [],
   ].join(", or ");
-  return async ({ header }) => {
+  return async ({ header, admitted }) => {
     const authorization = header("authorization");
     const bearer = bearerOf(authorization);
     const keyAsBearer = bearer === undefined ? undefined : await findKey?.(bearer);
@@ -223,7 +259,13 @@ function byCredentials({ findKey, verify, optional }: {
     // Beside x-api-key, authorization has the token of the application's user, which the service needs.
     const secrets = [...sentKey === null ? [] : ["x-api-key"], ...keyAsBearer ? ["authorization"] : []];
     if (verify !== undefined && bearer !== undefined && keyAsBearer === undefined) {
-      const { id: name, scopes, claims } = await verify(authorization!);
+      const { id: name, scopes, claims } = admitted?.claims === undefined
+        ? await verify.authenticate(authorization!)
+        : await verify.recheck(authorization!, {
+          id: admitted.name,
+          scopes: admitted.scopes ?? [],
+          claims: admitted.claims,
+        });
       if (!isMetadataValue(name)) throw invalidToken("its subject (sub) has a control character");
       return limitedBy(key, { name, scopes, claims, secrets });
     }
@@ -286,11 +328,16 @@ async function rulesOf(
 /** Asks `authorize` of a service, with the token and what is called. It returns `{ name }`, or throws. */
 function byService(service: string, { mesh, log }: AuthorizeByOptions): Authorize {
   const endpoint = endpointOf(service, "authorize");
-  const ask = (input: unknown) => mesh.call<Partial<Account> | undefined>(service, endpoint, input);
+  const ask = (token: string, request: AuthorizeRequest) => {
+    const input = { token, service: request.service, method: request.method };
+    // Not a field of the input, which a strict schema would refuse.
+    const options = request.admitted && { metadata: { "muon-recheck": "true" } };
+    return mesh.call<Partial<Account> | undefined>(service, endpoint, input, options);
+  };
   return async (request) => {
     const token = bearerOf(request.header("authorization")) ?? request.header("x-api-key");
     if (token === null) throw unknownCaller("send a token as authorization: Bearer TOKEN");
-    const account = await ask({ token, service: request.service, method: request.method }).catch((thrown) => {
+    const account = await ask(token, request).catch((thrown) => {
       const error = MuonError.from(thrown);
       if (error.answered && (error.status === "unauthenticated" || error.status === "permission_denied")) {
         throw error;

@@ -47,6 +47,7 @@ import { Absences, notAvailable } from "./absences.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
 import type { Called } from "./authorize.ts";
 import { methodTimeouts, withRoomForBase64 } from "./browser_calls.ts";
+import { checkedSocket } from "./checked_socket.ts";
 import { forwarder } from "./forward.ts";
 import type { GatewayHandler, Passed, Unrouted } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
@@ -242,11 +243,13 @@ class GatewayCore implements Gateway {
       }),
     }, this.#cors);
     const given = new CallHeaders(headers);
-    const admitted = this.#admit({ headers }, peer, target).then(async ({ added, without }) => ({
+    const passed = this.#admit({ headers }, peer, target);
+    const admitted = passed.then(async ({ added, without }) => ({
       target: await this.#schemas!.choose(target),
       metadata: withoutInternal(given.metadata(limits.maxMetadata), without).with(added),
     }));
-    serveSocket(socket, {
+    const recheck = async (): Promise<unknown> => (await passed).recheck?.();
+    serveSocket(authorize === undefined ? socket : checkedSocket(socket, this.#clock, recheck), {
       mesh,
       log,
       details,
@@ -310,7 +313,7 @@ class GatewayCore implements Gateway {
     );
     const refused = (error: unknown) => refuse(request, error, { headers });
     const tagged = input === undefined && isTagged(request);
-    const answer = ({ added: metadata, without }: Passed) => {
+    const answer = ({ added: metadata, without, recheck }: Passed) => {
       const call = (target: ExposedMethod) =>
         (tagged ? this.#browserServer : this.#server).answer(request, {
           peer,
@@ -326,8 +329,10 @@ class GatewayCore implements Gateway {
           without,
           input,
         });
+      const checked = (target: ExposedMethod) =>
+        call(recheck === undefined ? target : { ...target, recheck });
       const chosen = this.#schemas!.choose(match.target);
-      return isPromise(chosen) ? chosen.then(call, refused) : call(chosen);
+      return isPromise(chosen) ? chosen.then(checked, refused) : checked(chosen);
     };
     try {
       const passed = this.#admission.admit(request, peer, match.target);
@@ -358,6 +363,7 @@ class GatewayCore implements Gateway {
         routes: this.routes,
         catalog: this.catalog,
         absences: this.#absences,
+        clock: this.#clock,
         limits,
         query: () =>
           readFields(queryOf(request.path ?? pathOfUrl(request.url)), limits)

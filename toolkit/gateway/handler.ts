@@ -4,6 +4,8 @@
  * @module
  */
 
+import type { Clock } from "../../plugin.ts";
+import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { BareAnswer, BareRequest, Limits, ProxyAnswer, RequestBody } from "../serving/rest.ts";
 import type { Catalog } from "../inspect/catalog.ts";
 import type { Absences } from "./absences.ts";
@@ -24,6 +26,8 @@ export interface Unrouted {
   readonly catalog: Catalog;
   /** The services that are away. @default {none} */
   readonly absences?: Pick<Absences, "awaited" | "recordsOf">;
+  /** The clock of the gateway. */
+  readonly clock: Clock;
   /** Limits of the gateway. */
   readonly limits: Required<Limits>;
   /**
@@ -64,6 +68,8 @@ export interface Passed {
   readonly added: Readonly<Record<string, string>>;
   /** Who calls. @default {not known} */
   readonly account?: Account | undefined;
+  /** Rejects if the caller is no longer admitted. Repeat it while a response lasts. @default {everyone may call} */
+  readonly recheck?: Recheck | undefined;
 }
 
 /** Serves a request that no route matches; `undefined`: it does not. */

@@ -5,6 +5,7 @@
  */
 
 import type { EndpointRecord, Node, ServiceRecord, Weight } from "../../plugin.ts";
+import type { Recheck } from "../../runtime/server/rechecks.ts";
 import {
   declaredStatuses,
   HTTP_BODY,
@@ -43,6 +44,8 @@ export interface ExposedMethod extends RestTarget {
   readonly weights?: readonly Weight[];
   /** Whether its values are tagged JSON, as the browser's client sends it. @default {false} */
   readonly tagged?: boolean;
+  /** Checks the caller of one call again while its stream is open. @default {everyone may call} */
+  readonly recheck?: Recheck | undefined;
   /** Whether its service has left the registry. @default {false} */
   readonly away?: boolean;
   input: Schema;

@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { Account } from "../../os/auth/auth.ts";
 import { authenticator } from "../../os/auth/authenticator.ts";
 import { claimRules, itemsOf } from "../../os/auth/claims.ts";
 import { checkJose } from "../../os/auth/jwt.ts";
@@ -34,8 +33,8 @@ export interface TokenOptions {
   readonly issuer?: string | undefined;
 }
 
-/** Returns the account for a value of `authorization`. */
-export type VerifyToken = (authorization: string) => Account | Promise<Account>;
+/** Finds the account for a value of `authorization`. */
+export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck">;
 
 /** Returns the tokens and rules of `allow`. The events that wait in their store are left to the services. */
 export function authOf(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator.open> {
@@ -53,7 +52,7 @@ export async function verifyPublishers(mesh: Pick<Mesh, "use">): Promise<void> {
  *
  * @throws {CommandError} If a URL or a flag is wrong.
  */
-export async function tokenVerifier(source: string, options: TokenOptions): Promise<VerifyToken> {
+export async function tokenVerifier(source: string, options: TokenOptions): Promise<TokenVerifier> {
   const { mesh, system, log, setting, server = "api", audience = setting("auth_audience") } = options;
   const help = `muon help ${server}`;
   const auth = authOf(mesh);
@@ -67,7 +66,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
   };
   if (source === "auth:") {
     await start(auth);
-    return (authorization) => auth.authenticate(authorization);
+    return auth;
   }
   const isKeySet = source.startsWith("jwks:");
   const issuers = itemsOf(options.issuer ?? setting("auth_issuer"));
@@ -100,9 +99,12 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
       })
     );
   }
-  const tokens = new TokenCache((token) =>
-    provider.verify(token).catch((error) => {
-      throw auth.forCaller(error);
-    }), system.clock);
-  return (authorization) => tokens.authenticate(authorization);
+  const refuse = (error: unknown): never => {
+    throw auth.forCaller(error);
+  };
+  return new TokenCache({
+    verify: (token) => provider.verify(token).catch(refuse),
+    verifyExpired: (token) => provider.verifyExpired(token).catch(refuse),
+    endsExpiredStreams: auth.endsExpiredStreams,
+  }, system.clock);
 }

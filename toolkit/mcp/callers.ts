@@ -6,7 +6,15 @@
  */
 
 import type { Mesh } from "../../mod.ts";
-import { type Caller, exposureFor, type Identify, metadataOf } from "../gateway/authorize.ts";
+import {
+  type Called,
+  type Caller,
+  exposureFor,
+  type Identified,
+  type Identify,
+  identifyAndRemember,
+  metadataOf,
+} from "../gateway/authorize.ts";
 import { refuse, responseOf } from "../serving/rest.ts";
 import { McpServer } from "./protocol.ts";
 import { Tools, type ToolsOptions } from "./tools.ts";
@@ -45,9 +53,9 @@ export function forEachCaller(
       return Response.json({ resource: `${origin}/mcp`, authorization_servers: issuers });
     }
     const header = (name: string) => request.headers.get(name);
-    let caller: Caller;
+    let identified: Identified;
     try {
-      caller = await identify({ header });
+      identified = await identifyAndRemember(identify, header);
     } catch (error) {
       const response = responseOf(refuse(request, error));
       if (response.status === 401 && issuers.length > 0) {
@@ -55,9 +63,10 @@ export function forEachCaller(
       }
       return response;
     }
+    const { caller } = identified;
     const key = `${header("authorization")}\n${header("x-api-key")}`;
     const session = sessions.get(key) ??
-      openSession(tools, caller, metadataOf(caller, header("authorization")));
+      openSession(tools, identified, metadataOf(caller, header("authorization")));
     sessions.set(key, session);
     session.latest.caller = caller;
     session.requests++;
@@ -69,7 +78,11 @@ export function forEachCaller(
   };
 }
 
-function openSession(all: ToolsOptions, caller: Caller, metadata: Readonly<Record<string, string>>): Session {
+function openSession(
+  all: ToolsOptions,
+  { caller, current }: Identified,
+  metadata: Readonly<Record<string, string>>,
+): Session {
   const latest = { caller };
   const mesh: ToolsOptions["mesh"] = {
     use: (resource) => all.mesh.use(resource),
@@ -77,8 +90,12 @@ function openSession(all: ToolsOptions, caller: Caller, metadata: Readonly<Recor
       all.mesh.call(service, endpoint, input, { ...options, metadata }),
   };
   const exposure = exposureFor({ refusal: (called) => latest.caller.refusal(called) }, all.exposure);
+  const recheck = async (called: Called): Promise<void> => {
+    const refusal = (await current()).refusal(called);
+    if (refusal !== undefined) throw refusal;
+  };
   return {
-    server: new McpServer(new Tools({ ...all, mesh, exposure }), { notifies: false }),
+    server: new McpServer(new Tools({ ...all, mesh, exposure, recheck }), { notifies: false }),
     latest,
     requests: 0,
   };

@@ -7,6 +7,8 @@
 import { type Mesh, MuonError } from "../../mod.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { repeatCheck } from "../../runtime/server/rechecks.ts";
+import type { Called } from "../gateway/authorize.ts";
 import type { Catalog } from "../inspect/catalog.ts";
 import type { Exposure } from "../inspect/exposure.ts";
 import { jsonLine } from "../cli/view/json.ts";
@@ -53,6 +55,8 @@ export interface ToolsOptions {
   readonly exposure: Exposure;
   /** Whether methods that may change something are tools, too. */
   readonly allowChanges: boolean;
+  /** Rejects if the caller may no longer call a method. It is repeated while a tool runs. @default {no check} */
+  readonly recheck?: (called: Called) => Promise<void>;
   /** Most characters of a result. A longer one would fill the assistant's context. @default {100_000} */
   readonly maxResult?: number | undefined;
 }
@@ -61,6 +65,7 @@ interface Method {
   readonly tool: Tool;
   readonly service: string;
   readonly endpoint: string;
+  readonly called: Called;
   readonly inputOf: Arguments["inputOf"];
 }
 
@@ -166,10 +171,13 @@ export class Tools {
     } catch (error) {
       return failure(`invalid_argument: ${MuonError.from(error).detail}`);
     }
+    const { mesh, clock, recheck, maxResult = MAX_RESULT } = this.#options;
+    const refusal = new AbortController();
+    const checks = recheck &&
+      repeatCheck(clock, () => recheck(method.called), (error) => refusal.abort(error));
     try {
-      const { mesh, maxResult = MAX_RESULT } = this.#options;
       const call = mesh.call(service, endpoint, input, { credentials: mesh.use(osCredentials) });
-      const { items, ended } = await this.#read(call, signal);
+      const { items, ended } = await this.#read(call, AbortSignal.any([signal, refusal.signal]));
       const text = items.length === 1 && ended ? textOf(items[0]) : items.map(textOf).join("\n");
       return {
         content: [{
@@ -185,8 +193,12 @@ export class Tools {
       };
     } catch (thrown) {
       signal.throwIfAborted();
-      const { status, detail } = errorForOutside(thrown, service);
+      const { status, detail } = refusal.signal.aborted
+        ? MuonError.from(refusal.signal.reason)
+        : errorForOutside(thrown, service);
       return failure(`${status}: ${detail}`);
+    } finally {
+      checks?.cancel();
     }
   }
 
@@ -264,6 +276,7 @@ function methodOf(
   return {
     service,
     endpoint: endpoint.name,
+    called: { record: { name: service }, method: endpoint },
     inputOf,
     tool: {
       name,

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Recheck } from "../../runtime/server/rechecks.ts";
 import { type BareAnswer, JSON_CODEC, LIMITS, readBody, utf8 } from "../serving/rest.ts";
 import { wrongUse } from "../cli/command.ts";
 import { type Guest, runAsGuest } from "../cli/guest.ts";
@@ -11,7 +12,11 @@ import { streamCommand } from "../cli/command_stream.ts";
 import { fields } from "../web/stats.ts";
 
 /** Runs the command in a request, and responds with its output. */
-export async function serveCommand(request: Request, guest: Guest): Promise<BareAnswer> {
+export async function serveCommand(
+  request: Request,
+  guest: Guest,
+  recheck: Recheck | undefined,
+): Promise<BareAnswer> {
   const bytes = await readBody(request, { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" });
   const { args, stdin, terminal, width, colour } = fields(JSON_CODEC.decode(bytes));
   if (!Array.isArray(args) || args.some((word) => typeof word !== "string")) {
@@ -20,6 +25,7 @@ export async function serveCommand(request: Request, guest: Guest): Promise<Bare
   return streamCommand(request, {
     clock: guest.line.system.clock,
     width,
+    recheck,
     json: args.includes("--json"),
     terminal: terminal === true,
     colour: colour === true,

@@ -31,13 +31,23 @@ import {
   utf8,
 } from "../serving/rest.ts";
 import type { EndpointRecord } from "../../plugin.ts";
+import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { Catalog } from "../inspect/catalog.ts";
 import { CommandError, type EventPublisher } from "../cli/command.ts";
 import { allowChange, exposedMethod, type Guest } from "../cli/guest.ts";
 import { COMMAND_PATH } from "../cli/proxy.ts";
 import { findNode, findService } from "../cli/services.ts";
-import { ANONYMOUS, type Caller, exposureFor, type Identify, metadataOf } from "../gateway/authorize.ts";
+import {
+  ANONYMOUS,
+  type Called,
+  type Caller,
+  exposureFor,
+  type Identify,
+  identifyAndRemember,
+  metadataOf,
+} from "../gateway/authorize.ts";
 import { redactedError } from "../serving/outside_error.ts";
+import { checkedSocket } from "../gateway/checked_socket.ts";
 import { forwarder } from "../gateway/forward.ts";
 import { readRpc, type RpcRequest } from "../gateway/handlers/rpc.ts";
 import { exposed, type ExposedMethod } from "../gateway/routes.ts";
@@ -64,6 +74,8 @@ interface Client {
   readonly without: readonly string[];
   /** @throws {MuonError} If its key or the rules do not let it use a method, a topic or {@link WHOLE}. */
   check(name: string, method?: EndpointRecord): void;
+  /** Repeats the checks that it has passed, with its key, its token and the rules as they are now. */
+  readonly recheck?: Recheck;
 }
 
 /** Options of {@link SidecarServer}. */
@@ -130,7 +142,8 @@ export class SidecarServer {
     }
     this.#clientOf((name) => head.header(name)).then((client) => {
       client.check(WHOLE);
-      this.#serveSocket(socket, head, client.guest);
+      const { guest, recheck } = client;
+      this.#serveSocket(checkedSocket(socket, guest.line.system.clock, recheck!), head, guest);
     }).catch((error) => {
       socket.listen({ message() {}, drain() {}, close() {} });
       socket.send(utf8(`{"error":${errorText(shown(error))}}`));
@@ -172,17 +185,27 @@ export class SidecarServer {
 
   async #clientOf(header: (name: string) => string | null): Promise<Client> {
     const { identify, secrets } = this.#options;
-    const caller = await identify?.({ header });
+    if (identify === undefined) return { guest: this.#guestOf(undefined), without: secrets, check() {} };
+    const { caller, current } = await identifyAndRemember(identify, header);
     const guest = this.#guestOf(caller);
-    if (caller === undefined) return { guest, without: secrets, check() {} };
     const metadata = metadataOf(caller, header("authorization"));
+    const used: Called[] = [];
     return {
-      guest: { ...guest, exposure: exposureFor(caller, guest.exposure), metadata },
+      guest: {
+        ...guest,
+        exposure: exposureFor(caller, guest.exposure),
+        metadata,
+        calls: (called) => used.push(called),
+      },
       without: caller.account.secrets ?? [],
       check(name, method = { name: "", request: null, response: null, metadata: {} }) {
-        const refusal = caller.refusal({ record: { name }, method });
-        if (refusal !== undefined) throw refusal;
-        if (name === WHOLE) checkWhole(caller);
+        const called = { record: { name }, method };
+        checkCaller(caller, called);
+        used.push(called);
+      },
+      async recheck() {
+        const now = await current();
+        for (const called of used) checkCaller(now, called);
       },
     };
   }
@@ -204,7 +227,7 @@ export class SidecarServer {
       }
       case `POST ${COMMAND_PATH}`:
         client.check(WHOLE);
-        return await serveCommand(request, guest);
+        return await serveCommand(request, guest, client.recheck);
       case "POST /rpc":
         return await this.#call(request, { peer, client, ...await readRpc(request) });
       case "POST /broker":
@@ -262,7 +285,7 @@ export class SidecarServer {
     return await this.#calls.answer(request, {
       peer,
       // The program calls a method, not its route: it must get the output, and no redirect.
-      match: { target: { ...target, statuses: undefined }, parameters: {} },
+      match: { target: { ...target, statuses: undefined, recheck: client.recheck }, parameters: {} },
       input,
       without,
       metadata,
@@ -281,6 +304,12 @@ export class SidecarServer {
       call.fail(shown(error));
     }
   }
+}
+
+function checkCaller(caller: Caller, called: Called): void {
+  const refusal = caller.refusal(called);
+  if (refusal !== undefined) throw refusal;
+  if (called.record.name === WHOLE) checkWhole(caller);
 }
 
 /** An issuer gives tokens to customers, too, so a valid one is not enough to read all logs and events. */

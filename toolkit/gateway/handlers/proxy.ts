@@ -4,12 +4,13 @@
  * @module
  */
 
-import type { Logger } from "../../../mod.ts";
+import { type Logger, MuonError } from "../../../mod.ts";
 import { isWebServer } from "../../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../../plugin.ts";
 import { pathOfUrl, refuseBodyOfGet, ROUTES_ONLY } from "../../serving/rest.ts";
 import type { Exposure } from "../../inspect/exposure.ts";
 import { isReady, preferReady } from "../../../runtime/model/readiness.ts";
+import { repeatCheck } from "../../../runtime/server/rechecks.ts";
 import { notAvailable } from "../absences.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../handler.ts";
 import { seedService } from "./seed_paths.ts";
@@ -42,12 +43,13 @@ export function proxy(
   { exposure, namespace = "", strip = false, ca, log }: ProxyOptions,
 ): GatewayHandler {
   let turn = 0;
-  return async ({ request, path, upgrade, catalog, absences, admit }) => {
+  return async ({ request, path, upgrade, catalog, absences, admit, clock }) => {
     const service = seedService(path, namespace);
     const nodes = webNodesOf(catalog.recordsOf(service));
     const isAway = nodes.length === 0 && webNodesOf(absences?.recordsOf(service) ?? []).length > 0;
     if ((nodes.length === 0 && !isAway) || !exposure.allows({ name: service }, WHOLE)) return undefined;
-    const headers = headersFor({ request, upgrade }, await admit(service));
+    const passed = await admit(service);
+    const headers = headersFor({ request, upgrade }, passed);
     if (isAway) throw notAvailable(service);
     refuseBodyOfGet(request);
     const base = strip ? /^(?:\/+v\d+)?\/+[^/]+/.exec(path)![0] : "";
@@ -63,15 +65,26 @@ export function proxy(
     if (body === null) headers.delete("content-length");
     const { sendUpstream } = await import("./upstream.ts");
     const urls = inOrder(nodes, turn++).map(urlOf);
+    // The gateway does not know the format of what it passes on, so it can only close the connection.
+    const checks = passed.recheck && repeatCheck(clock, passed.recheck, (error) => left.abort(error));
     let cause: unknown;
     for (let attempt = 0; attempt < Math.min(urls.length, onlyReads ? ATTEMPTS : 1); attempt++) {
       const url = `${urls[attempt]}${rest.startsWith("/") ? rest : `/${rest}`}`;
       try {
-        return await sendUpstream(new URL(url), { method, headers, body, ca, signal: left.signal });
+        return await sendUpstream(new URL(url), {
+          method,
+          headers,
+          body,
+          ca,
+          signal: left.signal,
+          ended: checks?.cancel,
+        });
       } catch (error) {
         cause = error;
       }
     }
+    checks?.cancel();
+    if (left.signal.reason instanceof MuonError) throw left.signal.reason;
     if (!left.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
     throw notAvailable(service, cause);
   };

@@ -23,6 +23,8 @@ export interface UpstreamRequest {
   readonly signal: AbortSignal;
   /** Authorities to trust instead of the system's, in PEM. */
   readonly ca: string | undefined;
+  /** Called when the response or the tunnel has ended. @default {nothing} */
+  readonly ended?: (() => void) | undefined;
 }
 
 /** How long a server has to accept or refuse a WebSocket, in ms. */
@@ -34,7 +36,7 @@ const NO_BODY = new Set([204, 205, 304]);
 
 /** Sends a request. If the server refuses an upgrade, nothing else that the client sends reaches the server. */
 export function sendUpstream(url: URL, options: UpstreamRequest): Promise<ProxyAnswer> {
-  const { method, headers, body, signal, ca } = options;
+  const { method, headers, body, signal, ca, ended = () => {} } = options;
   return new Promise((resolve, reject) => {
     const upgrades = headers.has("upgrade");
     const request = (url.protocol === "https:" ? requestHttps : requestHttp)(url, {
@@ -61,6 +63,7 @@ export function sendUpstream(url: URL, options: UpstreamRequest): Promise<ProxyA
     request.on("close", () => reject(new Error("the connection closed without a response")));
     request.on("response", (response) => {
       responded = true;
+      response.once("close", ended);
       const isEmpty = method === "HEAD" || NO_BODY.has(response.statusCode!);
       if (isEmpty) response.resume();
       resolve({ ...headOf(response), body: isEmpty ? null : bodyOf(response) });
@@ -69,6 +72,7 @@ export function sendUpstream(url: URL, options: UpstreamRequest): Promise<ProxyA
       request.on("timeout", () => request.destroy(new Error("the server does not respond")));
       request.on("upgrade", (response, socket, first) => {
         socket.pause();
+        socket.once("close", ended);
         if (first.length > 0) socket.unshift(first);
         resolve({ ...headOf(response), body: null, tunnel: tunnelTo(socket, signal) });
       });

@@ -1,0 +1,133 @@
+/** Open streams end with their permission. tests/open_streams_long_test.ts has the real ports. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { MuonError, SILENT } from "../../mod.ts";
+import { definePlugin } from "../../plugin.ts";
+import { createVirtualSystem } from "../../testing.ts";
+import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { elapse } from "../../tests/support/elapse.ts";
+import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
+import { createGateway } from "../../toolkit/gateway/gateway.ts";
+import { allow, auth } from "../mod.ts";
+import { authenticator } from "./authenticator.ts";
+
+const RULE = { id: "all", scope: "*", service: "shop", endpoint: "*", access: "granted", priority: 0 };
+
+async function* silentAfterOne(signal) {
+  yield 1;
+  await once(signal, "abort");
+}
+
+/** Opens a stream with a token that lasts for a minute. `result` is the status with which it ends. */
+async function open(kind, { guard = allow("*"), process, token } = {}) {
+  const started = Promise.withResolvers();
+  const w = await twoNodes({ kind, interceptors: [guard] }, (input, { signal }) => {
+    started.resolve(signal);
+    return kind === "client" ? Array.fromAsync(input) : silentAfterOne(signal);
+  }, { nodes: 1, process });
+  const tokens = w.services[0].use(authenticator);
+  await tokens.setRule(RULE);
+  await elapse(w.clock, 1);
+  token ??= await tokens.issue({ id: "ada" }, { ttl: 60_000 });
+  const input = kind === "client" || kind === "bidi" ? silentAfterOne(new EventTarget()) : undefined;
+  const call = w.mesh.call("shop", "Shop.Run", input, { ...bearer(token), timeout: Infinity });
+  const result = statusOf(Array.fromAsync(call));
+  const signal = await started.promise;
+  const cancel = () => (call.cancel(), result);
+  return { ...w, tokens, token, signal, result, cancel };
+}
+
+for (const kind of ["server", "client", "bidi", undefined]) {
+  test(`a silent stream of the kind ${kind} ends when its token is revoked, and so does its handler`, async () => {
+    await using w = await open(kind);
+    await elapse(w.clock, 20_000);
+    assert.equal(w.signal.aborted, false);
+    await w.mesh.use(auth).revoke(w.token);
+    await elapse(w.clock, 10_000);
+    assert.deepEqual([await w.result, w.signal.aborted], ["unauthenticated", true]);
+  });
+}
+
+test("a stream ends when a rule denies it", async () => {
+  await using w = await open("server", { guard: allow() });
+  await w.tokens.setRule({ ...RULE, access: "denied" });
+  await elapse(w.clock, 10_000);
+  assert.equal(await w.result, "unauthenticated");
+});
+
+test("by default a stream outlasts its token, which admits no new call and can still be revoked", async () => {
+  await using w = await open("server");
+  await elapse(w.clock, 100_000);
+  await assert.rejects(w.tokens.verify(w.token), { status: "unauthenticated" });
+  await w.tokens.recheck(`Bearer ${w.token}`, { claims: { exp: 0 } });
+  await elapse(w.clock, 600_000);
+  await assert.rejects(w.tokens.verify(w.token), { status: "unauthenticated" });
+  assert.equal(w.signal.aborted, false);
+  await w.tokens.revoke(w.token);
+  await elapse(w.clock, 10_000);
+  assert.equal(await w.result, "unauthenticated");
+});
+
+test("a stream also outlasts the token of a provider that cannot verify expired tokens", async () => {
+  const create = ({ system: { clock } }) => {
+    const expires = clock.wall() + 10_000;
+    const verified = { account: { id: "ada", scopes: [], claims: { exp: expires / 1_000 } }, expires };
+    const expired = new MuonError("unauthenticated", "expired");
+    return { verify: () => clock.wall() < expires ? Promise.resolve(verified) : Promise.reject(expired) };
+  };
+  const process = {
+    plugins: [definePlugin({ kind: "auth", name: "own", create })],
+    settings: { auth: "own" },
+  };
+  await using w = await open("server", { process, token: "a" });
+  await elapse(w.clock, 100_000);
+  assert.equal(await w.cancel(), "canceled");
+});
+
+test("with auth_expired_streams, a stream ends when its token expires", async () => {
+  await using w = await open("server", { process: { settings: { auth_expired_streams: "end" } } });
+  await elapse(w.clock, 58_000);
+  assert.equal(w.signal.aborted, false);
+  await elapse(w.clock, 10_000);
+  assert.equal(await w.result, "unauthenticated");
+  const mesh = await w.world.mesh({ settings: { auth_expired_streams: "true" } });
+  assert.throws(() => mesh.use(auth), /must be end or keep/);
+});
+
+for (const ending of ["a refusal", "another account", "the client"]) {
+  test(`the gateway asks its authorize service until ${ending} ends a stream, and counts one request`, async () => {
+    await using world = new AuthWorld();
+    const { clock } = world;
+    const asked = [];
+    let account = { name: "ada" };
+    let signal;
+    await world.serve((service) =>
+      service.handle(shopWith({}, { members: ["run", "authorize"] }), {
+        run: (_, ctx) => silentAfterOne(signal = ctx.signal),
+        authorize: ({ token }, ctx) => (asked.push([token, ctx.metadata.has("muon-recheck")]), account),
+      })
+    );
+    const mesh = await world.mesh();
+    const system = createVirtualSystem({ clock });
+    const authorize = await authorizeBy("shop", { mesh, system, log: SILENT, setting: () => undefined });
+    await using gateway = await createGateway({ mesh, clock, authorize, expose: "shop", rate: "1/h" });
+    const headers = { ...bearer("a").metadata, accept: "text/event-stream" };
+    const response = await gateway.fetch(
+      new Request("http://127.0.0.1/shop/run", { method: "POST", headers }),
+    );
+    await elapse(clock, 100_000);
+    assert.deepEqual([asked[0], asked[1], signal.aborted], [["a", false], ["a", true], false]);
+    if (ending === "the client") await response.body.cancel();
+    else {
+      account = ending === "a refusal" ? undefined : { name: "bob" };
+      await elapse(clock, 10_000);
+      assert.match(await response.text(), /permission for this call has ended/);
+    }
+    await eventually(() => signal.aborted);
+    asked.length = 0;
+    await elapse(clock, 10_000);
+    assert.deepEqual(asked, []);
+  });
+}

@@ -1,0 +1,71 @@
+/**
+ * Ends a long call when its caller has lost the permission for it. Services, the gateway, sidecars and `muon mcp` repeat
+ * the check with which they admitted the call.
+ *
+ * @module
+ */
+
+import { type ValueKey, valueKey } from "../model/context.ts";
+import { MuonError } from "../model/errors.ts";
+import type { Clock, Timer } from "../system/clock.ts";
+import type { IncomingCall } from "../transport/transport.ts";
+
+/** Time between two checks, in ms. It leaves a change 6 s to reach this process, if a call must end within 10 s. */
+export const RECHECK_INTERVAL = 4_000;
+/** How long a call goes on while its checks fail or hang without a decision, in ms. */
+export const MAX_UNCHECKED = 60_000;
+
+/** Checks a caller again. It throws or rejects with `unauthenticated` or `permission_denied` to end the call. */
+export type Recheck = () => unknown;
+
+/** The checks of the guards that a call has passed. */
+export const RECHECKS: ValueKey<readonly Recheck[]> = valueKey("rechecks", []);
+
+/**
+ * Repeats a check until the result is canceled.
+ *
+ * @param end Called at most once: with `unauthenticated` after a refusal, or with `unavailable` after {@link MAX_UNCHECKED}.
+ */
+export function repeatCheck(
+  clock: Clock,
+  check: Recheck,
+  end: (error: MuonError) => void,
+): Pick<Timer, "cancel"> {
+  let undecided = 0;
+  let isOver = false;
+  const cancel = (): void => {
+    isOver = true;
+    timer.cancel();
+  };
+  const fail = (status: "unauthenticated" | "unavailable", detail: string): void => {
+    if (isOver) return;
+    cancel();
+    end(new MuonError(status, detail, { id: "muon.auth" }));
+  };
+  const run = async (): Promise<void> => {
+    if (++undecided * RECHECK_INTERVAL >= MAX_UNCHECKED) {
+      return fail("unavailable", "The caller's permission can no longer be checked");
+    }
+    // Set before the check, which may hang.
+    timer = clock.after(RECHECK_INTERVAL, run, { background: true });
+    try {
+      await check();
+      undecided = 0;
+    } catch (error) {
+      const { status, detail } = MuonError.from(error);
+      if (status === "unauthenticated" || status === "permission_denied") {
+        fail("unauthenticated", `The permission for this call has ended: ${detail}`);
+      }
+    }
+  };
+  let timer = clock.after(RECHECK_INTERVAL, run, { background: true });
+  return { cancel };
+}
+
+/** The members with which muon's transports end a call early. muon.v1 has `refuse`, and the others have `stop`. */
+type Stoppable = Partial<Record<"stop" | "refuse", (error: MuonError) => void>>;
+
+/** Ends a call whose handler still runs. If the transport can, it also aborts the handler's signal and its input. */
+export function stopCall(call: IncomingCall & Stoppable, error: MuonError): void {
+  if (!call.over) (call.stop ?? call.refuse ?? call.fail).call(call, error);
+}

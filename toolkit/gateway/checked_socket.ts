@@ -1,0 +1,51 @@
+/**
+ * Closes a WebSocket when its client has lost the permission for it.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../plugin.ts";
+import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
+import { errorText, type MessageSocket, utf8 } from "../serving/rest.ts";
+
+/**
+ * Returns a socket that repeats a check while it is open. A refusal is its last message. Nothing passes after that, even
+ * if the client does not complete the closing handshake.
+ */
+export function checkedSocket(socket: MessageSocket, clock: Clock, check: Recheck): MessageSocket {
+  let isRefused = false;
+  return {
+    protocol: socket.protocol,
+    get buffered(): number {
+      return socket.buffered;
+    },
+    get copies(): boolean {
+      return socket.copies;
+    },
+    listen(events) {
+      const checks = repeatCheck(clock, check, (error) => {
+        isRefused = true;
+        socket.send(utf8(`{"error":${errorText(error)}}`));
+        socket.close(1008);
+        events.close(1008, "");
+      });
+      socket.listen({
+        message(data) {
+          if (!isRefused) events.message(data);
+        },
+        drain: () => events.drain(),
+        close(code, reason) {
+          checks.cancel();
+          if (!isRefused) events.close(code, reason);
+        },
+      });
+    },
+    send(data) {
+      if (!isRefused) socket.send(data);
+    },
+    close(code, reason) {
+      if (!isRefused) socket.close(code, reason);
+    },
+    terminate: () => socket.terminate(),
+  };
+}
