@@ -7,8 +7,9 @@ import { definePlugin } from "../../plugin.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
+import { Issuers } from "../../tests/support/issuers.ts";
 import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
-import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
+import { authorizeBy, identifyAndRemember, identifyBy } from "../../toolkit/gateway/authorize.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { allow, auth } from "../mod.ts";
 import { authenticator } from "./authenticator.ts";
@@ -94,6 +95,29 @@ test("with auth_expired_streams, a stream ends when its token expires", async ()
   assert.equal(await w.result, "unauthenticated");
   const mesh = await w.world.mesh({ settings: { auth_expired_streams: "true" } });
   assert.throws(() => mesh.use(auth), /must be end or keep/);
+});
+
+test("at the gateway, auth_expired_streams decides about the expired token of an OpenID provider", async () => {
+  for (const [chosen, expected] of [["keep", "ok"], ["end", "unauthenticated"]]) {
+    await using world = new AuthWorld();
+    const issuers = new Issuers(world.clock);
+    const sign = await issuers.add("https://login.example");
+    const { metadata } = bearer(await sign({ exp: Math.floor(world.clock.wall() / 1_000) + 10 }));
+    const mesh = await world.mesh({ settings: { auth_expired_streams: chosen } });
+    const options = {
+      mesh,
+      system: issuers.system(),
+      log: SILENT,
+      setting: () => undefined,
+      audience: "any",
+    };
+    const identify = await identifyBy("https://login.example", options);
+    const send = () => identifyAndRemember(identify, (name) => metadata[name] ?? null);
+    const { current } = await send();
+    await elapse(world.clock, 60_000);
+    const statuses = [await statusOf(send()), await statusOf(current()), await statusOf(send())];
+    assert.deepEqual(statuses, ["unauthenticated", expected, "unauthenticated"]);
+  }
 });
 
 for (const ending of ["a refusal", "another account", "the client"]) {

@@ -7,6 +7,7 @@
 import type { Context, Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import { messageOf, valueText } from "../../runtime/model/errors.ts";
+import { CHOSEN_STATUS } from "../../runtime/model/http_response.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
@@ -57,7 +58,7 @@ export const CACHE = { maxBytes: 16_777_216 } as const;
 
 /**
  * Keeps the responses of a method for each input and caller. Concurrent calls on a node share one run of the handler.
- * Errors, and responses that set a cookie, are not kept.
+ * Errors, responses that set a cookie, and those with the status 206 or 304 are not kept.
  *
  * It must be the last interceptor of a method without streams, or the service does not start.
  *
@@ -144,6 +145,13 @@ interface Lookup {
 
 const UNREADABLE = "the cache cannot be read, so calls run the handler";
 const UNWRITABLE = "a response cannot be cached";
+
+/** A range, and "not modified", answer the headers of one request, whatever `by` says about its caller. */
+function isForOneRequest({ header = [] }: Response): boolean {
+  return header.some(([name, value]) =>
+    name === SET_COOKIE || (name === CHOSEN_STATUS && (value === "206" || value === "304"))
+  );
+}
 
 /** The cache of one method. */
 class Cache {
@@ -245,7 +253,7 @@ class Cache {
     { call, caller }: Lookup,
   ): Promise<Shared> {
     const context = call.context!;
-    if (isOver(context) || loaded.header?.some(([name]) => name === SET_COOKIE)) return {};
+    if (isOver(context) || isForOneRequest(loaded)) return {};
     let shared: Shared = {};
     await this.#tolerate(UNWRITABLE, context, () => {
       // In this order: if the output contains the account or the metadata, only encoding it reads them.

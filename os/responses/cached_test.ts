@@ -168,6 +168,13 @@ test("through the gateway, headers of one request or of a proxy do not prevent a
   assert.deepEqual([await get("ada", 1), await get("ada", 2), await get("bob", 2)], [1, 1, 2]);
 });
 
+test("a range and a 304 are not kept, even for everyone", async () => {
+  const interceptors = [cached({ ttl: 60_000, by: () => "everyone" })];
+  await using w = await twoNodes({ interceptors }, (status, ctx) => ctx.setHttpStatus(status), { nodes: 1 });
+  for (const status of [200, 200, 206, 206, 304, 304]) await w.shop.run(status);
+  assert.deepEqual(w.runs, [200, 206, 206, 304, 304]);
+});
+
 test("in memory, the least recently used response makes room", async () => {
   const options = { interceptors: [cached({ ttl: 60_000, maxBytes: 3_000 })] };
   await using w = await twoNodes(options, () => "a".repeat(1_000), { nodes: 1 });
