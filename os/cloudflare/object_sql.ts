@@ -12,7 +12,8 @@ import type { DbFilter, DbQuery } from "../store/db.ts";
 import { buildIndex } from "../store/sqlite_index.ts";
 import { SqliteSearch } from "../store/sqlite_search.ts";
 import { ALIVE, KvTable, PAGE, TABLES } from "../store/drivers/sqlite/table.ts";
-import { byUtf8, type KvChange, type KvEntry, type KvStep, LAST } from "../store/kv.ts";
+import { byUtf8, type KvChange, type KvEntry, type KvRange, type KvStep } from "../store/kv.ts";
+import { endOfRange } from "../store/ranges.ts";
 
 /** The size of values at which a page ends, in bytes. An object has 128 MB of memory. */
 const PAGE_BYTES = 4_000_000;
@@ -108,11 +109,17 @@ export class ObjectSql {
 
   /** Returns the first entries with a prefix, after a key. */
   list(
-    { prefix, after = "", limit = PAGE }: { prefix: string; after?: string | undefined; limit?: number },
+    { prefix, after = "", before, limit = PAGE }: KvRange & { readonly prefix: string },
   ): Page {
     const rows = this.#storage.sql.exec(
       `SELECT key, value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`,
-      ...[byUtf8(after, prefix) > 0 ? after : prefix, prefix + LAST, after, this.#clock.wall(), limit],
+      ...[
+        byUtf8(after, prefix) > 0 ? after : prefix,
+        endOfRange(prefix, before),
+        after,
+        this.#clock.wall(),
+        limit,
+      ],
     );
     const entries: KvEntry[] = [];
     let bytes = 0;

@@ -29,6 +29,7 @@ export class ObjectStore implements Db {
     minTtl: 1,
     maxValue: 1_990_000,
     keepTtl: true,
+    ranges: true,
     relays: true,
   };
   readonly #link: Link;
@@ -53,12 +54,18 @@ export class ObjectStore implements Db {
     return await this.#link("commit", steps, options?.signal);
   }
 
-  async *list(prefix: string, { after, signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+  async *list(
+    prefix: string,
+    { after, before, limit, signal }: KvListOptions = {},
+  ): AsyncGenerator<KvEntry, void> {
     // Cloudflare charges for each row that is read, and many callers need only the first.
-    for (let limit = 16;; limit = Math.min(1_024, 4 * limit)) {
-      const { entries, more } = await this.#link("list", { prefix, after, limit }, signal);
+    let size = limit ?? 16;
+    for (let left = limit ?? Infinity; left > 0; size *= 4) {
+      const page = { prefix, after, before, limit: Math.min(size, left, 1_024) };
+      const { entries, more } = await this.#link("list", page, signal);
       yield* entries;
       if (!more) return;
+      left -= entries.length;
       after = entries.at(-1)!.key;
     }
   }

@@ -48,9 +48,13 @@ export class ServiceKv implements Kv {
     return (await this.#client.commit({ steps }, withSignal(options)).catch(rethrow)).revision ?? undefined;
   }
 
-  async *list(prefix: string, { after, signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+  async *list(
+    prefix: string,
+    { after, before, limit, signal }: KvListOptions = {},
+  ): AsyncGenerator<KvEntry, void> {
+    const range = Object.entries({ after, before, limit }).filter(([, value]) => value !== undefined);
     try {
-      yield* this.#client.list({ prefix, ...(after === undefined ? {} : { after }) }, withSignal({ signal }));
+      yield* this.#client.list({ prefix, ...Object.fromEntries(range) }, withSignal({ signal }));
     } catch (error) {
       rethrow(error);
     }

@@ -16,6 +16,7 @@ import {
   type KvAbilities,
   type KvChange,
   type KvEntry,
+  type KvRange,
   type KvStep,
   MAX_TTL,
 } from "../store/kv.ts";
@@ -34,7 +35,7 @@ export interface StoreMethods {
   ): Promise<{ readonly revision?: number | undefined }>;
   /** Returns the entries with a prefix. */
   list(
-    input: { readonly prefix: string; readonly after?: string | undefined },
+    input: KvRange & { readonly prefix: string },
     ctx: Context,
   ): AsyncIterable<KvEntry>;
   /**
@@ -109,7 +110,12 @@ export function storeMethods<T extends { of(bucket: string): Store }>(stores: Re
     async *list(input, ctx) {
       const prefix = textOf("prefix", input?.prefix);
       const after = input.after === undefined ? undefined : textOf("after", input.after);
-      for await (const entry of storeOf(ctx, prefix).list(prefix, { after, call: ctx })) {
+      const before = input.before === undefined ? undefined : textOf("before", input.before);
+      const { limit } = input;
+      if (limit !== undefined && !(Number.isSafeInteger(limit) && limit >= 1)) {
+        throw invalid("limit must be a whole number from 1");
+      }
+      for await (const entry of storeOf(ctx, prefix).list(prefix, { after, before, limit, call: ctx })) {
         if (mayRead(ctx, entry.key)) yield entry;
       }
     },

@@ -19,7 +19,15 @@ import type { EventToPublish } from "../outbox/waiting_event.ts";
 import { type Recent, recent } from "../recent.ts";
 import { checkKeeps, withAbilityChecks } from "../store/abilities.ts";
 import { withFormatChecks } from "../store/formats.ts";
-import { bucketOf, isUnavailable, type Kv, type KvEntry, type KvOptions, type KvStep } from "../store/kv.ts";
+import {
+  bucketOf,
+  isUnavailable,
+  type Kv,
+  type KvEntry,
+  type KvOptions,
+  type KvRange,
+  type KvStep,
+} from "../store/kv.ts";
 import { OriginCheck, READ_ORIGIN, type WithOrigin } from "../store/origin.ts";
 import { KV, type StoreKind } from "./kinds.ts";
 import type { EventName } from "../outbox/outbox_entries.ts";
@@ -255,11 +263,12 @@ export class Store {
   /** Lists entries. Each one must arrive within the time that {@link Store.use} allows. */
   async *list(
     prefix: string,
-    { after, call }: { readonly after?: string | undefined; readonly call?: StoreCall | undefined } = {},
+    { after, before, limit, call }: KvRange & { readonly call?: StoreCall | undefined } = {},
   ): AsyncGenerator<KvEntry, void> {
     let entries: AsyncIterator<KvEntry> | undefined;
     const next = (kv: Kv) =>
-      (entries ??= kv.list(prefix, { after, signal: call?.signal })[Symbol.asyncIterator]()).next();
+      (entries ??= kv.list(prefix, { after, before, limit, signal: call?.signal })[Symbol.asyncIterator]())
+        .next();
     try {
       let result = await this.use(next, call, `list ${bucketOf(prefix)}`);
       for (; !result.done; result = await this.use(next, call)) {

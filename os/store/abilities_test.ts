@@ -34,7 +34,7 @@ const WIDE = {
 
 /** Returns a store that has only some of the abilities of another. Its own order is the reverse of that of keys. */
 function limited(db: Db, lacks: Partial<DbAbilities>): Db {
-  const can = { ...db.can, ...lacks };
+  const can = { ...db.can, ranges: false, ...lacks };
   const indexes = new Set<string>();
   const check = (query: Omit<DbQuery, "limit">) =>
     checkQuery({ name: "limited", can }, query, (field) => indexes.has(`${query.table} ${field}`));

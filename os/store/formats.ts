@@ -30,6 +30,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "muon.auth/secrets/": "accounts and signing key",
   "muon.config/": "settings",
   "muon.config.log/": "log of settings",
+  "muon.flow/": "workflows",
   "muon.jobs/": "jobs",
   "muon.load/": "loads",
   "muon.locks/": "locks",

@@ -105,6 +105,12 @@ export interface KvAbilities {
    * @default {true}
    */
   readonly keyOrder?: boolean;
+  /**
+   * Whether {@link Kv.list} follows `before` and `limit`, and reads only the entries that it returns. Workflows need this.
+   *
+   * @default {false}
+   */
+  readonly ranges?: boolean;
   /** Whether it publishes the events that a writer has left in its outbox, so that no process looks for them. @default {false} */
   readonly relays?: boolean;
 }
@@ -121,7 +127,14 @@ export interface KvOptions {
 export interface KvListOptions extends KvOptions {
   /** Returns only the keys after this one. @default {all} */
   readonly after?: string | undefined;
+  /** Returns only the keys before this key. Only for stores with {@link KvAbilities.ranges}. @default {all} */
+  readonly before?: string | undefined;
+  /** The most entries to return, from 1. Only for stores with {@link KvAbilities.ranges}. @default {all} */
+  readonly limit?: number | undefined;
 }
+
+/** The part of {@link KvListOptions} that chooses the entries. */
+export type KvRange = Pick<KvListOptions, "after" | "before" | "limit">;
 
 /**
  * A key-value store. If it cannot be reached, its methods reject with `unavailable`, at the latest when the signal is

@@ -4,8 +4,8 @@
  * @module
  */
 
-/** The events of the store's outbox, and their index by time. */
-const TRANSIENT = /^muon\.outbox(?:\.for|\.later|\.due)?\//;
+/** The events of the store's outbox, their index by time, and the times and queues of workflows. */
+const TRANSIENT = /^muon\.(?:outbox(?:\.for|\.later|\.due)?|flow\/(?:due|queue))\//;
 
 /**
  * Whether a store that keeps deleted entries for its watches should remove this one early. Each event of the outbox has a

@@ -250,6 +250,21 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.deepEqual(await keysOf(there.list("p/", { after: "p/é" })), ["p/\uff5e", "p/😀"]);
     });
 
+    run("list ends before a key, and after a number of entries", async ({ here, there }) => {
+      if (here.can.ranges !== true) notApplicable("the store does not list ranges");
+      const written = await writeKeys(here);
+      for (const limit of [1, 256, 257, 1_000]) {
+        assert.deepEqual(await keysOf(there.list("p/", { limit })), written.slice(0, limit));
+      }
+      assert.deepEqual(await keysOf(there.list("p/", { before: "p/0280" })), written.slice(0, 280));
+      assert.deepEqual(await keysOf(there.list("p/", { before: "p/😀" })), written.slice(0, -1));
+      assert.deepEqual(await keysOf(there.list("p/", { after: "a", before: "z" })), written);
+      assert.deepEqual(await keysOf(there.list("p/", { after: "p/0009", before: "p/0002" })), []);
+      await here.commit([{ key: "p/0011", value: null }, { key: "p/0012a", value: utf8("") }]);
+      const range = { after: "p/0009", before: "p/0020", limit: 3 };
+      assert.deepEqual(await keysOf(there.list("p/", range)), ["p/0010", "p/0012", "p/0012a"]);
+    });
+
     run("a watch reports all entries, then each change by any process, and expiry", async (harness) => {
       const { here, there, advance } = harness;
       if (here.can.watch === false) notApplicable("the store cannot watch");

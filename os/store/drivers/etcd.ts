@@ -33,6 +33,7 @@ import {
 } from "../kv.ts";
 import { Watches, type WatchSession } from "../watches.ts";
 import { Feeds } from "./feeds.ts";
+import { endOfRange } from "../ranges.ts";
 
 const PAGE = 256;
 /**
@@ -66,7 +67,14 @@ interface Changed extends KvEntry {
 export class EtcdKv implements Kv {
   readonly name = "etcd";
   // etcd's own limits, unless it is configured otherwise: 128 operations, and 1.5 MiB for all of them.
-  readonly can = { steps: 128, durable: true, minTtl: 1_000, maxValue: 1_000_000, keepTtl: true };
+  readonly can = {
+    steps: 128,
+    durable: true,
+    minTtl: 1_000,
+    maxValue: 1_000_000,
+    keepTtl: true,
+    ranges: true,
+  };
   readonly #client: EtcdClient;
   readonly #prefix: string;
   readonly #clock: Clock;
@@ -147,12 +155,20 @@ export class EtcdKv implements Kv {
   /** `atOnce`: all pages are of the revision of the first. */
   async *#pages(
     prefix: string,
-    { after, signal, atOnce }: KvListOptions & { readonly atOnce?: boolean },
+    { after, before, limit = Infinity, signal, atOnce }: KvListOptions & { readonly atOnce?: boolean },
   ): AsyncGenerator<readonly RawPair[], void> {
     // The next key after one is that key with a zero byte.
     let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `${after}\0` : prefix;
-    for (let revision: string | undefined;;) {
-      const range = { ...this.#range(prefix), ...this.#key(from), limit: PAGE, revision };
+    const end = before === undefined ? {} : { range_end: this.#key(endOfRange(prefix, before)).key };
+    let revision: string | undefined;
+    for (let left = limit; left > 0; left -= PAGE) {
+      const range = {
+        ...this.#range(prefix),
+        ...this.#key(from),
+        ...end,
+        limit: Math.min(PAGE, left),
+        revision,
+      };
       const { kvs = [], more, header }: RawRange = await this.#client.call("kv/range", range, signal);
       yield kvs;
       if (more !== true) return;

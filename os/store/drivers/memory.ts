@@ -24,6 +24,8 @@ import {
   nextRevision,
 } from "../kv.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
+import { endOfRange } from "../ranges.ts";
+import { SortedKeys } from "../sorted_keys.ts";
 
 interface Kept {
   readonly entry: KvEntry;
@@ -40,6 +42,8 @@ export class KvMemory {
   readonly #system: Pick<System, "clock">;
   readonly #kept = new Map<string, Kept>();
   readonly #watches = new Set<(changes: readonly KvChange[]) => void>();
+  /** The keys in order. It makes writes slower, so only the first list with a limit creates it. */
+  #sorted: SortedKeys | undefined;
   #revision = 0;
 
   constructor(system: Pick<System, "clock">) {
@@ -83,9 +87,16 @@ export class KvMemory {
   }
 
   /** Returns the entries with a prefix, in the order of their keys. */
-  list(prefix: string): KvEntry[] {
-    const keys = [...this.#kept.keys()].filter((key) => key.startsWith(prefix)).sort(byUtf8);
-    return keys.map((key) => this.get(key)).filter((entry) => entry !== undefined);
+  list(prefix: string, { after = "", before, limit }: KvListOptions = {}): KvEntry[] {
+    if (limit !== undefined) this.#sorted ??= new SortedKeys(this.#kept.keys());
+    const keys = this.#sorted ??
+      new SortedKeys([...this.#kept.keys()].filter((key) => key.startsWith(prefix)));
+    const entries: KvEntry[] = [];
+    for (const key of keys.between(byUtf8(after, prefix) > 0 ? after : prefix, endOfRange(prefix, before))) {
+      const entry = key === after ? undefined : this.get(key);
+      if (entry !== undefined && entries.push(entry) === limit) break;
+    }
+    return entries;
   }
 
   /** Reports changes until the result is disposed. */
@@ -95,7 +106,8 @@ export class KvMemory {
   }
 
   #keep(entry: KvEntry, ttl: number | undefined): void {
-    this.#remove(entry.key);
+    this.#kept.get(entry.key)?.timer?.cancel();
+    this.#sorted?.add(entry.key);
     const until = ttl === undefined ? Infinity : this.#system.clock.now() + ttl;
     this.#kept.set(entry.key, { entry, until, timer: this.#expireAt(entry.key, until) });
   }
@@ -110,7 +122,7 @@ export class KvMemory {
         this.#kept.set(key, { ...kept, timer: this.#expireAt(key, until) });
         return;
       }
-      this.#kept.delete(key);
+      this.#remove(key);
       this.#next();
       this.#report([{ type: "delete", key }]);
     });
@@ -119,6 +131,7 @@ export class KvMemory {
   #remove(key: string): void {
     this.#kept.get(key)?.timer?.cancel();
     this.#kept.delete(key);
+    this.#sorted?.delete(key);
   }
 
   #next(): number {
@@ -133,7 +146,14 @@ export class KvMemory {
 /** A store in memory. */
 export class MemoryKv implements Db {
   readonly name = "memory";
-  readonly can = { steps: 10_000, durable: false, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly can = {
+    steps: 10_000,
+    durable: false,
+    minTtl: 1,
+    maxValue: 64 * 2 ** 20,
+    keepTtl: true,
+    ranges: true,
+  };
   readonly #memory: KvMemory;
   readonly #loop: FairLoop;
   readonly #ending = new AbortController();
@@ -154,14 +174,10 @@ export class MemoryKv implements Db {
     return this.#memory.commit(steps);
   }
 
-  async *list(
-    prefix: string,
-    { after, signal }: KvListOptions = {},
-  ): AsyncGenerator<KvEntry, void> {
-    for (const entry of this.#memory.list(prefix)) {
-      if (after !== undefined && byUtf8(entry.key, after) <= 0) continue;
+  async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    for (const entry of this.#memory.list(prefix, options)) {
       await this.#loop.next();
-      signal?.throwIfAborted();
+      options.signal?.throwIfAborted();
       yield entry;
     }
   }

@@ -19,7 +19,6 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
-  LAST,
 } from "../../kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches } from "../../watches.ts";
@@ -37,8 +36,7 @@ import {
 } from "./table.ts";
 import { MysqlWatches } from "./watch.ts";
 import { becomeWriter, MysqlWriter } from "./writer.ts";
-
-const PAGE = 256;
+import { endOfRange, PAGE } from "../../ranges.ts";
 
 /** Options of {@link MysqlKv}. */
 export interface MysqlKvOptions {
@@ -94,7 +92,7 @@ export class MysqlKv implements Db, WithOrigin {
   /** A request has a value as Base64, and its fields once more. */
   get can(): KvAbilities {
     const maxValue = Math.min(64 * 2 ** 20, Math.floor(this.#packet / 4));
-    return { steps: 1_000, durable: true, minTtl: 1, maxValue, keepTtl: true };
+    return { steps: 1_000, durable: true, minTtl: 1, maxValue, keepTtl: true, ranges: true };
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -109,8 +107,8 @@ export class MysqlKv implements Db, WithOrigin {
     return revision;
   }
 
-  async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    const pages = this.#pages(prefix, after, (sql) => this.#reader.run((query) => query(sql), { signal }));
+  async *list(prefix: string, { signal, ...range }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    const pages = this.#pages(prefix, range, (sql) => this.#reader.run((query) => query(sql), { signal }));
     for await (const rows of pages) yield* rows.map(entryOf);
   }
 
@@ -128,7 +126,7 @@ export class MysqlKv implements Db, WithOrigin {
       return {};
     });
     try {
-      for await (const rows of this.#pages("", "", (sql) => link.run((query) => query(sql), options))) {
+      for await (const rows of this.#pages("", {}, (sql) => link.run((query) => query(sql), options))) {
         for (const row of rows) {
           yield { ...entryOf(row), ttl: row.remaining === null ? undefined : row.remaining / 1_000 };
         }
@@ -171,14 +169,16 @@ export class MysqlKv implements Db, WithOrigin {
 
   async *#pages(
     prefix: string,
-    after: string,
+    { after = "", before, limit = Infinity }: KvListOptions,
     read: (sql: string) => Promise<Row[]>,
   ): AsyncGenerator<Row[], void> {
-    const range = `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + LAST)} AND ${ALIVE}`;
-    for (let from = literal(after);;) {
+    const end = endOfRange(prefix, before);
+    const range = `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(end)} AND ${ALIVE}`;
+    let from = literal(after);
+    for (let left = limit; left > 0; left -= PAGE) {
       const rows = await read(
         `SELECT ${COLUMNS} FROM ${this.#options.table} FORCE INDEX (PRIMARY)
-        WHERE ${KEY} > ${from} AND ${range} ORDER BY ${KEY} LIMIT ${PAGE}`,
+        WHERE ${KEY} > ${from} AND ${range} ORDER BY ${KEY} LIMIT ${Math.min(PAGE, left)}`,
       );
       yield rows;
       if (rows.length < PAGE) return;

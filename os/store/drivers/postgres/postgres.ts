@@ -21,7 +21,6 @@ import {
   type KvMigration,
   type KvOptions,
   type KvStep,
-  LAST,
 } from "../../kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches } from "../../watches.ts";
@@ -30,8 +29,8 @@ import { findRows } from "./search.ts";
 import { ALIVE, DIALECT } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { PostgresWriter } from "./writer.ts";
+import { endOfRange, inPages, PAGE } from "../../ranges.ts";
 
-const PAGE = 256;
 const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
 
 /** Options of {@link PostgresKv}. */
@@ -51,7 +50,14 @@ export interface PostgresKvOptions {
 /** A store in PostgreSQL. */
 export class PostgresKv implements Db, WithOrigin {
   readonly name = "postgres";
-  readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly can = {
+    steps: 1_000,
+    durable: true,
+    minTtl: 1,
+    maxValue: 64 * 2 ** 20,
+    keepTtl: true,
+    ranges: true,
+  };
   readonly #options: PostgresKvOptions;
   readonly #reader: Link;
   /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
@@ -88,18 +94,17 @@ export class PostgresKv implements Db, WithOrigin {
     return this.#writer.commit(steps, options);
   }
 
-  async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+  list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     // A limit that the planner cannot read makes it prefer an index scan. A bitmap scan would visit removed rows again and again.
-    const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT ${PAGE})`;
-    for (let from = after;;) {
+    const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`;
+    const { before, signal } = options;
+    return inPages(options, async (after, size) => {
       const rows = await this.#reader.run(
-        (session) => session.prepared<Row>(query, [from, prefix, prefix + LAST]),
+        (session) => session.prepared<Row>(query, [after, prefix, endOfRange(prefix, before), size]),
         { signal },
       );
-      yield* rows.map(entryOf);
-      if (rows.length < PAGE) return;
-      from = rows.at(-1)!.key;
-    }
+      return rows.map(entryOf);
+    });
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {

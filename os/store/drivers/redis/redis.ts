@@ -8,8 +8,7 @@ import type { Redis } from "ioredis";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
-import { plainBytes, utf8 } from "../../../../runtime/util/bytes.ts";
-import { bufferOf } from "../../../../runtime/engine/node_streams.ts";
+import { plainBytes } from "../../../../runtime/util/bytes.ts";
 import { argumentOf, infoOf, RedisLink } from "../../../../runtime/engine/redis.ts";
 import {
   bucketOf,
@@ -25,6 +24,7 @@ import {
 import { type Layout, layoutOf } from "./scripts.ts";
 import { Watches, type WatchSession } from "../../watches.ts";
 import { nameIn } from "../../../../runtime/system/namespace.ts";
+import { endOfRange } from "../../ranges.ts";
 
 const PAGE = 256;
 /** How often a watch looks for changes if none is announced, in ms. */
@@ -58,7 +58,14 @@ const WARNINGS: readonly (readonly [RegExp, string])[] = [
 /** A store in Redis, or in a server that speaks its protocol, such as Valkey. */
 export class RedisKv implements Kv {
   readonly name = "redis";
-  readonly can = { steps: 1_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly can = {
+    steps: 1_000,
+    durable: true,
+    minTtl: 1,
+    maxValue: 64 * 2 ** 20,
+    keepTtl: true,
+    ranges: true,
+  };
   readonly #link: RedisLink;
   readonly #layout: Layout;
   readonly #watches: Watches;
@@ -138,21 +145,30 @@ export class RedisKv implements Kv {
 
   async *#each<T>(
     prefix: string,
-    { after, signal, read }: KvListOptions & {
+    { after, before, limit = Infinity, signal, read }: KvListOptions & {
       readonly read: (client: Redis, key: string) => Promise<T | undefined>;
     },
   ): AsyncGenerator<T, void> {
     const [, index] = this.#layout.keys;
     let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
-    for (;;) {
+    for (let left = limit; left > 0;) {
+      const size = Math.min(PAGE, left);
       const { names, entries } = await this.#link.run(async (client) => {
-        // No UTF-8 contains the byte 255.
-        const to = bufferOf(Uint8Array.from([...utf8(`(${prefix}`), 255]));
-        const names = await client.zrangebylex(index, from, to as never, "LIMIT", 0, PAGE);
+        const names = await client.zrangebylex(
+          index,
+          from,
+          `(${endOfRange(prefix, before)}`,
+          "LIMIT",
+          0,
+          size,
+        );
         return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
       }, { signal });
-      for (const entry of entries) if (entry !== undefined) yield entry;
-      if (names.length < PAGE) return;
+      // The index may still name entries that have expired.
+      const found = entries.filter((entry) => entry !== undefined);
+      yield* found;
+      if (names.length < size) return;
+      left -= found.length;
       from = `(${names.at(-1)!}`;
     }
   }

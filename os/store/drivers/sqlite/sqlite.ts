@@ -27,6 +27,7 @@ import { ALIVE, KvTable, PAGE, prepareTables, TABLES } from "./table.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches, type WatchSession } from "../../watches.ts";
 import { fileIn } from "../../../../runtime/system/namespace.ts";
+import { inPages } from "../../ranges.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPENING = 5_000;
@@ -55,7 +56,14 @@ interface OpenFile {
 /** A store in an SQLite file. */
 export class SqliteKv implements Db, WithOrigin {
   readonly name = "sqlite";
-  readonly can = { steps: 10_000, durable: true, minTtl: 1, maxValue: 64 * 2 ** 20, keepTtl: true };
+  readonly can = {
+    steps: 10_000,
+    durable: true,
+    minTtl: 1,
+    maxValue: 64 * 2 ** 20,
+    keepTtl: true,
+    ranges: true,
+  };
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
@@ -93,19 +101,15 @@ export class SqliteKv implements Db, WithOrigin {
     return await writer.write(() => table.commit(steps, this.#system.clock.wall()), { signal, notify: true });
   }
 
-  async *list(
-    prefix: string,
-    { after, signal }: KvListOptions = {},
-  ): AsyncGenerator<KvEntry, void> {
-    for (let from = after;;) {
-      const { table } = this.#current() ?? await this.#open();
-      const page = this.#read(() => table.list(prefix, { after: from, now: this.#system.clock.wall() }));
-      yield* page;
+  list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    const { before, signal } = options;
+    let pages = 0;
+    return inPages(options, async (after, limit) => {
+      await (pages++ === 0 ? this.#loop.next() : this.#pause());
       signal?.throwIfAborted();
-      if (page.length === 0) return;
-      from = page.at(-1)!.key;
-      await (page.length < PAGE ? this.#loop.next() : this.#pause());
-    }
+      const { table } = this.#current() ?? await this.#open();
+      return this.#read(() => table.list(prefix, { after, before, limit, now: this.#system.clock.wall() }));
+    });
   }
 
   async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {

@@ -12,8 +12,16 @@ import {
   type SqlStatement,
   writeAtomically,
 } from "../../../../runtime/system/database.ts";
-import { byUtf8, type KvChange, type KvEntry, type KvStep, LAST, nextRevision } from "../../kv.ts";
+import {
+  byUtf8,
+  type KvChange,
+  type KvEntry,
+  type KvListOptions,
+  type KvStep,
+  nextRevision,
+} from "../../kv.ts";
 import { dropIndexTables } from "../../sqlite_index.ts";
+import { endOfRange } from "../../ranges.ts";
 
 /** Version of the tables, stored in the file's `user_version`. */
 const VERSION = 1;
@@ -69,7 +77,7 @@ export class KvTable {
     this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${ALIVE}`);
     this.#revisionOf = database.prepare(`SELECT revision, expires FROM kv WHERE key=? AND ${ALIVE}`);
     this.#list = database.prepare(
-      `SELECT key, value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ${PAGE}`,
+      `SELECT key, value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`,
     );
     this.#put = database.prepare(
       `INSERT INTO kv(key,revision,expires,value) VALUES(?,?,?,?)
@@ -101,11 +109,11 @@ export class KvTable {
   /** Returns the first entries with a prefix, after a key. */
   list(
     prefix: string,
-    { after = "", now }: { readonly after?: string | undefined; readonly now: number },
+    { after = "", before, limit = PAGE, now }: KvListOptions & { readonly now: number },
   ): KvEntry[] {
     // SQLite seeks by only one of several lower bounds.
     const from = byUtf8(after, prefix) > 0 ? after : prefix;
-    return this.#list.all(from, prefix + LAST, after, now) as unknown as KvEntry[];
+    return this.#list.all(from, endOfRange(prefix, before), after, now, limit) as unknown as KvEntry[];
   }
 
   /** Performs all steps or none. */
