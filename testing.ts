@@ -35,6 +35,8 @@ import "./runtime/transport/mucp/server.ts";
 import "./runtime/transport/ws/ws.ts";
 
 export { inMemory, type InMemoryOptions } from "./testing/in_memory.ts";
+export { replay } from "./testing/replay.ts";
+export type { ExportedJournal } from "./runtime/model/workflow.ts";
 export { simulate, type SimulateOptions, SimulationError } from "./testing/simulate.ts";
 export type {
   SimulatedProcess,

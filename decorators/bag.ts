@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../runtime/model/definition.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
 import type { AnySchema } from "../runtime/model/schema.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
@@ -41,8 +41,36 @@ export interface SubscribeNote extends SubscribeTopicOptions {
   readonly input?: AnySchema | undefined;
 }
 
+/** A method that a decorator adds to a service. */
+export interface AddedMethod {
+  /** The name under which clients find it. */
+  readonly member: string;
+  /** Its options. */
+  readonly note: MethodNote;
+  /** Handles its calls. */
+  readonly handle: NonNullable<EndpointDefinition["addedHandler"]>;
+}
+
+/** What a workflow adds to its service: a job that works on its runs, and the methods that reach them. */
+export interface WorkflowParts extends Required<Omit<JobDefinition, "member">> {
+  /** One method for each operation. */
+  readonly methods: readonly AddedMethod[];
+}
+
+/** The note of one `@Workflow`. */
+export interface WorkflowNote {
+  /** Distinguishes it from the other notes. */
+  readonly as: "workflow";
+  /** Returns what the decorated member adds. */
+  partsOf(member: string): WorkflowParts;
+}
+
 /** The arguments of one decorator of a member. */
-export type MemberNote = MethodNote | SubscribeNote | { readonly as: "job" } & Omit<JobDefinition, "member">;
+export type MemberNote =
+  | MethodNote
+  | SubscribeNote
+  | WorkflowNote
+  | { readonly as: "job" } & Omit<JobDefinition, "member">;
 
 /** The notes of one class, without those of its base classes. */
 export interface Notes {
@@ -131,7 +159,7 @@ export function ownNotes(target: object): Notes | undefined {
 export function noteMember(
   args: readonly unknown[],
   { decorator, note }: {
-    readonly decorator: "@Method" | "@Subscribe" | "@Every";
+    readonly decorator: "@Method" | "@Subscribe" | "@Every" | "@Workflow";
     readonly note: MemberNote | string;
   },
 ): void {

@@ -15,6 +15,13 @@ export function implementationProblems(
   { type, name }: ServiceDefinition,
   decorated: readonly EndpointDefinition[],
 ): string[] {
+  if (decorated.some(({ addedHandler }) => addedHandler !== undefined)) {
+    return [
+      `@Workflow adds endpoints, but the definition of ${
+        type ?? name
+      } lists them all: move it to a class of its own`,
+    ];
+  }
   return decorated.map(({ member }) =>
     `member "${member}" has @Method, but the definition of ${
       type ?? name

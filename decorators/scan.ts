@@ -176,6 +176,17 @@ function read(cls: Class, target: object): ServiceDefinition {
       } else if (note.as === "job") {
         jobs.push({ member, scheduler: note.scheduler });
         uses.add(note.scheduler);
+      } else if (note.as === "workflow") {
+        const { methods, ...job } = note.partsOf(member);
+        jobs.push({ member, ...job });
+        uses.add(job.scheduler);
+        for (const added of methods) {
+          if (members.has(added.member)) {
+            problems.add(`${at} adds "${added.member}", which the class has, too: rename one`);
+          }
+          const where = { member: added.member, at, handler: head.handler, seen, problems };
+          endpoints.push({ ...readMethod(added.note, where), addedHandler: added.handle });
+        }
       } else subscriptions.push(readSubscription(note, { member, at, problems }));
     }
   }
@@ -194,6 +205,13 @@ function read(cls: Class, target: object): ServiceDefinition {
   return readable(definition === undefined ? own : implemented(definition, own));
 }
 
+const DECORATORS = {
+  method: "@Method",
+  subscribe: "@Subscribe",
+  job: "@Every",
+  workflow: "@Workflow",
+} as const;
+
 function noService(cls: Class, members: ReadonlyMap<string, Member>): TypeError {
   const [first] = members;
   if (first === undefined) {
@@ -205,7 +223,7 @@ function noService(cls: Class, members: ReadonlyMap<string, Member>): TypeError 
     );
   }
   const [member, { notes }] = first;
-  const decorator = { method: "@Method", subscribe: "@Subscribe", job: "@Every" }[notes[0]!.as];
+  const decorator = DECORATORS[notes[0]!.as];
   return new TypeError(
     `Class ${
       nameOf(cls)
@@ -262,9 +280,9 @@ function checkMember(
   }
   const methods = notes.filter((note) => note.as === "method").length;
   if (methods > 1) problems.add(`${at.at} has @Method twice: keep one`);
-  const isJob = notes.some((note) => note.as === "job");
-  if (isJob && notes.length > 1) {
-    problems.add(`${at.at} has @Every and another decorator: write a member for each`);
+  const job = notes.find((note) => note.as === "job" || note.as === "workflow");
+  if (job !== undefined && notes.length > 1) {
+    problems.add(`${at.at} has ${DECORATORS[job.as]} and another decorator: write a member for each`);
   } else if (methods > 0 && methods < notes.length) {
     problems.add(
       `${at.at} has @Method and @Subscribe: write two members, one of which calls the other, since a call is ` +
@@ -285,7 +303,11 @@ function checkMember(
     problems.add(`${at.at} is a synchronous generator: write \`async *${member}(input) { … }\``);
   }
   if (tag !== "AsyncGeneratorFunction") return undefined;
-  if (isJob) problems.add(`${at.at} is a generator, but a job has no response`);
+  if (job?.as === "workflow") {
+    problems.add(`${at.at} is a generator, but a workflow has one result`);
+    return undefined;
+  }
+  if (job !== undefined) problems.add(`${at.at} is a generator, but a job has no response`);
   if (topics.length > 0) {
     problems.add(
       `${at.at} is a generator, but events have no response: write \`async ${member}(event) { … }\``,

@@ -44,3 +44,12 @@ const MICROTASKS = 4;
 async function rounds(): Promise<void> {
   for (let i = 0; i < MICROTASKS; i++) await undefined;
 }
+
+// Read at the import, as a test may replace the timers later.
+// deno-lint-ignore muon/globals
+const later: (callback: () => void) => unknown = globalThis.setImmediate ?? setTimeout;
+
+/** Resolves in a later turn of the real event loop, and so after all microtasks, however many they are. */
+export function realTurn(): Promise<void> {
+  return new Promise((resolve) => later(resolve));
+}

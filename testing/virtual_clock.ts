@@ -6,6 +6,7 @@
 
 import type { Clock, Timer } from "../runtime/system/clock.ts";
 import { TimerHeap } from "./timer_heap.ts";
+import { realTurn } from "./turns.ts";
 
 /**
  * A {@link Clock} that moves only with {@link VirtualClock.advance}. Deadlines, retries and expiry can be tested
@@ -27,6 +28,10 @@ export class VirtualClock implements Clock {
   #skew = 0;
   readonly #timers = new TimerHeap();
   readonly #settle: () => Promise<void>;
+  /** Set the timers of {@link at} anew. */
+  readonly #afterJump = new Set<() => void>();
+  /** Number of calls of {@link nextTurn}. */
+  #turns = 0;
 
   /**
    * Creates a clock.
@@ -57,6 +62,33 @@ export class VirtualClock implements Clock {
   /** Moves the wall clock by `ms`, but not the steady clock, as when a machine's time is set. */
   jump(ms: number): void {
     this.#skew += ms;
+    for (const setAnew of this.#afterJump) setAnew();
+  }
+
+  /** Calls `callback` once, when the wall clock has reached `time`. After a {@link jump} past it, the next advance does. */
+  at(time: number, callback: () => void): Timer {
+    let timer: Timer | undefined;
+    const set = (): void => {
+      timer?.cancel();
+      timer = this.after(Math.max(0, time - this.wall()), () => {
+        this.#afterJump.delete(set);
+        callback();
+      });
+    };
+    set();
+    this.#afterJump.add(set);
+    return {
+      cancel: () => {
+        this.#afterJump.delete(set);
+        timer!.cancel();
+      },
+    };
+  }
+
+  /** Resolves after all microtasks. From its first call on, {@link advance} waits for all microtasks after each timer. */
+  nextTurn(): Promise<void> {
+    this.#turns++;
+    return realTurn();
   }
 
   /**
@@ -77,8 +109,14 @@ export class VirtualClock implements Clock {
    */
   async advance(ms: number): Promise<void> {
     const end = this.#now + ms;
-    await this.#settle();
-    while (this.step(end)) await this.#settle();
+    do {
+      await this.#settle();
+      for (let turns = 0; turns !== this.#turns;) {
+        turns = this.#turns;
+        await realTurn();
+        if (this.#settle !== microtasks) await this.#settle();
+      }
+    } while (this.step(end));
     this.#now = end;
   }
 

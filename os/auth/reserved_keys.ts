@@ -31,6 +31,13 @@ export function mayRead(call: Call, key: string): boolean {
 
 /** @throws {MuonError} `permission_denied` if the caller may not read or write the key. */
 export function checkAccess(call: Call, access: "read" | "write", key: string): void {
+  if (access === "write" && key.startsWith("muon.flow/") && !mayVouch(call)) {
+    throw new MuonError(
+      "permission_denied",
+      `A service needs the scope ${TRUSTED_PUBLISHER} to keep workflows here: a run names the account that its steps act for`,
+      { id: "muon.auth" },
+    );
+  }
   const service = READ_ONLY.exec(key)?.[1];
   if (service === undefined || accountOf(call) === OWNER || access === "read" && mayRead(call, key)) return;
   throw new MuonError(
@@ -64,7 +71,7 @@ export function checkedHeader(
 ): Readonly<Record<string, string>> {
   const caller = accountOf(call);
   checkNotReserved(call, topic);
-  if (caller === OWNER || caller?.scopes.includes(TRUSTED_PUBLISHER)) return header;
+  if (mayVouch(call)) return header;
   // Some brokers change the case of names.
   const others = Object.entries(header).filter(([name]) =>
     name.toLowerCase() !== ACCOUNT_HEADER.toLowerCase()
@@ -75,6 +82,11 @@ export function checkedHeader(
     topic,
   });
   return Object.fromEntries(others);
+}
+
+function mayVouch(call: Call): boolean {
+  const caller = accountOf(call);
+  return caller === OWNER || caller?.scopes.includes(TRUSTED_PUBLISHER) === true;
 }
 
 /** Returns the part of a change that the caller may read, if there is any. */

@@ -88,6 +88,17 @@ test("only the owner and a trusted publisher put an account into the outbox, and
   await assert.rejects(stored(publisher, reserved), DENIED);
 });
 
+test("only a caller that may name accounts writes the runs of workflows", async () => {
+  await using world = new AuthWorld();
+  const { mesh, owner, guest } = await start(world);
+  const token = await mesh.use(auth).issue({ id: "orders", scopes: ["muon:publisher"] });
+  const key = "muon.flow/log/orders/fulfil/1/000000";
+  const steps = [{ key, value: utf8("1") }];
+  await assert.rejects(guest.commit({ steps }), { ...DENIED, detail: /scope muon:publisher/ });
+  assert.equal(await guest.get({ key }), undefined);
+  for (const caller of [owner, mesh.client(kvDefinition, bearer(token))]) await caller.commit({ steps });
+});
+
 test("a record without a name is refused as invalid", async () => {
   await using world = new AuthWorld();
   const { mesh } = await start(world, ["discovery"]);

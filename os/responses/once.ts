@@ -6,8 +6,7 @@
 
 import type { Detachment } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
-import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { isOfCall, MuonError, type Status, valueText } from "../../runtime/model/errors.ts";
+import { isOfCall, MuonError, valueText } from "../../runtime/model/errors.ts";
 import {
   IDEMPOTENCY_KEY,
   IDEMPOTENCY_KEY_RULE,
@@ -25,6 +24,7 @@ import { digest } from "./digest.ts";
 import { Reads, unwatched } from "./reads.ts";
 import { replay, watchMetadata } from "./response.ts";
 import { type By, checkShared, chosenOwner, shortcut, unfit } from "./shortcut.ts";
+import { isFailure } from "./failures.ts";
 
 /** Options of {@link once}. */
 export interface OnceOptions {
@@ -51,17 +51,6 @@ export const ONCE = {
   /** Longest time of any handler, in ms. */
   longest: 86_400_000,
 } as const;
-
-/** Statuses that say nothing about what the handler has done. */
-const FAILURES: readonly Status[] = [
-  "canceled",
-  "unknown",
-  "deadline_exceeded",
-  "resource_exhausted",
-  "internal",
-  "unavailable",
-  "data_loss",
-];
 
 /**
  * Runs a method at most once for each `Idempotency-Key` of an account, among all nodes that share a store. A repeat gets
@@ -180,7 +169,7 @@ function endingOf(thrown: unknown, endpoint: string, metadata: object): Ending {
   const isUnfit = refusedValueOf(thrown) === `input of ${endpoint}`;
   // The errors of muon's parts, such as a store, speak only of their own operation.
   if (!inner && (isUnfit || (thrown.notProcessed && !thrown.id.startsWith("muon.")))) return "no effect";
-  if (declaredOf(thrown) === undefined && FAILURES.includes(thrown.status)) return { failure: thrown.status };
+  if (isFailure(thrown)) return { failure: thrown.status };
   const { status, answered, notProcessed } = thrown;
   return { response: { error: { ...thrown.toJSON(), status, answered, notProcessed, inner }, ...metadata } };
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { runner } from "../mesh/jobs.ts";
+import { hostedJob } from "../mesh/jobs.ts";
 import type { Handled } from "../server/served.ts";
 import type { EventParts } from "./events.ts";
 import { outgoingOf, type Visit } from "./visit.ts";
@@ -27,11 +27,12 @@ export async function runDueJobs(
     stats: [],
   };
   const times = services.flatMap((one) =>
-    (one.definition.jobs ?? []).map(async ({ member, scheduler }) => {
+    (one.definition.jobs ?? []).map(async (definition) => {
+      const { member, scheduler } = definition;
       const name = `${one.definition.name}/${member}`;
       if (only !== undefined && name !== only) return Infinity;
       try {
-        const job = { name, stopping, run: runner(one, member, options) };
+        const job = hostedJob(one, definition, options);
         return await visit.during(() => visit.mesh.use(scheduler).runIfDue!(job));
       } catch (error) {
         log.error("a job cannot be scheduled", { job: name, error });

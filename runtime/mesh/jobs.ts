@@ -5,12 +5,13 @@
  */
 
 import { CallStats } from "../model/call_stats.ts";
+import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Job, JobDefinition } from "../model/job.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { SpanEnd } from "../model/span.ts";
-import { type Outgoing, ServerCall } from "../server/server_call.ts";
+import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
@@ -57,7 +58,7 @@ export function jobMetrics(jobs: readonly JobStats[]): string {
 
 /** Starts the schedulers. Resolves after the service has begun to stop and the last run has ended. */
 export async function runJobs(options: JobsOptions): Promise<void> {
-  const { handled, mesh, stopping, components: { log } } = options;
+  const { handled, mesh, components: { log } } = options;
   await Promise.all(
     handled.flatMap((one) =>
       (one.definition.jobs ?? []).map(async (job) => {
@@ -65,9 +66,7 @@ export async function runJobs(options: JobsOptions): Promise<void> {
         const name = `${one.definition.name}/${member}`;
         try {
           await mesh.use(scheduler).schedule({
-            name,
-            stopping,
-            run: runner(one, member, options),
+            ...hostedJob(one, job, options),
             isLeftToOthers: () => options.isLeftToOthers(one.definition, job),
           });
         } catch (error) {
@@ -86,18 +85,54 @@ export interface RunnerOptions extends Pick<JobsOptions, "system" | "stopping" |
   readonly components: { readonly log: Logger; readonly recorder?: Recorder | undefined };
 }
 
-/** Returns the function that runs a job. */
-export function runner(
+/** What a scheduler needs to create contexts itself, as a workflow does for each step. */
+export interface JobHost {
+  /** The service that has the job. */
+  readonly service: ServiceDefinition;
+  /** The method of the job. */
+  readonly method: (input: unknown, context: Context) => unknown;
+  /** What a context needs. */
+  readonly server: ServerCallHost;
+  /** Records spans. */
+  readonly recorder: Recorder | undefined;
+}
+
+/** A job as muon passes it to its scheduler. */
+export interface HostedJob extends Job {
+  /** For schedulers that do not use `run`. */
+  readonly host: JobHost;
+}
+
+/** Returns a job of a running service. */
+export function hostedJob(
   { definition, implementation }: Handled,
-  member: string,
+  { member, workflow }: JobDefinition,
   options: RunnerOptions,
-): Job["run"] {
+): HostedJob {
   const { mesh, stopping, system: { clock, entropy }, components: { log, recorder } } = options;
   const method = memberOf(definition, implementation, member);
+  const host = {
+    service: definition,
+    method,
+    server: { clock, entropy, log, stopping, outgoing: mesh },
+    recorder,
+  };
   const runs = new CallStats();
-  options.stats.push({ labels: { service: definition.name, method: member }, runs });
+  if (workflow === undefined) {
+    options.stats.push({ labels: { service: definition.name, method: member }, runs });
+  }
+  return { name: `${definition.name}/${member}`, stopping, host, run: runner(host, member, runs) };
+}
+
+/** Returns the function that runs a job. */
+function runner(
+  { service: definition, method, server, recorder }: JobHost,
+  member: string,
+  runs: CallStats,
+): Job["run"] {
+  const { clock } = server;
   return async (input, { signal, deadline }) => {
-    const call = new ServerCall({ clock, entropy, log, stopping, outgoing: mesh }, {
+    const call = new ServerCall(server, {
       service: definition,
       endpoint: member,
       kind: "unary",

@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { Context } from "./context.ts";
 import type { Endpoint, Kind, ServiceContract } from "./endpoint.ts";
 import { type Status, textOf, valueText } from "./errors.ts";
 import { fromProblem, type ReadFrom } from "./event.ts";
@@ -21,6 +22,8 @@ export type { Kind };
 export interface EndpointDefinition extends Endpoint {
   /** Interceptors for its calls and streams, outermost first. They run inside the interceptors of the service. */
   readonly interceptors?: readonly Interceptor[];
+  /** Handles its calls, if the implementation has no member for it, as for the endpoints of a workflow. */
+  readonly addedHandler?: (input: unknown, context: Context) => unknown;
 }
 
 /** One subscription of a service. */

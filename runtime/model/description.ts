@@ -9,6 +9,7 @@ import type { EndpointDefinition } from "./definition.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_DOWNLOAD } from "./http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "./idempotency.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "./schema.ts";
+import { MESH_ONLY } from "./workflow.ts";
 
 /** Description of an endpoint, as `Debug.Describe` returns it. */
 export interface EndpointDescription {
@@ -26,6 +27,8 @@ export interface EndpointDescription {
   readonly requiresKey?: boolean;
   /** Whether it changes nothing. @default {false} */
   readonly readOnly?: boolean;
+  /** Whether no gateway may expose it. @default {false} */
+  readonly meshOnly?: boolean;
   /** Route for callers over plain HTTP: `GET /users/:id`. */
   readonly http?: string;
   /** The field that gets the whole body of a request to that route. */
@@ -81,6 +84,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(honoursKeys(endpoint.metadata) ? { once: true } : {}),
     ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === KEY_REQUIRED ? { requiresKey: true } : {}),
     ...(endpoint.readOnly ? { readOnly: true } : {}),
+    ...(endpoint.metadata?.[MESH_ONLY] === "true" ? { meshOnly: true } : {}),
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(body === undefined ? {} : { body }),
     ...(download === "true" ? { download: true } : {}),

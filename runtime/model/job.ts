@@ -1,10 +1,11 @@
 /**
- * Jobs: methods of a service that a scheduler runs. `@Every` of `@muon/muon/os` declares them.
+ * Jobs: methods of a service that a scheduler runs. `@Every` and `@Workflow` of `@muon/muon/os` declare them.
  *
  * @module
  */
 
 import type { Resource } from "./context.ts";
+import type { WorkflowDefinition } from "./workflow.ts";
 
 /** One job of a service. */
 export interface JobDefinition {
@@ -12,6 +13,8 @@ export interface JobDefinition {
   readonly member: string;
   /** Decides when it runs. It must also be in `uses` of the service. */
   readonly scheduler: Resource<Scheduler>;
+  /** Describes the method if it is a workflow. */
+  readonly workflow?: WorkflowDefinition;
 }
 
 /** Decides when a job runs. */

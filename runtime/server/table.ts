@@ -91,7 +91,7 @@ export function serviceEntry(
   const endpoints = new Map<string, TableEntry>();
   for (const endpoint of definition.endpoints) {
     refuse(interceptorsProblem(endpoint) ?? errorsProblem(endpoint), `member "${endpoint.member}": `);
-    const method = memberOf(definition, implementation, endpoint.member);
+    const method = endpoint.addedHandler ?? memberOf(definition, implementation, endpoint.member);
     const outermost = (endpoint.interceptors?.at(-1) as WithOutermost | undefined)?.outermost;
     const interceptors = [
       ...outermost === undefined ? [] : [outermost],

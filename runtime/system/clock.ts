@@ -37,6 +37,18 @@ export interface Clock {
    * @param options `background`: the timer alone does not keep the process alive. @default {background: true}
    */
   after(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer;
+  /**
+   * For a virtual clock: calls back when the wall clock has reached a time, also by a jump.
+   *
+   * @default {the caller reads the wall clock from time to time}
+   */
+  at?(time: number, callback: () => void): Timer;
+  /**
+   * For a virtual clock: resolves after all microtasks. The clock stands still until the work that follows has ended, too.
+   *
+   * @default {`endOfTurn` of the platform}
+   */
+  nextTurn?(): Promise<void>;
 }
 
 /**

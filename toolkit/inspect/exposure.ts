@@ -6,6 +6,7 @@
  */
 
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { MESH_ONLY } from "../../runtime/model/workflow.ts";
 import { wrongUse } from "../cli/command.ts";
 
 /** Decides which methods may be called from outside. */
@@ -25,6 +26,7 @@ const PATTERN = /^!?[\w.*-]+$/;
  * - `shop.orders` exposes a service, `shop.orders.place` one of its methods, `shop.*` all that begins with `shop.`.
  * - `!shop.payments` excludes, whatever else exposes it.
  * - The handler `Debug`, and the services `muon.*` and `micro.*`, are never exposed.
+ * - Of a workflow, only `start` and the operations that it exposes itself can be exposed.
  *
  * @param patterns Separated by commas. `undefined`: only methods that declare `http`.
  * @throws {CommandError} If a pattern has other characters.
@@ -42,6 +44,7 @@ export function exposureOf(patterns: string | undefined): Exposure {
       if (INTERNAL.test(service.name) || name.startsWith("Debug.") || metadata.subscriber === "true") {
         return false;
       }
+      if (metadata[MESH_ONLY] === "true") return false;
       return decide(service, endpoint) ?? metadata.http !== undefined;
     },
   };

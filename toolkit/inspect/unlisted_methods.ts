@@ -9,6 +9,7 @@ import { hasProtocol, UNLISTED } from "../../runtime/model/foreign_nodes.ts";
 import { HTTP_BODY, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
 import { schemaHash } from "../../runtime/model/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/value_record.ts";
+import { MESH_ONLY } from "../../runtime/model/workflow.ts";
 
 /** Whether only the nodes of a record know its methods. */
 export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {
@@ -44,13 +45,15 @@ export function withMethods<T extends ServiceRecord>(
 
 /** Returns what the record of an endpoint says about how it is called. */
 export function metadataOf(
-  { member, kind = "unary", readOnly = false, http, body, download, httpStatus }: EndpointDescription,
+  { member, kind = "unary", readOnly = false, meshOnly, http, body, download, httpStatus }:
+    EndpointDescription,
 ): EndpointRecord["metadata"] {
   return {
     member,
     kind,
     stream: String(kind !== "unary"),
     readOnly: String(readOnly),
+    ...meshOnly && { [MESH_ONLY]: "true" },
     ...http !== undefined && { http },
     ...body !== undefined && { [HTTP_BODY]: body },
     ...download && { [HTTP_DOWNLOAD]: "true" },

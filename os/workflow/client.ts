@@ -1,0 +1,167 @@
+/**
+ * The typed client of a service's workflows.
+ *
+ * @module
+ */
+
+import type { Wire } from "../../decorators/types.ts";
+import type { CallOptions, ClientOptions } from "../../runtime/model/call.ts";
+import type { Caller, Context, Resource } from "../../runtime/model/context.ts";
+import type { Declared } from "../../runtime/model/declared_errors.ts";
+import { timeoutProblem } from "../../runtime/model/definition.ts";
+import type { ServiceContract } from "../../runtime/model/endpoint.ts";
+import { MuonError, ofCall } from "../../runtime/model/errors.ts";
+import type { Returned, Sendable } from "../../runtime/model/input.ts";
+import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { isUnavailable } from "../store/kv.ts";
+import { memberOf } from "./endpoints.ts";
+import type { RunState, RunStatus } from "./flow.ts";
+import type { WorkflowOperation } from "./options.ts";
+
+/** A value and the options of its call. The value may be left out if its type allows `undefined`. */
+type WithOptions<T> = undefined extends T ? [value?: T, options?: CallOptions]
+  : [value: T, options?: CallOptions];
+
+/** A run as its callers have it. `I` is its input, `R` what `result` returns, and `S` its signals. */
+export interface WorkflowRun<I, R, S> {
+  /** Id of the run. */
+  readonly id: string;
+  /**
+   * Resolves once the run is stored. A second start does nothing.
+   *
+   * @throws {MuonError} `already_exists`, if the run was started with another input.
+   */
+  start(...input: WithOptions<I>): Promise<void>;
+  /**
+   * Resolves once the signal is stored. Calls with the same `idempotencyKey` send one signal.
+   *
+   * @throws {MuonError} `not_found` before the start, and `failed_precondition` after the end.
+   */
+  send<K extends keyof S & string>(signal: K, ...data: WithOptions<Wire<S[K]>>): Promise<void>;
+  /**
+   * Resolves once it is certain that the run will undo its steps and end as `canceled`.
+   *
+   * @throws {MuonError} `failed_precondition`, if the run is done or has failed.
+   */
+  cancel(options?: CallOptions): Promise<void>;
+  /** Tries a blocked run again now. */
+  resume(options?: CallOptions): Promise<void>;
+  /** Returns the state of the run, and what it waits for. */
+  status(options?: CallOptions): Promise<RunStatus>;
+  /**
+   * Waits for the end of the run, and returns its output. Without `timeout` or `signal`, it waits as long as the run lasts.
+   *
+   * @throws {MuonError} The error of a run that has failed, or `canceled`.
+   */
+  result(options?: CallOptions): R;
+}
+
+type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
+  ? "~signals" extends keyof W ? NonNullable<W["~signals"]> : never
+  : never;
+
+type RunOf<F> = F extends (input: infer I, flow: never) => infer R
+  ? WorkflowRun<Sendable<I>, Promise<Returned<Awaited<R>>> & Declared<F, MuonError>, SignalsOf<F>>
+  : never;
+
+/** The workflows of a service class. Each is a function that returns the run with an id. */
+export type Workflows<T> = {
+  readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (id: string) => RunOf<T[K]>;
+};
+
+/** What the operation `result` responds with. */
+export interface RunResult {
+  /** `done`, or the state of a run that has not ended within the time of the call. */
+  readonly state: RunState;
+  /** The output of a run that is done. */
+  readonly output?: unknown;
+}
+
+type Endpoints = Record<string, (input: object, options?: CallOptions) => Promise<never>>;
+
+/** How long `result` goes on while the service is unavailable, and its pause between two calls, in ms. */
+const RESULT = { patience: 60_000, pause: 250 } as const;
+
+const clockOfCaller: Resource<Clock> = { name: "clock", open: ({ system }) => system.clock };
+
+/**
+ * Returns the workflows of a service. As a client, it needs only an `import type` of the class.
+ *
+ * @param caller A handler's context, a mesh or a service.
+ *
+ * @example
+ * ```ts
+ * const run = workflows<Orders>(mesh, "orders").fulfil("order-42");
+ * await run.start(order);
+ * await run.send("delivered", { by: "post" });
+ * ```
+ */
+export function workflows<T>(
+  caller: Caller,
+  service: string | ServiceContract<T>,
+  options?: ClientOptions,
+): Workflows<T> {
+  const endpoints = caller.client(service, options) as unknown as Endpoints;
+  const runOf = (
+    workflow: string,
+    id: string,
+  ): WorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
+    const call = async (
+      operation: WorkflowOperation,
+      fields: object,
+      options?: CallOptions,
+    ): Promise<never> => await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, options);
+    return {
+      id,
+      start: async (input, options) => void await call("start", { input }, options),
+      send: async (signal, ...[data, options]) => void await call("send", { signal, data }, options),
+      cancel: async (options) => void await call("cancel", {}, options),
+      resume: async (options) => void await call("resume", {}, options),
+      status: (options) => call("status", {}, options),
+      result: (options = {}) => outputOf(caller, options, (limited) => call("result", {}, limited)),
+    };
+  };
+  return new Proxy({} as Workflows<T>, {
+    // With `then`, the client would pass for a promise.
+    get: (_, name) =>
+      typeof name === "symbol" || name === "then" ? undefined : (id: string) => runOf(name, id),
+  });
+}
+
+/** Returns how long one call of `result` waits at most, in ms. In virtual time, days should pass with few calls. */
+export function longestWait(clock: Clock): number {
+  return clock.virtual ? 86_400_000 : 25_000;
+}
+
+/** Asks again and again, so that no call outlasts the patience of a proxy, and a restart of the service does no harm. */
+async function outputOf(
+  caller: Caller & Partial<Pick<Context, "remaining">>,
+  { totalTimeout, timeout = totalTimeout ?? Infinity, ...options }: CallOptions,
+  ask: (options: CallOptions) => Promise<RunResult>,
+): Promise<unknown> {
+  const problem = timeoutProblem(timeout);
+  if (problem !== undefined) throw new RangeError(problem);
+  const clock = caller.use(clockOfCaller);
+  const deadline = clock.now() + Math.min(timeout, caller.remaining?.() ?? Infinity);
+  let failingSince: number | undefined;
+  for (let left = deadline - clock.now(); left > 0; left = deadline - clock.now()) {
+    try {
+      const { state, output } = await ask({
+        ...options,
+        timeout: Math.ceil(Math.min(left, longestWait(clock))),
+      });
+      if (state === "done") return output;
+      failingSince = undefined;
+    } catch (error) {
+      failingSince ??= clock.now();
+      const givesUpAt = Math.min(deadline, failingSince + RESULT.patience);
+      if (!isUnavailable(error) || options.signal?.aborted || clock.now() + RESULT.pause >= givesUpAt) {
+        throw error;
+      }
+    }
+    await sleep(clock, Math.max(0, Math.min(RESULT.pause, deadline - clock.now())));
+  }
+  throw ofCall(
+    new MuonError("deadline_exceeded", "The run has not ended in time. It goes on", { id: "muon.workflow" }),
+  );
+}

@@ -1,0 +1,106 @@
+/**
+ * The endpoints through which callers reach the runs of a workflow.
+ *
+ * @module
+ */
+
+import type { AddedMethod } from "../../decorators/bag.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
+import type { Invocation } from "../../runtime/model/interceptor.ts";
+import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/workflow.ts";
+import type { Operations } from "./operations.ts";
+import { OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
+import { RUN_ID, schemasOf } from "./schemas.ts";
+
+/** What a call wants to do with which run. */
+export interface WorkflowCall {
+  /** Name of the workflow's method. */
+  readonly workflow: string;
+  /** What the caller wants to do. */
+  readonly operation: WorkflowOperation;
+  /** Id of the run. */
+  readonly id: string;
+}
+
+const DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
+  start: "Starts a run under an id. A second start with the same input does nothing.",
+  send: "Sends a signal to a run.",
+  cancel: "Cancels a run, which then undoes its steps.",
+  resume: "Tries a blocked run again now.",
+  status: "Returns the state of a run, and what it waits for.",
+  result: "Waits a while for the end of a run. Returns its state, and its output if it is done.",
+};
+
+/**
+ * For guards: returns the operation and the run of a call, or `undefined` if it is not a call to a workflow.
+ *
+ * @throws {MuonError} `invalid_argument`, if the call has no valid id.
+ *
+ * @example
+ * ```ts
+ * const ownRuns: Interceptor = (next) => (call) => {
+ *   if (workflowCallOf(call)!.id === accountOf(call)!.id) return next(call);
+ *   throw new MuonError("permission_denied", "This is not your run");
+ * };
+ * ```
+ */
+export function workflowCallOf({ definition, input }: Invocation): WorkflowCall | undefined {
+  const { [WORKFLOW]: workflow, [WORKFLOW_OPERATION]: operation } = definition?.metadata ?? {};
+  if (workflow === undefined) return undefined;
+  const { id } = Object(input);
+  if (!RUN_ID.accepts(id)) {
+    throw new MuonError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
+  }
+  return { workflow, operation: operation as WorkflowOperation, id };
+}
+
+/** Returns the name under which a client finds an operation: `fulfilStart`. */
+export function memberOf(workflow: string, operation: WorkflowOperation): string {
+  return workflow + operation[0]!.toUpperCase() + operation.slice(1);
+}
+
+/** Returns the methods that a workflow adds to its service. A workflow without signals has no `send`. */
+export function methodsOf(
+  workflow: string,
+  settings: WorkflowSettings,
+  operationsOf: (ctx: Context) => Promise<Operations>,
+): AddedMethod[] {
+  const { signals, routes, expose, errors, interceptors = [], description } = settings;
+  const schemas = schemasOf(settings);
+  const operations = OPERATIONS.filter((operation) =>
+    operation !== "send" || Object.keys(signals).length > 0
+  );
+  return operations.map((operation) => ({
+    member: memberOf(workflow, operation),
+    handle: async (input, ctx) => await (await operationsOf(ctx))[operation](input as never, ctx),
+    note: {
+      as: "method",
+      kind: "unary",
+      ...schemas[operation],
+      ...operation === "result" && errors !== undefined && { errors },
+      interceptors,
+      description: [description, DESCRIPTIONS[operation]].filter(Boolean).join(" "),
+      // A signal is repeated only with a key, which muon's clients add by themselves.
+      idempotent: operation !== "send",
+      readOnly: operation === "status" || operation === "result",
+      http: routes[operation],
+      body: bodyOf(operation, routes[operation]),
+      metadata: {
+        [WORKFLOW]: workflow,
+        [WORKFLOW_OPERATION]: operation,
+        ...operation === "send" && { [IDEMPOTENCY_KEY]: "true" },
+        ...!expose.includes(operation) && { [MESH_ONLY]: "true" },
+      },
+    },
+  }));
+}
+
+/** If the path of a route has all other fields, its body is the input or the signal's data alone. */
+function bodyOf(operation: WorkflowOperation, route: string | undefined): string | undefined {
+  const parameters: readonly string[] = String(route).match(/:\w+/g) ?? [];
+  if (!parameters.includes(":id")) return undefined;
+  if (operation === "start") return "input";
+  return operation === "send" && parameters.includes(":signal") ? "data" : undefined;
+}

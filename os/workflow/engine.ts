@@ -1,0 +1,57 @@
+/**
+ * Puts the parts of a workflow together. Only a service with a workflow loads this module.
+ *
+ * @module
+ */
+
+import type { ResourceContext } from "../../runtime/model/context.ts";
+import type { Store } from "../kv/stores.ts";
+import { Operations } from "./operations.ts";
+import type { EngineParts } from "./parts.ts";
+import type { NamedWorkflow } from "./replay/replay.ts";
+import { Endings } from "./run/endings.ts";
+import { Worker } from "./run/worker.ts";
+import { Gates } from "./store/gates.ts";
+import { Keys } from "./store/keys.ts";
+import { checkAbilities, RunStore } from "./store/run_store.ts";
+
+/** One workflow on one node. */
+export interface Engine {
+  /** What all parts of the engine share. */
+  readonly parts: EngineParts;
+  /** Works on the runs that are due. */
+  readonly worker: Worker;
+  /** Serves the callers. */
+  readonly operations: Operations;
+}
+
+/** Creates the engine of a workflow. It does nothing until its worker is started, or an operation is called. */
+export function createEngine(
+  workflow: NamedWorkflow,
+  store: Store,
+  { system, log }: ResourceContext,
+): Engine {
+  const { service, member, settings } = workflow;
+  const { clock, platform } = system;
+  const runs = new RunStore(store, new Keys(service, member));
+  const parts: EngineParts = {
+    workflow,
+    runs,
+    gates: new Gates(runs, settings.limit, clock),
+    endings: new Endings(),
+    system,
+    log: log.with({ service, workflow: member }),
+    nextTurn: () => clock.nextTurn?.() ?? new Promise((resolve) => platform.endOfTurn(resolve)),
+  };
+  const worker = new Worker(parts);
+  return { parts, worker, operations: new Operations(parts, worker) };
+}
+
+/** Resolves if a store responds, is fit for workflows, and has them in a format that this release reads. */
+export async function checkStore(store: Store): Promise<void> {
+  await store.use(async (kv, options) => {
+    checkAbilities(kv);
+    await kv.get("muon.flow/ready", options);
+  });
+  await store.ready();
+}

@@ -1,0 +1,119 @@
+/**
+ * The types of what a workflow's method and its callers see.
+ *
+ * @module
+ */
+
+import type { Parsed } from "../../decorators/types.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import type { RetryPolicy } from "../../runtime/model/policy.ts";
+import type { AnySchema } from "../../runtime/model/schema.ts";
+
+/** The signals of a workflow: the schema of each signal's data, by name. */
+export type Signals = Readonly<Record<string, AnySchema>>;
+
+/** What identifies an attempt of a step or of an undo. */
+export interface StepAttempt {
+  /** 64 hexadecimal digits that only this step of this run has. They are the same in each attempt. */
+  readonly key: string;
+  /** Number of the attempt, from 1. An attempt whose node died is not counted. */
+  readonly attempt: number;
+}
+
+/** Options of {@link Flow.step}. */
+export interface StepOptions<T> {
+  /**
+   * Reverses the step if the run fails or is canceled. `output` is `undefined` if no success is recorded: the step may still
+   * have had its effect. An undo has a key of its own, and `stepKey` is the key of the step.
+   */
+  readonly undo?: (
+    ctx: Context,
+    output: T | undefined,
+    attempt: StepAttempt & { readonly stepKey: string },
+  ) => unknown;
+  /** How the step is repeated after a failure. @default {20 attempts, with pauses that grow from 1 s to 1 minute} */
+  readonly retry?: Partial<RetryPolicy>;
+  /** Timeout of one attempt of the step or of its undo, in ms; `Infinity`: no limit. @default {300_000} */
+  readonly timeout?: number;
+}
+
+/** A signal that a wait has taken. */
+export type Received<S, K extends keyof S> = K extends unknown
+  ? { readonly signal: K; readonly data: Parsed<S[K]> }
+  : never;
+
+/**
+ * The second argument of a workflow's method. The method is run again from its beginning whenever the run continues, so it
+ * may await only what `flow` returns. Names of steps, sleeps and waits must be unique in a run.
+ */
+export interface Flow<S extends Signals = Record<never, never>> {
+  /** For the compiler only. Never has a value. */
+  readonly "~signals"?: S;
+  /** Id of the run. */
+  readonly id: string;
+  /** The `version` that the workflow had when the run started. */
+  readonly version: number;
+  /** Returns when the last step, sleep or wait ended, or else when the run started, in ms since the epoch. */
+  now(): number;
+  /**
+   * Does some work at least once, and records its output once.
+   *
+   * @throws {MuonError} If the work fails with an error that is final, or has used up its attempts.
+   */
+  step<T>(
+    name: string,
+    work: (ctx: Context, attempt: StepAttempt) => T | PromiseLike<T>,
+    options?: StepOptions<T>,
+  ): Promise<T>;
+  /** Waits for some ms, or until a date. Meanwhile the run needs no memory. */
+  sleep(name: string, time: number | Date): Promise<void>;
+  /** Takes the oldest unread signal with one of the given names, and waits for it if necessary. */
+  wait<K extends keyof S & string>(name: string, signals: K | readonly K[]): Promise<Received<S, K>>;
+  /** Takes a signal, or returns `undefined` after a timeout in ms or at a date. */
+  wait<K extends keyof S & string>(
+    name: string,
+    signals: K | readonly K[],
+    options: { readonly timeout?: number | Date },
+  ): Promise<Received<S, K> | undefined>;
+}
+
+/** The states of a run. */
+export const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"] as const;
+
+/** The state of a run. The last three are final. */
+export type RunState = typeof RUN_STATES[number];
+
+/** What a run does under a name. */
+export type TaskType = "step" | "sleep" | "wait" | "undo";
+
+/** A step, sleep, wait or undo that has not ended. */
+export interface OpenTask {
+  /** Which of the four it is. */
+  readonly type: TaskType;
+  /** Its name. An undo has the name of its step. */
+  readonly name: string;
+  /** The end of a sleep, the timeout of a wait, or the next attempt of a step, in ms since the epoch. */
+  readonly until?: number;
+  /** The signals that a wait takes. */
+  readonly signals?: readonly string[];
+}
+
+/** What `status()` of a run returns. */
+export interface RunStatus {
+  /** Id of the run. */
+  readonly id: string;
+  /** Its state. */
+  readonly state: RunState;
+  /** The `version` that the workflow had when the run started. */
+  readonly version: number;
+  /** When it started, in ms since the epoch. */
+  readonly started: number;
+  /** When it ended, in ms since the epoch. */
+  readonly ended?: number;
+  /** Why it is blocked, has failed, or waits for a limit. It is left out if the workflow exposes `status`. */
+  readonly reason?: string;
+  /** The first 100 tasks that have not ended. While steps run, the list may be a third of a lease old. */
+  readonly open: readonly OpenTask[];
+  /** The names of the signals that no wait has taken, oldest first. */
+  readonly unread: readonly string[];
+}

@@ -1,0 +1,195 @@
+/**
+ * What callers do with a run. Any node can serve these operations: each changes the head on the condition of its revision.
+ *
+ * @module
+ */
+
+import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
+import { validate } from "../../runtime/model/schema.ts";
+import { uuid } from "../../runtime/system/entropy.ts";
+import { CONFLICT } from "../kv/turns.ts";
+import { digest } from "../responses/digest.ts";
+import type { KvStep } from "../store/kv.ts";
+import type { RunResult } from "./client.ts";
+import type { RunStatus } from "./flow.ts";
+import type { EngineParts } from "./parts.ts";
+import { decode, encode, encodeValue } from "./replay/facts.ts";
+import { resultOf } from "./result.ts";
+import type { Worker } from "./run/worker.ts";
+import { Starter, type StartRequest } from "./start.ts";
+import { deleteRun } from "./store/deletion.ts";
+import { endedHead, type Head, statusOf, type StoredHead, type StoredSignal } from "./store/head.ts";
+import type { Patience } from "./store/run_store.ts";
+
+/** Names a run. */
+export interface RunRequest {
+  /** Id of the run. */
+  readonly id: string;
+}
+
+/** The input of the operation `send`. */
+export interface SendRequest extends RunRequest {
+  /** One of the workflow's signals. */
+  readonly signal: string;
+  /** Its data, not checked yet. */
+  readonly data?: unknown;
+}
+
+/** A new head, and further steps of its commit. */
+interface Update {
+  readonly head: Head;
+  readonly steps?: readonly KvStep[];
+}
+
+/** The most signals that no wait has taken. */
+const MAX_INBOX = 1_000;
+
+/** The operations of one workflow. Their errors have the service's `id`, so that callers outside of the mesh see their texts. */
+export class Operations {
+  readonly #parts: EngineParts;
+  readonly #worker: Worker;
+  readonly #starter: Starter;
+
+  constructor(parts: EngineParts, worker: Worker) {
+    this.#parts = parts;
+    this.#worker = worker;
+    this.#starter = new Starter(parts, worker);
+  }
+
+  /** Stores a new run. */
+  start(request: StartRequest, ctx: Context): Promise<void> {
+    return this.#starter.start(request, ctx);
+  }
+
+  /** Stores a signal, and wakes the run if it waits. */
+  async send({ id, signal, data }: SendRequest, ctx: Context): Promise<void> {
+    const { workflow: { settings }, runs, system: { entropy } } = this.#parts;
+    const what = `data of the signal ${signal}`;
+    const value = encodeValue(await validate(settings.signals[signal]!, data, what), what);
+    const sent: StoredSignal = { value, digest: digest(data).slice(0, 32) };
+    const idempotencyKey = ctx.metadata.get(IDEMPOTENCY_KEY) ?? uuid(entropy);
+    if (!isIdempotencyKey(idempotencyKey)) {
+      throw new MuonError("invalid_argument", `An idempotency key must have ${IDEMPOTENCY_KEY_RULE}`);
+    }
+    const name = digest(ctx.values.get(ACCOUNT)?.id, signal, idempotencyKey).slice(0, 32);
+    const key = runs.keys.under("in", id) + name;
+    await this.#update(id, ctx, async (head, now) => {
+      const earlier = await runs.get(key, ctx);
+      if (earlier !== undefined) {
+        if (decode<StoredSignal>(earlier.value).digest === sent.digest) return undefined;
+        throw new MuonError(
+          "invalid_argument",
+          `The signal ${signal} was sent with this idempotency key and other data`,
+        );
+      }
+      if (head.ended !== undefined || head.canceled || head.state === "undoing") {
+        throw tooLate(id, head, "takes no signal");
+      }
+      if (head.inbox.length >= MAX_INBOX) {
+        throw new MuonError(
+          "resource_exhausted",
+          `The run "${id}" has ${MAX_INBOX} signals that it has not read`,
+        );
+      }
+      const inbox = [...head.inbox, { signal, digest: name, time: now }];
+      // A run that waits for its limit must not be woken.
+      const wakes = head.state === "waiting" && !head.unclaimed;
+      return {
+        head: { ...wakes ? woken(head, now) : head, inbox },
+        steps: [{ key, value: encode(sent), revision: 0 }],
+      };
+    });
+  }
+
+  /** Marks a run as canceled. A run that has not begun has nothing to undo, and ends at once. */
+  async cancel({ id }: RunRequest, call: Patience): Promise<void> {
+    const { workflow: { settings: { retention } }, runs, gates, endings } = this.#parts;
+    const updated = await this.#update(id, call, async (head, now) => {
+      if (head.canceled) return undefined;
+      if (head.ended !== undefined) throw tooLate(id, head, "cannot be canceled");
+      if (!head.unclaimed) return { head: { ...woken(head, now), canceled: true } };
+      return {
+        head: {
+          ...endedHead(head, { state: "canceled", ended: now, lastEntry: 1, retention }),
+          canceled: true,
+        },
+        steps: [runs.appending(id, 1, [{ kind: "end", time: now }]), ...await gates.leaving(head)],
+      };
+    });
+    if (updated?.head.ended !== undefined) endings.ended(id, "canceled");
+  }
+
+  /** Makes a blocked run due now. */
+  async resume({ id }: RunRequest, call: Patience): Promise<void> {
+    await this.#update(id, call, (head, now) => {
+      if (head.ended !== undefined) throw tooLate(id, head, "cannot be resumed");
+      return head.state === "blocked" ? { head: { ...woken(head, now), blocks: undefined } } : undefined;
+    });
+  }
+
+  /** Describes a run. A reason may quote any error of a step, which is not for callers outside of the mesh. */
+  async status({ id }: RunRequest, call: Patience): Promise<RunStatus> {
+    const stored = await this.#parts.runs.existing(id, call);
+    const open = this.#worker.slots?.openTasks(stored) ?? stored.head.open;
+    const reason = this.#parts.workflow.settings.expose.includes("status") ? undefined : stored.head.reason;
+    return statusOf({ ...stored, head: { ...stored.head, open, reason } });
+  }
+
+  /** Waits a while for the end of a run. */
+  result({ id }: RunRequest, ctx: Context): Promise<RunResult> {
+    return resultOf(this.#parts, id, ctx);
+  }
+
+  /** For operators: deletes a run that has ended, or a blocked run without undoing its steps. */
+  async delete({ id }: RunRequest, call: Patience): Promise<void> {
+    const { runs, gates } = this.#parts;
+    const deleting = await this.#update(id, call, async (head, now) => {
+      if (head.ended === undefined && (head.state !== "blocked" || head.owner !== undefined)) {
+        throw new MuonError(
+          "failed_precondition",
+          `The run "${id}" has not ended and is not blocked: cancel it first`,
+        );
+      }
+      const ended = endedHead(head, { state: "canceled", ended: now, lastEntry: 0, retention: 0 });
+      return { head: { ...ended, deleting: true }, steps: await gates.leaving(head) };
+    });
+    await deleteRun(runs, deleting!);
+  }
+
+  /** Changes the head of a run. `decide` returns `undefined` if there is nothing to do. */
+  #update(
+    id: string,
+    call: Patience,
+    decide: (head: Head, now: number) => Update | undefined | Promise<Update | undefined>,
+  ): Promise<StoredHead | undefined> {
+    const { runs, system: { clock } } = this.#parts;
+    return runs.store.turns.run(runs.keys.of("run", id), async () => {
+      const stored = await runs.existing(id, call);
+      const update = await decide(stored.head, Math.floor(clock.wall()));
+      if (update === undefined) return undefined;
+      const revision = await runs.commit(
+        [...runs.replacing(stored, update.head), ...update.steps ?? []],
+        call,
+      );
+      if (revision === undefined) return CONFLICT;
+      const updated = { id, head: update.head, revision };
+      if (update.head.ended === undefined && !this.#worker.slots?.wake(updated)) {
+        this.#worker.expect(update.head.due);
+      }
+      return updated;
+    });
+  }
+}
+
+/** Makes a run due. An owner notices a change by its next commit. */
+function woken(head: Head, now: number): Head {
+  return head.owner === undefined ? { ...head, due: Math.min(head.due ?? now, now) } : head;
+}
+
+function tooLate(id: string, { canceled, state }: Head, consequence: string): MuonError {
+  const why = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
+  return new MuonError("failed_precondition", `The run "${id}" ${why}, so it ${consequence}`);
+}

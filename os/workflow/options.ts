@@ -1,0 +1,177 @@
+/**
+ * The options of `@Workflow`, and their checks.
+ *
+ * @module
+ */
+
+import type { MaybeSchema, Parsed } from "../../decorators/types.ts";
+import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
+import { errorsProblem } from "../../runtime/model/error_options.ts";
+import { valueText } from "../../runtime/model/errors.ts";
+import { type Interceptor, interceptorsProblem } from "../../runtime/model/interceptor.ts";
+import { checkNames, numbersOf } from "../../runtime/model/policy.ts";
+import { isObject } from "../../runtime/model/record.ts";
+import { schemaProblem } from "../../runtime/model/schema.ts";
+import { isName } from "../store/names.ts";
+import type { Signals } from "./flow.ts";
+
+/** What callers can do with a run. Each operation is an endpoint. */
+export const OPERATIONS = ["start", "send", "cancel", "resume", "status", "result"] as const;
+
+/** One of the things that callers can do with a run. */
+export type WorkflowOperation = typeof OPERATIONS[number];
+
+/** Limits the runs of each key, over all nodes. Further runs are stored, and begin in the order of their starts. */
+export interface WorkflowLimit<I> {
+  /** Returns the key of a run, such as a customer. @default {all runs share one limit} */
+  readonly by?: (input: I) => string;
+  /** The most runs that have begun and not ended. Waiting and blocked runs count. @default {no limit} */
+  readonly runs?: number;
+  /** Runs that begin in a second. It may be a fraction. @default {no limit} */
+  readonly rate?: number;
+  /** Runs that may begin at once after a pause. @default {`rate`, and at least 1} */
+  readonly burst?: number;
+}
+
+/** Options of `@Workflow`. */
+export interface WorkflowOptions<
+  I extends MaybeSchema = MaybeSchema,
+  O extends MaybeSchema = MaybeSchema,
+  S extends Signals = Signals,
+  E extends ErrorDeclarations | undefined = ErrorDeclarations | undefined,
+> {
+  /** Schema of the input. What it returns at the start is stored. */
+  readonly input?: I;
+  /** Schema of the result. */
+  readonly output?: O;
+  /** The errors with which a run may fail, as for `@Method`. `flow.error` creates them. */
+  readonly errors?: E;
+  /** The signals that callers may send to a run. */
+  readonly signals?: S;
+  /** Interceptors for the calls of all operations. They do not run for steps. */
+  readonly interceptors?: readonly Interceptor[];
+  /** Description for people and tools. */
+  readonly description?: string;
+  /** The route that starts a run, such as `POST /orders/:id`, or a route for each operation that should have one. */
+  readonly http?: string | { readonly [K in WorkflowOperation]?: string };
+  /** The operations that a gateway may expose, besides `start` and those with a route. @default {none} */
+  readonly expose?: readonly WorkflowOperation[];
+  /** Raise it with a change that old runs must not follow, and ask `flow.version`. @default {1} */
+  readonly version?: number;
+  /** The most runs whose steps one node works on at a time. Waiting runs do not count. @default {64} */
+  readonly concurrency?: number;
+  /** Time after which another node continues the runs of a silent node, in ms. @default {10_000} */
+  readonly lease?: number;
+  /** How long a run is kept after its end, in ms; `Infinity`: for ever. @default {7 days} */
+  readonly retention?: number;
+  /** Limits the runs by a key, over all nodes. @default {no limit} */
+  readonly limit?: WorkflowLimit<Parsed<I>>;
+}
+
+type Numbers = Readonly<Record<"version" | "concurrency" | "lease" | "retention", number>>;
+
+/** The checked options of a workflow, with their defaults. */
+export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & Numbers & {
+  readonly signals: Signals;
+  readonly routes: { readonly [K in WorkflowOperation]?: string };
+  /** All operations that are open to callers outside of the mesh. */
+  readonly expose: readonly WorkflowOperation[];
+  readonly limit: Required<WorkflowLimit<unknown>> | undefined;
+};
+
+const DEFAULTS: Numbers = { version: 1, concurrency: 64, lease: 10_000, retention: 7 * 86_400_000 };
+const OTHER_NAMES = [
+  "input",
+  "output",
+  "errors",
+  "signals",
+  "interceptors",
+  "description",
+  "http",
+  "expose",
+  "limit",
+];
+
+/**
+ * Checks the options of a workflow, and adds the defaults.
+ *
+ * @throws {TypeError | RangeError} If an option is unknown or invalid.
+ */
+export function settingsOf(options: WorkflowOptions): WorkflowSettings {
+  checkNames(options, { names: [...OTHER_NAMES, ...Object.keys(DEFAULTS)], of: "@Workflow" });
+  const problem = schemaProblem(options, "input") ?? schemaProblem(options, "output") ??
+    errorsProblem(options) ??
+    interceptorsProblem(options) ?? signalsProblem(options) ?? exposeProblem(options.expose);
+  if (problem !== undefined) throw new TypeError(problem);
+  if (options.interceptors?.some((interceptor) => "installShortcut" in interceptor)) {
+    throw new TypeError(
+      "a workflow takes neither once nor cached: the id of a run already makes it start once",
+    );
+  }
+  const { version, concurrency, lease, retention, http = {}, signals = {}, expose = [] } = options;
+  const routes = typeof http === "string" ? { start: http } : http;
+  checkNames(routes, { names: OPERATIONS, of: "http" });
+  return {
+    ...options,
+    ...numbersOf<Numbers>({ version, concurrency, lease, retention }, {
+      defaults: DEFAULTS,
+      rules: {
+        version: { from: 1, whole: true },
+        concurrency: { from: 1, whole: true },
+        lease: { from: 1_000, to: 86_400_000 },
+        retention: { from: 5_000, endless: true },
+      },
+      of: "@Workflow",
+    }),
+    signals,
+    routes,
+    expose: OPERATIONS.filter((name) =>
+      name === "start" || expose.includes(name) || routes[name] !== undefined
+    ),
+    limit: options.limit === undefined ? undefined : limitOf(options.limit),
+  };
+}
+
+function signalsProblem(options: WorkflowOptions): string | undefined {
+  if (!("signals" in options)) return undefined;
+  const { signals } = options;
+  if (!isObject(signals)) {
+    return `signals must be an object of schemas: current value is ${valueText(signals)}`;
+  }
+  for (const name of Object.keys(signals)) {
+    if (!isName(name)) {
+      return `the name of the signal ${valueText(name)} must be 1 to 128 letters, digits, ".", "-" or "_"`;
+    }
+    const problem = schemaProblem(signals, name);
+    if (problem !== undefined) return `the signal ${problem}`;
+  }
+  return undefined;
+}
+
+function exposeProblem(expose: unknown = []): string | undefined {
+  if (Array.isArray(expose) && expose.every((name) => OPERATIONS.includes(name))) return undefined;
+  return `expose must be a list of ${OPERATIONS.join(", ")}: current value is ${JSON.stringify(expose)}`;
+}
+
+function limitOf(limit: WorkflowLimit<unknown>): Required<WorkflowLimit<unknown>> {
+  checkNames(limit, { names: ["by", "runs", "rate", "burst"], of: "limit" });
+  const { by = (): string => "", ...numbers } = limit;
+  if (typeof by !== "function") {
+    throw new TypeError(`limit.by must be a function: current value is ${valueText(by)}`);
+  }
+  if (limit.runs === undefined && limit.rate === undefined) {
+    throw new TypeError("limit needs runs, rate, or both");
+  }
+  return {
+    by,
+    ...numbersOf<Record<"runs" | "rate" | "burst", number>>(numbers, {
+      defaults: { runs: Infinity, rate: Infinity, burst: Math.max(1, limit.rate ?? 1) },
+      rules: {
+        runs: { from: 1, whole: true, endless: true },
+        rate: { from: 0, above: true, endless: true },
+        burst: { from: 1 },
+      },
+      of: "limit",
+    }),
+  };
+}

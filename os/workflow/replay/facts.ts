@@ -1,0 +1,147 @@
+/**
+ * The facts of a journal, and how their values are stored. This is a stored format.
+ *
+ * @module
+ */
+
+import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
+import { isOfCall, messageOf, MuonError, ofCall } from "../../../runtime/model/errors.ts";
+import { withCauses } from "../../../runtime/system/causes.ts";
+import { redact } from "../../../runtime/system/log.ts";
+import type { TaskType } from "../flow.ts";
+
+/** The first fact of a run. */
+export interface StartFact {
+  /** Distinguishes it from the other facts. */
+  readonly kind: "start";
+  /** When the run was stored. */
+  readonly time: number;
+  /** The input, as its schema has returned it. */
+  readonly value: Uint8Array;
+  /** The metadata of the start, without credentials. */
+  readonly metadata: readonly (readonly [string, string])[];
+  /** The verified account of the start, as events carry it. */
+  readonly account?: string | undefined;
+}
+
+/** A fact about a step, sleep, wait or undo. */
+export interface TaskFact {
+  /** `open` begins a sleep or wait, and `retry` is a failed attempt. `ok` and `error` end a task. */
+  readonly kind: "open" | "retry" | "ok" | "error";
+  /** When it happened. */
+  readonly time: number;
+  /** The type of the task. */
+  readonly type: TaskType;
+  /** The name of the task. */
+  readonly name: string;
+  /** The output of a step, its error, or the data of a signal. */
+  readonly value?: Uint8Array | undefined;
+  /** When the attempt began. */
+  readonly began?: number;
+  /** The deadline of a sleep or wait, or the time of the next attempt. */
+  readonly until?: number | undefined;
+  /** The signal that a wait has taken. */
+  readonly signal?: string;
+  /** Why the attempt has failed, for people. */
+  readonly reason?: string;
+}
+
+/** A fact about the whole run. */
+export interface RunFact {
+  /** `undo` ends the method and begins the undos. `end` ends the run. */
+  readonly kind: "undo" | "end";
+  /** When it happened. */
+  readonly time: number;
+  /** The output or the error of the run. A canceled run has neither. */
+  readonly value?: Uint8Array | undefined;
+  /** Why the run has failed, for people. */
+  readonly reason?: string | undefined;
+}
+
+/** Something that has happened in a run. Times are in ms since the epoch. */
+export type Fact = StartFact | TaskFact | RunFact;
+
+/** The `id` of the errors of workflows. */
+export const ERROR_ID = "muon.workflow";
+/** The most bytes of an input, an output or a signal. */
+export const MAX_VALUE: number = 256 * 1_024;
+const MAX_REASON = 1_000;
+
+const marshal = cbor().bind();
+
+/** Encodes one of muon's own records. */
+export function encode(record: unknown): Uint8Array {
+  // The encoder's result is a view of a large buffer, which a waiting value would keep alive.
+  return marshal.encode(record).slice();
+}
+
+/** Decodes a record or a value. The result shares no memory with the bytes, so its user may change it. */
+export function decode<T>(bytes: Uint8Array | undefined): T {
+  return (bytes && marshal.decode(new Uint8Array(bytes))) as T;
+}
+
+/**
+ * Encodes a value of the user.
+ *
+ * @param what Names the value, for the error.
+ * @throws {MuonError} `invalid_argument`, if it is too large, or could not be read again.
+ */
+export function encodeValue(value: unknown, what: string): Uint8Array {
+  let problem: string;
+  try {
+    const bytes = marshal.encode(value);
+    if (bytes.length <= MAX_VALUE) {
+      // The decoder refuses some values that the encoder writes, such as the key `__proto__`.
+      marshal.decode(bytes);
+      return bytes.slice();
+    }
+    problem = `it has ${bytes.length} bytes, more than ${MAX_VALUE}. Store it elsewhere, and pass its key`;
+  } catch (error) {
+    problem = messageOf(error);
+  }
+  throw new MuonError("invalid_argument", `The ${what} cannot be recorded: ${problem}`, { id: ERROR_ID });
+}
+
+type StoredError =
+  & Pick<MuonError, "status" | "detail" | "id" | "code" | "details" | "answered" | "notProcessed">
+  & {
+    /** Whether it is the error of a call that a step made. */
+    readonly inner: boolean;
+  };
+
+/** Encodes an error. Details that cannot be recorded are left out, and the text says so. */
+export function encodeError(error: MuonError): Uint8Array {
+  const { status, id, code, details, answered, notProcessed } = error;
+  const detail = shortText(error.detail);
+  const stored: StoredError = {
+    status,
+    detail,
+    id,
+    code,
+    details,
+    answered,
+    notProcessed,
+    inner: isOfCall(error),
+  };
+  try {
+    return encodeValue(stored, "error");
+  } catch {
+    return encode({ ...stored, detail: `${detail} (its details cannot be recorded)`, details: undefined });
+  }
+}
+
+/** Reads what {@link encodeError} has written. */
+export function decodeError(bytes: Uint8Array): MuonError {
+  const { status, detail, inner, ...options } = decode<StoredError>(bytes);
+  const error = new MuonError(status, detail, options);
+  return inner ? ofCall(error) : error;
+}
+
+/** Describes an error and its causes for people, without secrets. */
+export function reasonOf(error: unknown): string {
+  return shortText(withCauses(messageOf(error), error));
+}
+
+function shortText(text: string): string {
+  return redact(text).slice(0, MAX_REASON).toWellFormed();
+}

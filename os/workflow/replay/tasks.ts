@@ -1,0 +1,139 @@
+/**
+ * The steps, sleeps and waits that a method asks for, and the checks of their arguments.
+ *
+ * @module
+ */
+
+import { STORED_RETRY } from "../../../runtime/broker/delivery_policy.ts";
+import { EVENT_TIMEOUT } from "../../../runtime/events/event_carrier.ts";
+import type { Context } from "../../../runtime/model/context.ts";
+import { timeoutProblem } from "../../../runtime/model/definition.ts";
+import { valueText } from "../../../runtime/model/errors.ts";
+import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/model/policy.ts";
+import type { OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
+
+/** A step, or the undo of a step. */
+export interface Step {
+  /** Whether `work` or `undo` is called. */
+  readonly type: "step" | "undo";
+  /** The name that the method has given it. */
+  readonly name: string;
+  /** What the step does. */
+  readonly work: (ctx: Context, attempt: StepAttempt) => unknown;
+  /** What reverses the step. */
+  readonly undo: StepOptions<unknown>["undo"];
+  /** How a failed attempt is repeated. */
+  readonly retry: RetryPolicy;
+  /** Timeout of one attempt, in ms. */
+  readonly timeout: number;
+  /** Number of recorded attempts that have failed. */
+  failures: number;
+  /** The time of the next attempt. @default {now} */
+  until?: number | undefined;
+  /** The recorded output of the step. */
+  output?: Uint8Array | undefined;
+}
+
+/** A sleep, or a wait for a signal. */
+export interface Pause {
+  /** Which function of `flow` has asked for it. */
+  readonly type: "sleep" | "wait";
+  /** The name that the method has given it. */
+  readonly name: string;
+  /** The signals that end it; none for a sleep. */
+  readonly signals: readonly string[];
+  /** Returns its deadline if it begins now; `Infinity`: none. */
+  readonly deadlineFrom: (now: number) => number;
+  /** Its recorded deadline; `undefined` until its beginning is recorded. */
+  until?: number | undefined;
+}
+
+/** What a run does under a name. */
+export type Task = Step | Pause;
+
+/** The longest delay of a timer, in ms: almost 25 days. */
+const LONGEST_TIMER = 2 ** 31 - 1;
+
+/** Whether a task is a step or an undo. */
+export function isStep(task: Task): task is Step {
+  return task.type === "step" || task.type === "undo";
+}
+
+/** Names a task for people: `the step "charge"`. */
+export function labelOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
+  return `the ${type === "undo" ? "undo of" : type} ${valueText(name)}`;
+}
+
+/** Describes a task for `status`. */
+export function describeTask(task: Task): OpenTask {
+  const { type, name, until } = task;
+  return {
+    type,
+    name,
+    ...Number.isFinite(until) && { until },
+    ...task.type === "wait" && { signals: task.signals },
+  };
+}
+
+/** @throws {TypeError | RangeError} If an argument of `flow.step` is invalid. */
+export function stepOf(name: string, work: Step["work"], options: StepOptions<unknown> = {}): Step {
+  checkNames(options, { names: ["undo", "retry", "timeout"], of: "step" });
+  const { undo, timeout = EVENT_TIMEOUT } = options;
+  if (typeof work !== "function") {
+    throw new TypeError(`its work must be a function: current value is ${valueText(work)}`);
+  }
+  if (undo !== undefined && typeof undo !== "function") {
+    throw new TypeError(`undo must be a function: current value is ${valueText(undo)}`);
+  }
+  const problem = timeoutProblem(timeout);
+  if (problem !== undefined) throw new RangeError(problem);
+  const retry = options.retry === undefined ? STORED_RETRY : retryPolicyOf(options.retry, STORED_RETRY);
+  return {
+    type: "step",
+    name,
+    work,
+    undo,
+    retry,
+    timeout: timeout > LONGEST_TIMER ? Infinity : timeout,
+    failures: 0,
+  };
+}
+
+/** Returns the undo of a step. A step that must not be repeated still needs an undo that outlasts a short outage. */
+export function undoOf(step: Step): Step {
+  const retry = step.retry.attempts >= STORED_RETRY.attempts ? step.retry : STORED_RETRY;
+  return { ...step, type: "undo", retry, failures: 0, until: undefined };
+}
+
+/** @throws {RangeError} If the time of `flow.sleep` is invalid. */
+export function sleepOf(name: string, time: number | Date): Pause {
+  return { type: "sleep", name, signals: [], deadlineFrom: deadlineOf(time) };
+}
+
+/** @throws {TypeError | RangeError} If an argument of `flow.wait` is invalid. */
+export function waitOf(
+  name: string,
+  { wanted, declared }: { readonly wanted: string | readonly string[]; readonly declared: Signals },
+  options: { readonly timeout?: number | Date } = {},
+): Pause {
+  checkNames(options, { names: ["timeout"], of: "wait" });
+  const signals = [...new Set([wanted].flat())];
+  if (signals.length === 0 || !signals.every((signal) => Object.hasOwn(declared, signal))) {
+    throw new TypeError(
+      `it must name some of the workflow's signals (${Object.keys(declared).join(", ")}): current value is ${
+        JSON.stringify(wanted)
+      }`,
+    );
+  }
+  return { type: "wait", name, signals, deadlineFrom: deadlineOf(options.timeout ?? Infinity) };
+}
+
+function deadlineOf(time: number | Date): (now: number) => number {
+  const ms = typeof time === "number" ? time : time?.getTime?.();
+  if (typeof ms !== "number" || Number.isNaN(ms)) {
+    throw new RangeError(
+      `its time must be a number of ms or a valid Date: current value is ${valueText(time)}`,
+    );
+  }
+  return (now) => Math.max(now, typeof time === "number" ? Math.ceil(now + ms) : ms);
+}

@@ -1,0 +1,162 @@
+/**
+ * One attempt of a step or of an undo: its context, its span, its timeout, and the fact that it results in.
+ *
+ * @module
+ */
+
+import { retryDelay } from "../../../runtime/broker/delivery_policy.ts";
+import { ACCOUNT, CARRIED, decodeAccount } from "../../../runtime/events/event_credentials.ts";
+import type { JobHost } from "../../../runtime/mesh/jobs.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { Metadata } from "../../../runtime/model/metadata.ts";
+import type { SpanEnd } from "../../../runtime/model/span.ts";
+import { isSampled, TRACEPARENT } from "../../../runtime/model/trace.ts";
+import { joinSpan } from "../../../runtime/server/call_span.ts";
+import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import { digest } from "../../responses/digest.ts";
+import { isFailure } from "../../responses/failures.ts";
+import type { EngineParts } from "../parts.ts";
+import {
+  decode,
+  encodeError,
+  encodeValue,
+  ERROR_ID,
+  reasonOf,
+  type StartFact,
+  type TaskFact,
+} from "../replay/facts.ts";
+import { labelOf, type Step } from "../replay/tasks.ts";
+
+/** The run that an attempt belongs to. */
+export interface AttemptScope {
+  /** What all parts of the engine share. */
+  readonly parts: EngineParts;
+  /** The method, and what the context of a step needs. */
+  readonly host: JobHost;
+  /** Id of the run. */
+  readonly id: string;
+  /** Has the metadata and the account that steps inherit. */
+  readonly start: StartFact;
+}
+
+/** The context of a step. Its log names the run and the step, where that of an event names a topic. */
+class StepContext extends ServerCall {
+  readonly #log: () => Logger;
+
+  constructor({ parts, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
+    const { member, settings: { errors } } = parts.workflow;
+    super(host.server, {
+      service: host.service,
+      definition: { name: member, member, idempotent: true, errors },
+      endpoint: member,
+      kind: "event",
+      input: undefined,
+      metadata: Metadata.trusted(new Map(start.metadata)),
+      carrier,
+    });
+    this.#log = () => parts.log.with({ run: id, [step.type]: step.name, trace: this.traceId });
+    if (start.account === undefined) return;
+    this.values.set(ACCOUNT, decodeAccount(start.account));
+    this.values.set(CARRIED, {
+      account: start.account,
+      forwards: host.service.forward.includes("authorization"),
+    });
+  }
+
+  override get log(): Logger {
+    return this.#log();
+  }
+}
+
+/** An attempt that has not ended. */
+export class Attempt implements Carrier {
+  readonly peer = { address: "workflow" };
+  readonly deadline: number | undefined;
+  readonly #scope: AttemptScope;
+  readonly #step: Step;
+  readonly #ended = Promise.withResolvers<unknown>();
+  #controller: AbortController | undefined;
+
+  constructor(scope: AttemptScope, step: Step) {
+    this.#scope = scope;
+    this.#step = step;
+    this.deadline = step.timeout === Infinity ? undefined : scope.parts.system.clock.now() + step.timeout;
+  }
+
+  /** Created when it is first read, as a signal costs more than an empty step. */
+  get signal(): AbortSignal {
+    return (this.#controller ??= new AbortController()).signal;
+  }
+
+  /** Asks the work to end. */
+  abort(reason: MuonError): void {
+    (this.#controller ??= new AbortController()).abort(reason);
+  }
+
+  /** Asks the work to end, and waits no longer for it. */
+  giveUp(reason: MuonError): void {
+    this.#ended.reject(reason);
+    this.abort(reason);
+  }
+
+  /** Does the work, and returns what to record. Never rejects. */
+  async run(): Promise<TaskFact> {
+    const { parts: { system: { clock }, workflow }, host: { recorder } } = this.#scope;
+    const { type, name, timeout } = this.#step;
+    const ctx = new StepContext(this.#scope, this.#step, this);
+    const traceparent = ctx.metadata.get(TRACEPARENT)!;
+    const endpoint = `${workflow.member}/${type === "undo" ? "undo " : ""}${name}`;
+    const what = { kind: "server", service: workflow.service, endpoint } as const;
+    if (recorder?.samples(isSampled(traceparent))) {
+      joinSpan(ctx, recorder.open(what, traceparent, ctx.metadata));
+    }
+    const began = Math.floor(clock.wall());
+    const timer = timeout === Infinity ? undefined : clock.after(timeout, () => {
+      const message = `The timeout of ${labelOf(this.#step)} is over after ${timeout} ms`;
+      this.giveUp(new MuonError("deadline_exceeded", message, { id: ERROR_ID }));
+    });
+    let end: SpanEnd = {};
+    try {
+      (ctx.span?.within?.(() => this.#work(ctx)) ?? this.#work(ctx)).then(
+        this.#ended.resolve,
+        this.#ended.reject,
+      );
+      const output = await this.#ended.promise;
+      const value = type === "undo" ? undefined : encodeValue(output, `output of ${labelOf(this.#step)}`);
+      return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };
+    } catch (thrown) {
+      const error = MuonError.from(thrown);
+      end = { status: error.status, detail: error.detail };
+      ctx.log.warn(`${type} failed`, { attempt: this.#step.failures + 1, error: thrown });
+      if (ctx.span === undefined) recorder?.keep({ ...what, ...end, ms: clock.wall() - began }, traceparent);
+      return { ...this.#factOf(error), began, reason: reasonOf(thrown) };
+    } finally {
+      timer?.cancel();
+      ctx.span?.end(end);
+    }
+  }
+
+  async #work(ctx: StepContext): Promise<unknown> {
+    const { parts: { workflow }, id, start } = this.#scope;
+    const { type, name, work, undo, output, failures } = this.#step;
+    const keyOf = (type: string): string =>
+      digest(workflow.service, workflow.member, id, start.time, type, name);
+    const attempt = { key: keyOf(type), attempt: failures + 1 };
+    return await (type === "step"
+      ? work(ctx, attempt)
+      : undo!(ctx, decode(output), { ...attempt, stepKey: keyOf("step") }));
+  }
+
+  #factOf(error: MuonError): TaskFact {
+    const { clock, random } = this.#scope.parts.system;
+    const { type, name, retry, failures } = this.#step;
+    const time = Math.floor(clock.wall());
+    if (!isFailure(error) || failures + 1 >= retry.attempts) {
+      return { kind: "error", type, name, time, value: encodeError(error) };
+    }
+    // Beyond 2 ** 1023, a backoff of 0 would give NaN.
+    const until = time + Math.ceil(retryDelay(retry, Math.min(failures + 1, 1_000), random.next()));
+    return { kind: "retry", type, name, time, until };
+  }
+}

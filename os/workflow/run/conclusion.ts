@@ -1,0 +1,41 @@
+/**
+ * Turns what a method has returned or thrown into what its run records, and what callers get from `result`.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { validate } from "../../../runtime/model/schema.ts";
+import { asReply } from "../../../runtime/server/reply_error.ts";
+import { isFailure } from "../../responses/failures.ts";
+import { encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
+import type { NamedWorkflow, Outcome } from "../replay/replay.ts";
+import { labelOf } from "../replay/tasks.ts";
+import type { Conclusion } from "./decision.ts";
+
+/** Returns what to record for the end of a method. An output that cannot be recorded is a bug, which a deploy can mend. */
+export async function concluded(
+  outcome: Outcome,
+  { member, settings: { output, errors } }: NamedWorkflow,
+  service: ServiceDefinition,
+): Promise<Conclusion> {
+  if (outcome.as === "bug") return outcome;
+  if (outcome.as === "failed") {
+    const definition = { name: member, member, idempotent: false, errors };
+    const reply = asReply(outcome.error, { entry: { service, definition }, over: false });
+    const failed = `The run has failed${outcome.task === undefined ? "" : ` in ${labelOf(outcome.task)}`}`;
+    // With a status such as `unavailable`, callers would ask again, and take the node that responds for broken.
+    const error = isFailure(reply) ? new MuonError("aborted", failed, { id: service.name }) : reply;
+    return { as: "failed", value: encodeError(error), reason: `${failed}: ${reasonOf(outcome.error)}` };
+  }
+  try {
+    const what = `output of ${member}`;
+    const checked = output === undefined
+      ? outcome.output
+      : await validate(output, outcome.output, what, "internal");
+    return { as: "returned", value: encodeValue(checked, what) };
+  } catch (error) {
+    return { as: "bug", reason: reasonOf(error) };
+  }
+}

@@ -1,0 +1,208 @@
+/**
+ * Decides what the owner of a run does next. It has no state and no I/O, so after a refused commit it simply decides again.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { RunState } from "../flow.ts";
+import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
+import type { Replay } from "../replay/replay.ts";
+import { describeTask, isStep, labelOf, type Pause, type Step, type Task } from "../replay/tasks.ts";
+import { dueAt, endedHead, type Head, type UnreadSignal } from "../store/head.ts";
+import { beginningOf, endedPauses } from "./pauses.ts";
+
+/** What the owner knows of a run, after the method has got all recorded facts. */
+export interface Situation {
+  /** Has the open tasks. */
+  readonly replay: Replay;
+  /** How the method has ended, ready to be recorded. */
+  readonly conclusion: Conclusion | undefined;
+  /** The head as the owner last saw it. */
+  readonly head: Head;
+  /** The size of the journal. */
+  readonly size: Readonly<Record<"facts" | "entries" | "bytes", number>>;
+  /** The names of the steps that run, or whose facts are not recorded yet. */
+  readonly busy: Pick<ReadonlySet<string>, "has" | "size">;
+  /** Those facts, oldest first. */
+  readonly finished: readonly TaskFact[];
+  /** Whether the node stops, and so begins no step. */
+  readonly isStopping: boolean;
+  /** How long a run is kept after its end, in ms. */
+  readonly retention: number;
+  /** The present time, in ms since the epoch. */
+  readonly now: number;
+}
+
+/** The end of a method: its encoded output, the encoded error for its callers, or a bug. */
+export interface Conclusion extends Pick<RunFact, "value" | "reason"> {
+  /** Which of the three it is. */
+  readonly as: "returned" | "failed" | "bug";
+}
+
+/** What to do. If it has neither facts nor a head, the owner waits. */
+export interface Decision {
+  /** The steps to begin. */
+  readonly begin?: readonly Step[];
+  /** The facts to record. */
+  readonly facts?: readonly Fact[];
+  /** The signal that the last fact takes. Its data is still to be read. */
+  readonly taken?: UnreadSignal | undefined;
+  /** The head with which the owner leaves the run: parked, blocked or ended. */
+  readonly leave?: Head;
+  /** When to decide again at the latest. */
+  readonly next?: number;
+}
+
+/** A run fails when its journal reaches one of these sizes. Its undos may then add as much again. */
+export const MAX_JOURNAL = { facts: 10_000, bytes: 16 * 2 ** 20 } as const;
+/** A commit takes no further fact after this many facts or bytes of values. So an entry stays below 900 kB. */
+const BATCH = { facts: 64, bytes: 256 * 1_024 } as const;
+const MOST_LISTED = 100;
+/** The first and the longest time until a blocked run is tried again, in ms. */
+const BLOCKED = { first: 60_000, longest: 3_600_000 } as const;
+
+/** Returns how much of the largest journal a run has used: 1 is all. */
+export function shareOfLimit({ facts, bytes }: Situation["size"]): number {
+  return Math.max(facts / MAX_JOURNAL.facts, bytes / MAX_JOURNAL.bytes);
+}
+
+/** Returns what to do next. */
+export function decide(situation: Situation): Decision {
+  const { replay, conclusion, head, busy, finished, now } = situation;
+  if (replay.mismatch !== undefined) return { leave: blockedHead(head, replay.mismatch, now) };
+  if (replay.undoing !== undefined) return undo(situation);
+  // This fact comes before those of running steps, so that the method reaches no further step.
+  const failure = failureOf(situation);
+  if (failure !== undefined) {
+    return { facts: [{ kind: "undo", time: now, value: failure.value, reason: failure.reason }] };
+  }
+  if (conclusion === undefined) return proceed(situation, replay.tasks());
+  if (conclusion.as === "bug") {
+    return busy.size > 0
+      ? { facts: batchOf(finished) }
+      : { leave: blockedHead(head, conclusion.reason!, now) };
+  }
+  // A step that the method has not awaited, such as the loser of a race, still gets its first attempt.
+  const steps = replay.tasks().filter((task) => isStep(task) && (task.failures === 0 || busy.has(task.name)));
+  return steps.length > 0 ? proceed(situation, steps) : end(situation, "done", conclusion);
+}
+
+/** Returns the head of a run that is blocked, and is tried again later. */
+export function blockedHead(head: Head, reason: string, now: number): Head {
+  const blocks = head.blocks ?? 0;
+  const due = dueAt(now + Math.min(BLOCKED.first * 2 ** blocks, BLOCKED.longest));
+  return {
+    ...head,
+    state: "blocked",
+    reason,
+    blocks: blocks + 1,
+    due,
+    owner: undefined,
+    takeovers: undefined,
+  };
+}
+
+/** Returns the head of a run that makes progress. */
+export function activeHead(head: Head, { undoing }: Replay, tasks: readonly Task[]): Head {
+  return {
+    ...head,
+    state: undoing === undefined ? "running" : "undoing",
+    reason: undoing?.reason,
+    open: tasks.slice(0, MOST_LISTED).map(describeTask),
+  };
+}
+
+function failureOf({ head, conclusion, size }: Situation): Pick<RunFact, "value" | "reason"> | undefined {
+  if (head.canceled) return {};
+  if (conclusion?.as === "failed") return conclusion;
+  if (conclusion !== undefined || shareOfLimit(size) < 1) return undefined;
+  const error = new MuonError(
+    "out_of_range",
+    `The journal has reached its limit of ${MAX_JOURNAL.facts} facts or 16 MiB. Let a long run start a successor`,
+    { id: ERROR_ID },
+  );
+  return { value: encodeError(error), reason: reasonOf(error) };
+}
+
+/** Undos run one at a time, after the last step has ended. */
+function undo(situation: Situation): Decision {
+  const { replay, head, size, busy, finished, now } = situation;
+  const [first] = finished;
+  if (
+    first?.type === "undo" && (first.kind === "error" || (first.kind === "retry" && shareOfLimit(size) >= 2))
+  ) {
+    const reason = `The last attempt of ${labelOf(first)} has failed: ${first.reason}`;
+    return { facts: [first], leave: { ...blockedHead(head, reason, now), due: undefined } };
+  }
+  if (busy.size > 0) return { facts: batchOf(finished) };
+  const tasks = replay.tasks();
+  if (tasks.length > 0) return proceed(situation, tasks);
+  return head.canceled ? end(situation, "canceled", {}) : end(situation, "failed", replay.undoing!);
+}
+
+function proceed(situation: Situation, tasks: readonly Task[]): Decision {
+  const { replay, head, busy, finished, isStopping, now } = situation;
+  const idle = tasks.filter(isStep).filter(({ name }) => !busy.has(name));
+  const begin = isStopping ? [] : idle.filter(({ until = now }) => until <= now);
+  const pauses = tasks.filter((task): task is Pause => !isStep(task));
+  // One pause ends in a commit: the method may then ask for a signal that is older than the end of the next pause.
+  const [ended] = endedPauses(pauses, head.inbox, now);
+  const unopened = pauses.filter((pause) => pause.until === undefined && pause !== ended?.pause);
+  const beginnings = unopened.map((pause) => beginningOf(pause, now));
+  if (ended !== undefined && finished.every(({ time }) => time > ended.at)) {
+    const { pause: { type, name }, taken } = ended;
+    return {
+      begin,
+      taken,
+      facts: [...batchOf(beginnings), {
+        kind: "ok",
+        type,
+        name,
+        time: now,
+        ...taken && { signal: taken.signal },
+      }],
+    };
+  }
+  const facts = batchOf([...beginnings, ...finished]);
+  const waiting = [
+    ...idle,
+    ...pauses.map((pause) => ({ ...pause, until: pause.until ?? pause.deadlineFrom(now) })),
+  ];
+  if (begin.length > 0 || busy.size > 0 || facts.length < unopened.length) {
+    return { begin, facts, next: earliestOf(waiting.filter(({ until = now }) => until > now), now) };
+  }
+  const due = Math.max(now, earliestOf(waiting, now));
+  const active = activeHead(head, replay, waiting);
+  const state = active.state === "running" && due > now ? "waiting" : active.state;
+  return {
+    facts,
+    leave: { ...active, state, due: dueAt(due), owner: undefined, takeovers: undefined, blocks: undefined },
+  };
+}
+
+function end(
+  { head, size, retention, now }: Situation,
+  state: RunState,
+  { value, reason }: Pick<RunFact, "value" | "reason">,
+): Decision {
+  return {
+    facts: [{ kind: "end", time: now, value, reason }],
+    leave: endedHead(head, { state, reason, ended: now, lastEntry: size.entries, retention }),
+  };
+}
+
+function earliestOf(tasks: readonly Task[], now: number): number {
+  return tasks.reduce((earliest, { until = now }) => Math.min(earliest, until), Infinity);
+}
+
+/** Returns the first facts, as many as fit into one entry of the journal. */
+function batchOf(facts: readonly TaskFact[]): TaskFact[] {
+  const batch: TaskFact[] = [];
+  let bytes = 0;
+  for (const fact of facts) {
+    bytes += fact.value?.length ?? 0;
+    if (batch.push(fact) === BATCH.facts || bytes >= BATCH.bytes) break;
+  }
+  return batch;
+}

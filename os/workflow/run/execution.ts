@@ -1,0 +1,247 @@
+/**
+ * Works on one run from its claim until it is parked, blocked or ended: replay, decide, commit, and again.
+ *
+ * @module
+ */
+
+import type { JobHost } from "../../../runtime/mesh/jobs.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import type { EngineParts } from "../parts.ts";
+import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
+import { Replay } from "../replay/replay.ts";
+import type { Step } from "../replay/tasks.ts";
+import type { Head, StoredSignal, UnreadSignal } from "../store/head.ts";
+import type { Journal } from "../store/run_store.ts";
+import { Attempt } from "./attempt.ts";
+import { concluded } from "./conclusion.ts";
+import { activeHead, blockedHead, type Conclusion, decide, type Decision, shareOfLimit } from "./decision.ts";
+import { type Claim, LostRun, Ownership } from "./ownership.ts";
+import { Wakeup } from "./wakeup.ts";
+
+/** What an {@link Execution} needs from its worker. */
+export interface ExecutionOptions {
+  /** What all parts of the engine share. */
+  readonly parts: EngineParts;
+  /** The method, and what the context of a step needs. */
+  readonly host: JobHost;
+  /** Whether the run should be parked as soon as its running steps have ended. */
+  readonly isStopping: () => boolean;
+}
+
+/** A run in the memory of its owner. */
+export class Execution {
+  readonly #options: ExecutionOptions;
+  readonly #id: string;
+  readonly #ownership: Ownership;
+  readonly #replay: Replay;
+  readonly #wakeup = new Wakeup();
+  /** The attempts that run, or whose facts are not recorded yet, by name. */
+  readonly #busy = new Map<string, Attempt>();
+  #finished: TaskFact[] = [];
+  /** The recorded facts that the replay has not got yet. */
+  #unapplied: readonly Fact[];
+  #conclusion: Conclusion | undefined;
+  #isHeadStale = false;
+  #isAbandoned = false;
+  /** Settles when {@link Execution.run} has ended. */
+  readonly #left = Promise.withResolvers<void>();
+
+  constructor(options: ExecutionOptions, claim: Claim, journal: Journal) {
+    const { parts, host } = options;
+    this.#options = options;
+    this.#id = claim.id;
+    this.#ownership = new Ownership(parts, claim, journal);
+    this.#unapplied = journal.facts;
+    this.#replay = new Replay({
+      workflow: parts.workflow,
+      method: host.method,
+      id: claim.id,
+      version: claim.head.version,
+      nextTurn: parts.nextTurn,
+      onLateBug: (reason) => void this.#blockLate(reason),
+    });
+    this.#replay.mismatch = journal.damage;
+  }
+
+  /** The head as this node last saw it. */
+  get head(): Head {
+    return this.#ownership.head;
+  }
+
+  /** Describes the tasks that have not ended; `undefined` during a replay. */
+  openTasks(): Head["open"] {
+    return this.#unapplied.length > 0
+      ? undefined
+      : activeHead(this.head, this.#replay, this.#replay.tasks()).open;
+  }
+
+  /** Reads the head again at once, because a call to this node has changed it. */
+  refresh(): void {
+    this.#isHeadStale = true;
+    this.#wakeup.raise();
+  }
+
+  /** Aborts the running steps, and records nothing more. Another node continues when the lease has ended. */
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.#giveUpAttempts("This node no longer works on the run");
+    this.#wakeup.raise();
+  }
+
+  /** Resolves when this node has left the run. Never rejects. */
+  async run(): Promise<void> {
+    try {
+      while (this.head.owner !== undefined && !this.#isAbandoned) await this.#round();
+    } catch (error) {
+      if (error instanceof LostRun) this.#log.info("the run has been taken over, parked or ended meanwhile");
+      else if (!this.#isAbandoned) {
+        this.#log.warn("cannot record a run; it continues when its lease has ended", { error });
+      }
+    }
+    this.abandon();
+    this.#left.resolve();
+  }
+
+  get #log(): Logger {
+    return this.#options.parts.log.with({ run: this.#id });
+  }
+
+  async #round(): Promise<void> {
+    const { parts: { workflow, system: { clock } }, host, isStopping } = this.#options;
+    const ownership = this.#ownership;
+    const replay = this.#replay;
+    await this.#catchUp();
+    this.#wakeup.clear();
+    if (this.#isHeadStale) {
+      this.#isHeadStale = false;
+      await ownership.refresh();
+    }
+    if (replay.outcome !== undefined) {
+      this.#conclusion ??= await concluded(replay.outcome, workflow, host.service);
+    }
+    if (this.#isAbandoned) return;
+    if (this.head.canceled && replay.undoing === undefined) {
+      const reason = new MuonError("canceled", "The run is canceled", { id: ERROR_ID });
+      for (const attempt of this.#busy.values()) attempt.abort(reason);
+    }
+    const now = Math.floor(clock.wall());
+    const decision = decide({
+      replay,
+      conclusion: this.#conclusion,
+      head: this.head,
+      size: ownership.size,
+      busy: this.#busy,
+      finished: this.#finished,
+      isStopping: isStopping(),
+      retention: workflow.settings.retention,
+      now,
+    });
+    for (const step of decision.begin ?? []) if (ownership.isSure()) this.#begin(step);
+    const head = decision.leave ?? this.#changedHead(decision);
+    if (head !== undefined || decision.facts?.length) return await this.#record(decision, head);
+    const pause = Math.min(ownership.untilRenewal(), (decision.next ?? Infinity) - now);
+    await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(pause)), raise));
+  }
+
+  /** Passes the recorded facts to the method. On a busy node, a long journal takes longer than a lease. */
+  async #catchUp(): Promise<void> {
+    for (const [index, fact] of this.#unapplied.entries()) {
+      if (this.#isAbandoned) return;
+      if (index > 0 && this.#ownership.untilRenewal() <= 0) {
+        await this.#ownership.commit({ facts: [], head: this.head });
+      }
+      await this.#replay.apply(fact);
+    }
+    this.#unapplied = [];
+  }
+
+  #begin(step: Step): void {
+    const { parts, host } = this.#options;
+    const attempt = new Attempt({ parts, host, id: this.#id, start: this.#replay.start! }, step);
+    this.#busy.set(step.name, attempt);
+    void attempt.run().then((fact) => {
+      if (this.#busy.get(step.name) !== attempt) return;
+      this.#finished.push(fact);
+      this.#wakeup.raise();
+    });
+  }
+
+  /** Returns the head to write with some facts, if it must be written. Most steps leave the head as it is. */
+  #changedHead({ facts = [], taken }: Decision): Head | undefined {
+    const { head } = this;
+    const isUndoing = this.#replay.undoing !== undefined || facts[0]?.kind === "undo";
+    const state = isUndoing ? "undoing" : "running";
+    const hasRecovered = facts.length > 0 && (head.takeovers !== undefined || head.blocks !== undefined);
+    if (state === head.state && taken === undefined && !hasRecovered && this.#ownership.untilRenewal() > 0) {
+      return undefined;
+    }
+    const ending = new Set(
+      facts.map((fact) => fact.kind === "ok" || fact.kind === "error" ? fact.name : undefined),
+    );
+    return {
+      ...activeHead(head, this.#replay, this.#replay.tasks().filter(({ name }) => !ending.has(name))),
+      ...facts[0]?.kind === "undo" && { state, reason: facts[0].reason, open: undefined },
+      ...hasRecovered && { takeovers: undefined, blocks: undefined },
+      inbox: head.inbox.filter((signal) => signal !== taken),
+    };
+  }
+
+  async #record({ facts: decided = [], taken }: Decision, head: Head | undefined): Promise<void> {
+    const facts = [...decided];
+    if (taken !== undefined) facts.push({ ...facts.pop()!, value: await this.#dataOf(taken) });
+    const shareBefore = shareOfLimit(this.#ownership.size);
+    if (!await this.#ownership.commit({ facts, head })) return;
+    this.#unapplied = facts;
+    for (const fact of this.#finished) if (facts.includes(fact)) this.#busy.delete(fact.name);
+    this.#finished = this.#finished.filter((fact) => this.#busy.has(fact.name));
+    if (shareBefore < 0.5 && shareOfLimit(this.#ownership.size) >= 0.5) {
+      this.#log.warn(
+        "the journal of a run has half of its largest size; start a successor",
+        this.#ownership.size,
+      );
+    }
+    if (head !== undefined && head.owner === undefined) this.#report(head);
+  }
+
+  async #dataOf({ signal, digest }: UnreadSignal): Promise<Uint8Array> {
+    const { runs } = this.#options.parts;
+    const key = runs.keys.under("in", this.#id) + digest;
+    const entry = await this.#ownership.whileLeaseLasts((patience) => runs.get(key, patience));
+    if (entry !== undefined) return decode<StoredSignal>(entry.value).value;
+    throw new MuonError("data_loss", `The data of the signal "${signal}" is missing in the store`, {
+      id: ERROR_ID,
+    });
+  }
+
+  #report({ state, reason, ended }: Head): void {
+    const { outcome } = this.#replay;
+    if (state === "blocked") {
+      this.#log.error("run blocked", { reason, ...outcome?.as === "bug" && { error: outcome.error } });
+    }
+    if (state === "failed") this.#log.warn("run failed", { reason });
+    if (ended !== undefined) this.#options.parts.endings.ended(this.#id, state);
+  }
+
+  /** The results of these attempts are not recorded, so their steps run again with all their attempts. */
+  #giveUpAttempts(why: string): void {
+    const finished = new Set(this.#finished.map(({ name }) => name));
+    for (const [name, attempt] of this.#busy) {
+      if (finished.has(name)) continue;
+      this.#busy.delete(name);
+      attempt.giveUp(new MuonError("canceled", why, { id: ERROR_ID }));
+    }
+  }
+
+  /** With a wait still open, a method that awaits a timer looks like a waiting method. So it may be parked already. */
+  async #blockLate(reason: string): Promise<void> {
+    if (this.#replay.undoing !== undefined) return;
+    // A step that uses `flow` would wait until its timeout.
+    this.#giveUpAttempts(reason);
+    this.#wakeup.raise();
+    await this.#left.promise;
+    if (this.head.state !== "waiting") return;
+    const head = blockedHead(this.head, reason, this.#options.parts.system.clock.wall());
+    await this.#record({}, head).catch((error) => this.#log.error("a run cannot go on", { reason, error }));
+  }
+}

@@ -1,0 +1,186 @@
+/**
+ * The commits of the node that owns a run. Each depends on the head, so a former owner can record nothing. The lease only
+ * keeps other nodes from repeating work.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { hasAt } from "../../../runtime/util/bytes.ts";
+import { isUnavailable, type KvStep } from "../../store/kv.ts";
+import type { EngineParts } from "../parts.ts";
+import { ERROR_ID, type Fact } from "../replay/facts.ts";
+import type { Head, StoredHead } from "../store/head.ts";
+import type { Journal, Patience, RunStore } from "../store/run_store.ts";
+
+/** A run that this node has claimed. */
+export interface Claim extends StoredHead {
+  /** When the commit of the claim was sent, on the steady clock. */
+  readonly sentAt: number;
+}
+
+/** One commit of an owner. */
+export interface Change {
+  /** The facts to add to the journal. */
+  readonly facts: readonly Fact[];
+  /** The new head. If it has an owner, the lease is renewed. @default {the head stays} */
+  readonly head?: Head | undefined;
+}
+
+/** Thrown if the run no longer belongs to this node. */
+export class LostRun extends Error {}
+
+/** The pause before the store is asked again, in ms. */
+const RETRY = 200;
+
+/** The right of this node to add facts to a run. */
+export class Ownership {
+  readonly #parts: EngineParts;
+  readonly #runs: RunStore;
+  readonly #clock: Clock;
+  readonly #lease: number;
+  readonly #patience: Patience;
+  #stored: StoredHead;
+  #renewedAt: number;
+  #size: { readonly facts: number; readonly entries: number; readonly bytes: number };
+  #lastRevision: number;
+
+  constructor(parts: EngineParts, claim: Claim, journal: Journal) {
+    this.#parts = parts;
+    this.#runs = parts.runs;
+    this.#clock = parts.system.clock;
+    this.#lease = parts.workflow.settings.lease;
+    // After a freeze, the run may still be this node's, so the store gets some time even then.
+    this.#patience = {
+      service: parts.workflow.service,
+      remaining: () => Math.max(this.#leaseLeft(), this.#lease / 3),
+    };
+    this.#stored = claim;
+    this.#renewedAt = claim.sentAt;
+    this.#size = { facts: journal.facts.length, entries: journal.entries, bytes: journal.bytes };
+    this.#lastRevision = journal.revision;
+  }
+
+  /** The head as this node last saw it. */
+  get head(): Head {
+    return this.#stored.head;
+  }
+
+  /** The size of the journal. */
+  get size(): Readonly<Record<"facts" | "entries" | "bytes", number>> {
+    return this.#size;
+  }
+
+  /** Returns the time until the lease should be renewed, in ms. */
+  untilRenewal(): number {
+    return this.#leaseLeft() - this.#lease * 2 / 3;
+  }
+
+  /** Whether a step may begin. A process that was frozen may just have read the success of an old commit. */
+  isSure(): boolean {
+    return this.#leaseLeft() > this.#lease / 10;
+  }
+
+  /**
+   * Reads the head again, which a signal or a cancel may have changed.
+   *
+   * @throws {LostRun}
+   */
+  async refresh(): Promise<void> {
+    const stored = await this.whileLeaseLasts((patience) => this.#runs.head(this.#stored.id, patience));
+    if (this.head.owner === undefined || stored?.head.owner !== this.head.owner) throw new LostRun();
+    this.#stored = stored;
+  }
+
+  /**
+   * Commits a change. Returns `false` if the head or the gate has changed meanwhile, so that the owner must decide again.
+   *
+   * @throws {LostRun}
+   */
+  commit(change: Change): Promise<boolean> {
+    const { gates } = this.#parts;
+    const { gate } = this.head;
+    if (gate === undefined || change.head?.ended === undefined) return this.#commit(change, []);
+    return gates.inTurn(gate, async () => {
+      return await this.#commit(change, await this.whileLeaseLasts(() => gates.leaving(this.head)));
+    });
+  }
+
+  /** Repeats an operation of the store while the store is away, until the lease has ended. */
+  async whileLeaseLasts<T>(operation: (patience: Patience) => Promise<T>): Promise<T> {
+    for (;;) {
+      try {
+        return await operation(this.#patience);
+      } catch (error) {
+        const isOver = this.head.owner === undefined || this.#leaseLeft() <= RETRY || this.#runs.store.closed;
+        if (isOver || !isUnavailable(error)) throw error;
+        await sleep(this.#clock, RETRY);
+      }
+    }
+  }
+
+  async #commit(change: Change, further: readonly KvStep[]): Promise<boolean> {
+    const runs = this.#runs;
+    const { id } = this.#stored;
+    const { facts, entries, bytes } = this.#size;
+    const sentAt = this.#clock.now();
+    const renews = change.head?.owner !== undefined;
+    const head = renews ? { ...change.head!, due: Math.ceil(this.#clock.wall() + this.#lease) } : change.head;
+    const entry = change.facts.length === 0 ? undefined : runs.appending(id, entries, change.facts);
+    const steps = [
+      ...head === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, head),
+      // A failover may lose the last entries and keep the head. The next entry must then not leave a gap.
+      ...entries === 0 ? [] : [{ key: runs.keys.log(id, entries - 1), revision: this.#lastRevision }],
+      ...entry === undefined ? [] : [entry],
+      ...further,
+    ];
+    // Only these very steps are repeated, so it does not matter which of the attempts takes effect.
+    let revision = await this.whileLeaseLasts((patience) => runs.commit(steps, patience));
+    if (revision === undefined) {
+      await this.refresh();
+      revision = await this.#revisionOfOwn(entry);
+      if (revision === undefined) return false;
+    } else if (head !== undefined) {
+      this.#stored = { id, head, revision };
+      this.#renewedAt = sentAt;
+    }
+    if (entry !== undefined) {
+      this.#size = {
+        facts: facts + change.facts.length,
+        entries: entries + 1,
+        bytes: bytes + entry.value.length,
+      };
+      this.#lastRevision = revision;
+    }
+    return true;
+  }
+
+  /** After a refusal: returns the revision of the entry if an attempt whose response was lost has written it. */
+  async #revisionOfOwn(entry: { readonly value: Uint8Array } | undefined): Promise<number | undefined> {
+    const { entries } = this.#size;
+    const [last, next] = await Promise.all(
+      [entries - 1, entries].map((index) =>
+        this.whileLeaseLasts((patience) =>
+          this.#runs.get(this.#runs.keys.log(this.#stored.id, index), patience)
+        )
+      ),
+    );
+    if ((last?.revision ?? 0) === this.#lastRevision) {
+      if (next === undefined) return undefined;
+      const { length } = next.value;
+      if (entry?.value.length === length && hasAt(next.value, 0, entry.value, length)) return next.revision;
+    }
+    throw new MuonError("data_loss", "The journal in the store is not what this node has written", {
+      id: ERROR_ID,
+    });
+  }
+
+  /** Other nodes go by the wall clock, which can be set back. The steady clock may stand still while a machine sleeps. */
+  #leaseLeft(): number {
+    return Math.min(
+      this.#renewedAt + this.#lease - this.#clock.now(),
+      (this.head.due ?? 0) - this.#clock.wall(),
+    );
+  }
+}

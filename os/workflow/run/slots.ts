@@ -1,0 +1,228 @@
+/**
+ * Claims runs, as many at a time as `concurrency` allows.
+ *
+ * @module
+ */
+
+import { captureContext } from "../../../runtime/system/async_context.ts";
+import { sleep } from "../../../runtime/system/clock.ts";
+import { uuid } from "../../../runtime/system/entropy.ts";
+import type { RunInContext } from "../../../runtime/system/platform.ts";
+import { encode } from "../replay/facts.ts";
+import { deleteRun } from "../store/deletion.ts";
+import { type Head, MAX_TAKEOVERS, type StoredHead, SUSPECT_TAKEOVERS } from "../store/head.ts";
+import type { Journal } from "../store/run_store.ts";
+import type { DueRun } from "./due_runs.ts";
+import { Execution, type ExecutionOptions } from "./execution.ts";
+import type { Claim } from "./ownership.ts";
+
+/** Options of {@link Slots}. */
+export interface SlotsOptions extends ExecutionOptions {
+  /** Called when a slot is free again, with the time at which a run is then due. */
+  readonly onFree: (due: number | undefined) => void;
+}
+
+/** A new run whose start has made this node its owner. */
+export interface Started {
+  /** The head that the start has written. */
+  readonly claim: Claim;
+  /** Has only the first fact. */
+  readonly journal: Journal;
+}
+
+interface Slot {
+  execution?: Execution;
+  /** Whether the head may not be what the slot knows, so that the run may be due when the slot is free. */
+  isTouched?: boolean;
+  /** When to look again after the slot is free. */
+  due?: number | undefined;
+  readonly freed: Promise<void>;
+}
+
+/** How long a slot stays taken after its store has failed, in ms. Otherwise the node would try again without a pause. */
+const PAUSE = 1_000;
+
+/** The runs of one workflow that this node works on. */
+export class Slots {
+  readonly #options: SlotsOptions;
+  readonly #taken = new Map<string, Slot>();
+  /** A run must not inherit the async context of the call that has started or woken it. */
+  readonly #inOwnContext: RunInContext;
+  /** The slot of the run that may have killed other nodes. */
+  #suspect: Slot | undefined;
+  /** The ids of further such runs, which wait for that slot. */
+  readonly #otherSuspects = new Set<string>();
+  #isAbandoned = false;
+
+  constructor(options: SlotsOptions) {
+    this.#options = options;
+    this.#inOwnContext = captureContext(options.parts.system.platform);
+  }
+
+  /** Number of further runs that this node may claim. */
+  get room(): number {
+    return this.#options.isStopping()
+      ? 0
+      : this.#options.parts.workflow.settings.concurrency - this.#taken.size;
+  }
+
+  /** Whether this node works on no run. */
+  get isEmpty(): boolean {
+    return this.#taken.size === 0;
+  }
+
+  /** Whether this node would not claim a run now, even if it had room. */
+  skips(id: string): boolean {
+    return this.#taken.has(id) || (this.#otherSuspects.has(id) && this.#hasSuspect());
+  }
+
+  /** Returns a head with a new claim of this node. */
+  claimed(head: Head): Head {
+    const { system: { clock, entropy }, workflow } = this.#options.parts;
+    return {
+      ...head,
+      // A blocked run stays blocked until its replay has succeeded.
+      ...head.state === "waiting" && { state: "running", reason: undefined },
+      owner: uuid(entropy),
+      due: Math.ceil(clock.wall() + workflow.settings.lease),
+      unclaimed: undefined,
+      takeovers: head.owner === undefined ? head.takeovers : (head.takeovers ?? 0) + 1,
+    };
+  }
+
+  /** Keeps a slot for a run whose start is being committed. Returns `false` if there is none. */
+  reserve(id: string, starting: Promise<Started | undefined>): boolean {
+    return this.#occupy(id, async (slot) => {
+      const started = await starting;
+      if (started === undefined) slot.isTouched = true;
+      else await this.#execute(slot, started);
+    });
+  }
+
+  /** Claims a run that a look has found. Returns `false` if there is no slot for it. */
+  take(run: DueRun): boolean {
+    return this.#occupy(run.id, async (slot) => {
+      const stored = await this.#options.parts.runs.head(run.id);
+      await (stored?.head.due === run.time ? this.#claim(slot, stored) : this.#mendDueKey(run, stored));
+    });
+  }
+
+  /** Acts on a head that a call to this node has just written. Returns `false` if the run is due, and has to wait. */
+  wake(stored: StoredHead): boolean {
+    const { system: { clock }, workflow } = this.#options.parts;
+    const { owner, due = Infinity, version } = stored.head;
+    const slot = this.#taken.get(stored.id);
+    if (slot !== undefined) {
+      slot.isTouched = true;
+      slot.execution?.refresh();
+      return true;
+    }
+    if (owner !== undefined || due > clock.wall() || version > workflow.settings.version) return true;
+    return this.#occupy(stored.id, (free) => this.#claim(free, stored));
+  }
+
+  /** Returns the open tasks of a run that this node owns. Its head is not written for each step. */
+  openTasks({ id, head }: StoredHead): Head["open"] {
+    const execution = this.#taken.get(id)?.execution;
+    return head.owner !== undefined && execution?.head.owner === head.owner
+      ? execution.openTasks()
+      : undefined;
+  }
+
+  /** Resolves when the runs of this moment have been left. */
+  async drained(): Promise<void> {
+    await Promise.all([...this.#taken.values()].map(({ freed }) => freed));
+  }
+
+  /** Aborts all steps. */
+  abandon(): void {
+    this.#isAbandoned = true;
+    for (const { execution } of this.#taken.values()) execution?.abandon();
+  }
+
+  #occupy(id: string, work: (slot: Slot) => Promise<void>): boolean {
+    if (this.room <= 0 || this.#taken.has(id)) return false;
+    const { parts: { log, system: { clock } }, onFree, isStopping } = this.#options;
+    const { promise: freed, resolve } = Promise.withResolvers<void>();
+    const slot: Slot = { freed };
+    this.#taken.set(id, slot);
+    void this.#inOwnContext(async (): Promise<void> => {
+      try {
+        await work(slot);
+      } catch (error) {
+        log.warn("cannot continue a run now; it is tried again", { run: id, error });
+        slot.isTouched = true;
+        if (!isStopping()) await sleep(clock, PAUSE);
+      }
+      const wasSuspect = this.#suspect === slot;
+      if (wasSuspect) {
+        this.#suspect = undefined;
+        this.#otherSuspects.clear();
+      }
+      this.#taken.delete(id);
+      resolve();
+      onFree(slot.isTouched || wasSuspect ? clock.wall() : slot.due);
+    });
+    return true;
+  }
+
+  async #claim(slot: Slot, stored: StoredHead): Promise<void> {
+    const { runs, log, system: { clock } } = this.#options.parts;
+    if (stored.head.ended !== undefined) return await deleteRun(runs, stored);
+    const head = this.claimed(stored.head);
+    const { takeovers = 0 } = head;
+    if (takeovers >= MAX_TAKEOVERS) {
+      const reason = `${takeovers} nodes in a row have died or frozen while they worked on the run`;
+      const blocked: Head = {
+        ...head,
+        state: "blocked",
+        reason,
+        owner: undefined,
+        due: undefined,
+        takeovers: SUSPECT_TAKEOVERS,
+      };
+      if (await runs.replace(stored, blocked)) log.error("run blocked", { run: stored.id, reason });
+      return;
+    }
+    if (takeovers >= SUSPECT_TAKEOVERS) {
+      if (this.#hasSuspect()) return void this.#otherSuspects.add(stored.id);
+      this.#suspect = slot;
+    }
+    const sentAt = clock.now();
+    const claim = await runs.replace(stored, head);
+    // Another node has claimed the run, or a call has changed its head and left it due.
+    if (claim === undefined) slot.isTouched = true;
+    else await this.#execute(slot, { claim: { ...claim, sentAt }, journal: await runs.journal(stored.id) });
+  }
+
+  async #execute(slot: Slot, { claim, journal }: Started): Promise<void> {
+    if (this.#isAbandoned) return;
+    const execution = new Execution(this.#options, claim, journal);
+    slot.execution = execution;
+    if (slot.isTouched) execution.refresh();
+    await execution.run();
+    // The end of a run with a place may have let another run in.
+    const hasFreedPlace = claim.head.gate !== undefined && execution.head.ended !== undefined;
+    slot.due = hasFreedPlace ? execution.head.ended : execution.head.due;
+  }
+
+  /** A run is no longer suspected once it has recorded a fact. */
+  #hasSuspect(): boolean {
+    const execution = this.#suspect?.execution;
+    return this.#suspect !== undefined && (execution === undefined || execution.head.takeovers !== undefined);
+  }
+
+  /**
+   * Usually another node has moved the key since the look, and then this commit is refused. A key can only disagree with
+   * its head for good after a restore of a backup that was no snapshot.
+   */
+  async #mendDueKey({ id, entry }: DueRun, stored: StoredHead | undefined): Promise<void> {
+    const { runs } = this.#options.parts;
+    const due = stored?.head.due;
+    await runs.commit([
+      runs.unchanged(stored ?? { id, revision: 0 }),
+      { key: entry.key, value: null, revision: entry.revision },
+      ...due === undefined ? [] : [{ key: runs.keys.due(due, id), value: encode(stored!.head.version) }],
+    ]);
+  }
+}

@@ -1,0 +1,138 @@
+/**
+ * The loop with which a node looks for the due runs of a workflow. There is no recovery phase: the runs of a dead node
+ * become due when their leases end.
+ *
+ * @module
+ */
+
+import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
+import type { Timer } from "../../../runtime/system/clock.ts";
+import type { EngineParts } from "../parts.ts";
+import { DueRuns } from "./due_runs.ts";
+import { Slots } from "./slots.ts";
+import { Wakeup } from "./wakeup.ts";
+
+/** Time between two looks for the runs that other nodes have left, in ms. */
+const POLL = 1_000;
+/** How long a worker on the edge begins steps, in ms. An alarm of Cloudflare may take 15 minutes, and a step 5. */
+const EDGE_SHIFT = 9 * 60_000;
+
+/** Works on the runs of one workflow. */
+export class Worker {
+  readonly #parts: EngineParts;
+  readonly #due: DueRuns;
+  readonly #wakeup = new Wakeup();
+  #slots: Slots | undefined;
+  /** When the next run is known to be due, in ms since the epoch. */
+  #next = Infinity;
+  /** Whether the look that is under way is for runs that are known to be due. */
+  #isBehind = false;
+  #isFailing = false;
+
+  constructor(parts: EngineParts) {
+    this.#parts = parts;
+    this.#due = new DueRuns(parts.runs, parts.system.clock, parts.workflow.settings.version);
+  }
+
+  /** The runs that this node works on; `undefined` before its start, and in a request on the edge. */
+  get slots(): Slots | undefined {
+    return this.#slots;
+  }
+
+  /** Returns the slots, unless due runs wait for them: a stream of new runs must not keep older runs waiting. */
+  slotsForNewRuns(): Slots | undefined {
+    return this.#next > this.#parts.system.clock.wall() && !this.#isBehind ? this.#slots : undefined;
+  }
+
+  /** Takes note that a run is due at a time, so that it need not wait for the next look. */
+  readonly expect = (time: number = Infinity): void => {
+    if (time >= this.#next) return;
+    this.#next = time;
+    this.#wakeup.raise();
+  };
+
+  /** Works until the service stops, and then until its runs are parked. */
+  async workUntilStop(job: HostedJob): Promise<void> {
+    await this.#work(job, { stopping: job.stopping, endsWhenIdle: false });
+  }
+
+  /** For the edge: works until no run is due, or its time is over. Returns when the next run is due. */
+  async workUntilIdle(job: HostedJob): Promise<number> {
+    const { clock } = this.#parts.system;
+    const shift = new AbortController();
+    const timer = clock.after(EDGE_SHIFT, () => shift.abort());
+    await this.#work(job, { stopping: shift.signal, endsWhenIdle: true });
+    timer.cancel();
+    const { next } = await this.#due.look({ room: 0, ahead: Infinity, skips: () => false });
+    return next;
+  }
+
+  /** Aborts all steps, because the time for the stop is over. */
+  abandon(): void {
+    this.#slots?.abandon();
+  }
+
+  async #work(
+    job: HostedJob,
+    { stopping, endsWhenIdle }: { readonly stopping: AbortSignal; readonly endsWhenIdle: boolean },
+  ): Promise<void> {
+    const { runs: { store, keys }, system: { clock }, nextTurn } = this.#parts;
+    const wakeup = this.#wakeup;
+    const slots = new Slots({
+      parts: this.#parts,
+      host: job.host,
+      isStopping: () => stopping.aborted,
+      onFree: (due) => {
+        this.expect(due);
+        if (endsWhenIdle || this.#next <= clock.wall()) wakeup.raise();
+      },
+    });
+    this.#slots = slots;
+    stopping.addEventListener("abort", wakeup.raise);
+    const isNotified = !endsWhenIdle &&
+      await wakeup.followInVirtualTime({ store, clock }, keys.of("due"), stopping);
+    let pollAt = -Infinity;
+    while (!stopping.aborted) {
+      // Runs that end in the same turn share one look.
+      await nextTurn();
+      wakeup.clear();
+      if (slots.room > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#next)) {
+        pollAt = clock.now() + POLL;
+        await this.#look(job, slots, isNotified ? Infinity : POLL);
+      }
+      if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#next > clock.wall())) break;
+      // A full node has not looked, so it looks as soon as a slot is free.
+      if (slots.room === 0 && (isNotified || clock.now() >= pollAt)) this.#next = -Infinity;
+      await wakeup.wait((raise): Timer | undefined => {
+        if (slots.room === 0 && this.#next <= clock.wall()) return undefined;
+        if (isNotified) return this.#next === Infinity ? undefined : clock.at!(this.#next, raise);
+        return clock.after(Math.max(0, Math.min(pollAt - clock.now(), this.#next - clock.wall())), raise);
+      });
+    }
+    await slots.drained();
+    this.#slots = undefined;
+  }
+
+  async #look(job: HostedJob, slots: Slots, ahead: number): Promise<void> {
+    const { log, system: { clock } } = this.#parts;
+    this.#isBehind = this.#next <= clock.wall();
+    this.#next = Infinity;
+    let next = clock.wall() + POLL;
+    try {
+      const look = await this.#due.look({ room: slots.room, ahead, skips: (id) => slots.skips(id) });
+      this.#isFailing = false;
+      if (look.due.length === 0 || !await job.isLeftToOthers?.()) {
+        // Starts may have taken the room meanwhile.
+        const left = look.due.filter((run) => !slots.take(run));
+        next = left[0]?.time ?? look.next;
+      }
+    } catch (error) {
+      if (!this.#isFailing && !job.stopping.aborted) {
+        log.warn("cannot look for due runs; it is tried every second", { error });
+      }
+      this.#isFailing = true;
+    }
+    this.#isBehind = false;
+    this.#next = Math.min(this.#next, next);
+  }
+}

@@ -1,0 +1,56 @@
+/**
+ * The keys of a workflow in the bucket `muon.flow`. This is a stored format.
+ *
+ * @module
+ */
+
+/** The kinds of entries. */
+export type Area = "run" | "log" | "in" | "due" | "blocked" | "gate" | "queue";
+
+/** Builds and reads the keys of one workflow. */
+export class Keys {
+  readonly #workflow: string;
+
+  constructor(service: string, member: string) {
+    this.#workflow = `${service}/${escaped(member)}`;
+  }
+
+  /** Returns the prefix of a kind of entries, or the key of the entry with an id. */
+  of(area: Area, id = ""): string {
+    return `muon.flow/${area}/${this.#workflow}/${escaped(id)}`;
+  }
+
+  /** Returns the prefix of a run's journal or signals, or of a gate's queue. */
+  under(area: "log" | "in" | "queue", id: string): string {
+    return `${this.of(area, id)}/`;
+  }
+
+  /** Returns the key of an entry of a journal. */
+  log(id: string, index: number): string {
+    return this.under("log", id) + String(index).padStart(6, "0");
+  }
+
+  /** Returns the key of a place in the queue of a gate. */
+  queue(gate: string, place: number): string {
+    return this.under("queue", gate) + String(place).padStart(16, "0");
+  }
+
+  /** Returns the key that wakes a run. Without an id, it is a bound before all keys of that time. */
+  due(time: number, id = ""): string {
+    return `${this.of("due")}${String(Math.max(0, Math.floor(time))).padStart(16, "0")}/${escaped(id)}`;
+  }
+}
+
+/** Returns the id of the run with which a key ends. */
+export function idOf(key: string): string {
+  return key.slice(key.lastIndexOf("/") + 1).replaceAll("%2F", "/").replaceAll("%25", "%");
+}
+
+/** Returns the time of a key that wakes a run. */
+export function timeOf(dueKey: string): number {
+  return Number(dueKey.split("/").at(-2));
+}
+
+function escaped(id: string): string {
+  return id.replaceAll("%", "%25").replaceAll("/", "%2F");
+}

@@ -1,0 +1,179 @@
+/**
+ * Reads the runs of a workflow, and builds the commits that change them.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { Store, StoreCall } from "../../kv/stores.ts";
+import { weaknessOf } from "../../store/abilities.ts";
+import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";
+import { decode, encode, ERROR_ID, type Fact } from "../replay/facts.ts";
+import type { Head, StoredHead } from "./head.ts";
+import type { Keys } from "./keys.ts";
+
+/** Limits the wait for the store, and gets its spans. */
+export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
+
+/** The facts of a run, and what its owner needs to add further facts. */
+export interface Journal {
+  /** All facts, oldest first. */
+  readonly facts: readonly Fact[];
+  /** Number of entries in the store. Each has the facts of one commit. */
+  readonly entries: number;
+  /** The size of all entries. */
+  readonly bytes: number;
+  /** The revision of the last entry. */
+  readonly revision: number;
+  /** What is wrong with the entry after these facts. @default {the journal is whole} */
+  readonly damage?: string;
+}
+
+/** The most steps of a commit, and the most bytes of a value, that a store must allow. */
+const NEEDS = { steps: 100, maxValue: 900_000 } as const;
+const JOURNAL_PAGE = 256;
+
+/** @throws {MuonError} `unimplemented`, if a store cannot keep workflows. */
+export function checkAbilities({ name, can }: Kv): void {
+  const weakness = weaknessOf(can) ?? (can.ranges !== true ? "cannot list ranges of keys" : undefined) ??
+    (can.steps < NEEDS.steps || can.maxValue < NEEDS.maxValue ? "allows only small commits" : undefined);
+  if (weakness === undefined) return;
+  throw new MuonError(
+    "unimplemented",
+    `The store ${name} ${weakness}, so it cannot keep workflows. Choose sqlite, postgres, mysql, redis or etcd for them: ` +
+      "--kv muon.flow=URL",
+    { id: ERROR_ID },
+  );
+}
+
+/** The entries of one workflow. */
+export class RunStore {
+  readonly store: Store;
+  readonly keys: Keys;
+
+  constructor(store: Store, keys: Keys) {
+    this.store = store;
+    this.keys = keys;
+  }
+
+  /** Returns an entry. */
+  get(key: string, call?: Patience): Promise<KvEntry | undefined> {
+    return this.store.use((kv, options) => kv.get(key, options), call, "get muon.flow");
+  }
+
+  /** Returns the first entries of a range. */
+  list(prefix: string, range: KvRange & { readonly limit: number }): Promise<KvEntry[]> {
+    return this.store.use(
+      async (kv, { signal }) => {
+        checkAbilities(kv);
+        return await Array.fromAsync(kv.list(prefix, { ...range, signal }));
+      },
+      undefined,
+      "list muon.flow",
+    );
+  }
+
+  /** As {@link Kv.commit}. */
+  commit(steps: readonly KvStep[], call?: Patience): Promise<number | undefined> {
+    return this.store.use(
+      async (kv, options) => {
+        // A store that was away when the service started has not been checked.
+        checkAbilities(kv);
+        return await kv.commit(steps, options);
+      },
+      call,
+      "commit muon.flow",
+    );
+  }
+
+  /** Returns the head of a run, also while the run is being deleted. */
+  async head(id: string, call?: Patience): Promise<StoredHead | undefined> {
+    const entry = await this.get(this.keys.of("run", id), call);
+    return entry && { id, head: decode(entry.value), revision: entry.revision };
+  }
+
+  /**
+   * Returns the head of a run that a caller has named.
+   *
+   * @throws {MuonError} `not_found`, if there is no such run.
+   */
+  async existing(id: string, call?: Patience): Promise<StoredHead> {
+    const stored = await this.head(id, call);
+    if (stored !== undefined && !stored.head.deleting) return stored;
+    throw new MuonError("not_found", `There is no run "${id}": it was not started, or has been deleted`, {
+      id: ERROR_ID,
+    });
+  }
+
+  /** Returns the step that lets a commit succeed only if a head is unchanged. */
+  unchanged({ id, revision }: Pick<StoredHead, "id" | "revision">): KvStep {
+    return { key: this.keys.of("run", id), revision };
+  }
+
+  /**
+   * Returns the steps that replace a head if it is unchanged, and keep the lists of due and blocked runs true.
+   *
+   * @param from The head that was read. A new run has no head, and the revision 0.
+   * @param head `undefined` deletes the head.
+   */
+  replacing(from: Omit<StoredHead, "head"> & { readonly head?: Head }, head: Head | undefined): KvStep[] {
+    const before = this.#indexKeys(from.id, from.head);
+    const after = this.#indexKeys(from.id, head);
+    const fields = head && Object.entries(head).filter(([, value]) => value !== undefined);
+    return [
+      { ...this.unchanged(from), value: fields === undefined ? null : encode(Object.fromEntries(fields)) },
+      ...before.filter((key) => !after.includes(key)).map((key): KvStep => ({ key, value: null })),
+      ...after.filter((key) => !before.includes(key)).map((key) => ({ key, value: encode(head!.version) })),
+    ];
+  }
+
+  /** Replaces a head. Returns `undefined` if the head has changed since it was read. */
+  async replace(from: StoredHead, head: Head, call?: Patience): Promise<StoredHead | undefined> {
+    const revision = await this.commit(this.replacing(from, head), call);
+    return revision === undefined ? undefined : { id: from.id, head, revision };
+  }
+
+  /** Returns the step that adds an entry to a journal. */
+  appending(id: string, index: number, facts: readonly Fact[]): KvStep & { readonly value: Uint8Array } {
+    return { key: this.keys.log(id, index), value: encode(facts), revision: 0 };
+  }
+
+  /** Reads the journal of a run. */
+  async journal(id: string): Promise<Journal> {
+    const read = { facts: [] as Fact[], entries: 0, bytes: 0, revision: 0 };
+    const damaged = (): Journal => ({
+      ...read,
+      damage: `Entry ${read.entries} of the journal is missing or damaged`,
+    });
+    let after: string | undefined;
+    for (;;) {
+      const page = await this.list(this.keys.under("log", id), { after, limit: JOURNAL_PAGE });
+      for (const { key, value, revision } of page) {
+        const facts = key === this.keys.log(id, read.entries) ? factsIn(value) : undefined;
+        if (facts === undefined) return damaged();
+        read.facts.push(...facts);
+        read.entries++;
+        read.bytes += value.length;
+        read.revision = revision;
+      }
+      if (page.length < JOURNAL_PAGE) return read.entries === 0 ? damaged() : read;
+      after = page.at(-1)!.key;
+    }
+  }
+
+  #indexKeys(id: string, head: Head | undefined): string[] {
+    return [
+      ...head?.due === undefined ? [] : [this.keys.due(head.due, id)],
+      ...head?.state === "blocked" ? [this.keys.of("blocked", id)] : [],
+    ];
+  }
+}
+
+function factsIn(entry: Uint8Array): readonly Fact[] | undefined {
+  try {
+    const facts = decode(entry);
+    return Array.isArray(facts) ? facts : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,35 @@
+/**
+ * Checks that new code can continue the runs of a workflow.
+ *
+ * @module
+ */
+
+import { scan } from "../decorators/scan.ts";
+import type { ExportedJournal } from "../runtime/model/workflow.ts";
+import { memberOf } from "../runtime/server/table.ts";
+import { realTurn } from "./turns.ts";
+
+/**
+ * Replays a journal from `muon workflows export` on a service class, or on an instance. No step runs.
+ *
+ * @returns The names of the steps, sleeps and waits with which the run would go on.
+ * @throws {MuonError} `failed_precondition`, if this code would block the run. The message says why.
+ * @throws {TypeError} If the journal is none, or the class does not have its workflow.
+ *
+ * @example
+ * ```ts
+ * await replay(Orders, JSON.parse(await readFile("order-42.json", "utf8"))); // ["delivery"]
+ * ```
+ */
+export async function replay(service: object, journal: ExportedJournal): Promise<readonly string[]> {
+  if (journal?.facts?.[0]?.kind !== "start") {
+    throw new TypeError("replay needs the parsed JSON that muon workflows export has written");
+  }
+  const { definition, implementation } = scan(service);
+  const workflow = definition.jobs?.find(({ member }) => member === journal.workflow)?.workflow;
+  if (workflow === undefined) {
+    throw new TypeError(`The service "${definition.name}" has no workflow "${journal.workflow}"`);
+  }
+  const method = memberOf(definition, implementation, journal.workflow);
+  return await workflow.replay(journal, { method, nextTurn: realTurn });
+}

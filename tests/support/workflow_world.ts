@@ -1,0 +1,154 @@
+/**
+ * Nodes with workflows on one virtual clock. They share a store in memory, and a test can disturb the way of each to it.
+ *
+ * @module
+ */
+
+import { MuonError, Service } from "../../mod.ts";
+import { Workflow, workflows } from "../../os/mod.ts";
+import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
+import { decode, encode } from "../../os/workflow/replay/facts.ts";
+import { definePlugin } from "../../plugin.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { AuthWorld } from "./auth_world.ts";
+
+export const MINUTE = 60_000;
+export const DAY = 86_400_000;
+
+/** Returns the service `shop` with the workflow `order`. */
+export function shopWith(method, options = {}, serviceOptions = {}) {
+  @Service("shop", serviceOptions)
+  class Shop {
+    @Workflow(options)
+    order(input, flow) {
+      return method(input, flow);
+    }
+  }
+  return Shop;
+}
+
+/** Rejects as a store that cannot be reached. */
+export function away() {
+  return Promise.reject(new MuonError("unavailable", "The store is away"));
+}
+
+/** Work that never ends, and ignores its signal. */
+export function never() {
+  return new Promise(() => {});
+}
+
+/** See the module. */
+export class WorkflowWorld extends AuthWorld {
+  readonly memory = new KvMemory(this);
+  readonly #polls;
+
+  /** @param options `polls`: the nodes ask the store each second, as they do in real time. */
+  constructor({ polls = false } = {}) {
+    super();
+    this.#polls = polls;
+  }
+
+  /**
+   * Starts a node of {@link shopWith}. Its `run` is a client that calls only this node. `operations` lists its uses of the
+   * store, and its `around` may change each: `(perform, { name, key, steps }) => perform()`.
+   */
+  async node(method, options = {}, { can = {}, service: serviceOptions = {}, ...process } = {}) {
+    const node = { operations: [], around: (perform) => perform() };
+    const through = async (operation, perform) => {
+      if (!operation.key.startsWith("muon.flow/")) return await perform();
+      node.operations.push(operation);
+      return await node.around(perform, operation);
+    };
+    const create = ({ system }) => {
+      const kv = new MemoryKv(system, this.memory);
+      return {
+        name: this.#polls ? "played" : "memory",
+        can: { ...kv.can, steps: 100, ...can },
+        get: (key) => through({ name: "get", key }, () => kv.get(key)),
+        commit(steps) {
+          // What the smallest of the real stores allows.
+          const isTooLarge = steps.length > 100 || steps.some(({ value }) => value?.length > 900_000);
+          if (isTooLarge || new Set(steps.map(({ key }) => key)).size < steps.length) {
+            throw new Error("Invalid commit");
+          }
+          return through({ name: "commit", key: steps[0].key, steps }, () => kv.commit(steps));
+        },
+        async *list(key, range) {
+          yield* await through({ name: "list", key, range }, () => Array.fromAsync(kv.list(key, range)));
+        },
+        watch: (prefix, how) => kv.watch(prefix, how),
+        [Symbol.asyncDispose]: () => kv[Symbol.asyncDispose](),
+      };
+    };
+    const Shop = shopWith(method, options, serviceOptions);
+    const service = await this.serve((one) => one.handle(Shop), {
+      plugins: [definePlugin({ kind: "kv", name: "played", create })],
+      settings: { kv: "played:" },
+      ...process,
+    });
+    const stop = () => this.until(service.stop());
+    this.own({ [Symbol.asyncDispose]: stop });
+    const mesh = await this.mesh();
+    const here = { name: "here", keep: (candidate) => candidate.node.address === service.address };
+    await this.clock.advance(0);
+    return Object.assign(node, {
+      Shop,
+      service,
+      mesh,
+      stop,
+      run: (id = "1") => workflows(mesh, "shop", { filters: [here] }).order(id),
+      /** For the other nodes, this is a crash: nothing reaches the store any more. */
+      cut: () => void (node.around = away),
+    });
+  }
+
+  /** Waits in virtual time, as the work of a step does. */
+  sleep(ms, signal) {
+    return sleep(this.clock, ms, { signal });
+  }
+
+  /** Lets time pass until a promise has settled. */
+  async until(promise) {
+    let isSettled = false;
+    const settled = Promise.allSettled([promise]).then(() => isSettled = true);
+    for (let ms = 0; !isSettled; ms = Math.min(1_000, ms + 10)) await this.clock.advance(ms);
+    await settled;
+    return promise;
+  }
+
+  /** Lets time pass, and returns the status of a run. */
+  async status(run, ms = 0) {
+    await this.clock.advance(ms);
+    return await run.status();
+  }
+
+  /** Lets time pass, and returns the state of a run. */
+  async state(run, ms = 0) {
+    return (await this.status(run, ms)).state;
+  }
+
+  /** Returns the stored keys of the workflow, without what all of them have. */
+  keys(area = "") {
+    return this.memory.list(`muon.flow/${area}`).map(({ key }) =>
+      key.replace(/^muon.flow\/(\w+)\/shop\/order/, "$1")
+    );
+  }
+
+  /** Returns the stored facts of a run. */
+  facts(id = "1") {
+    return this.memory.list(`muon.flow/log/shop/order/${id}/`).flatMap(({ value }) => decode(value));
+  }
+
+  /** Changes fields of the stored head of a run. */
+  changeHead(fields, id = "1") {
+    this.memory.commit([{
+      key: `muon.flow/run/shop/order/${id}`,
+      value: encode({ ...this.head(id), ...fields }),
+    }]);
+  }
+
+  /** Returns the stored head of a run. */
+  head(id = "1") {
+    return decode(this.memory.get(`muon.flow/run/shop/order/${id}`)?.value);
+  }
+}
