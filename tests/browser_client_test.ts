@@ -98,9 +98,9 @@ test("a page of another origin calls through muon api", { skip: without("chromiu
 
     #reads = 0;
 
-    @Method({ output: z.number(), interceptors: [cached({ ttl: 600_000 })] })
-    free() {
-      return ++this.#reads;
+    @Method({ output: z.string(), interceptors: [cached({ ttl: 600_000 })] })
+    free(_, ctx: Context) {
+      return `${ctx.metadata.get("x-user")} ${++this.#reads}`;
     }
 
     @Method({ output: z.date() })
@@ -146,7 +146,7 @@ test("a page of another origin calls through muon api", { skip: without("chromiu
     255,
     true,
     5,
-    ...[1, 2, 1],
+    ...["ada 1", "bob 2", "ada 1"],
     "cannot send the call: cookie cannot be a key of metadata",
     "the response is not from a muon gateway: HTTP 200, text/html",
   ]);

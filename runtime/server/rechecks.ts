@@ -40,7 +40,8 @@ export function repeatCheck(
   const fail = (status: "unauthenticated" | "unavailable", detail: string): void => {
     if (isOver) return;
     cancel();
-    end(new MuonError(status, detail, { id: "muon.auth" }));
+    // A gateway takes an error of `muon.auth` without a trailer for a refusal before the handler.
+    end(new MuonError(status, detail, { id: "muon.permission" }));
   };
   const run = async (): Promise<void> => {
     if (++undecided * RECHECK_INTERVAL >= MAX_UNCHECKED) {

@@ -10,8 +10,9 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { allow, allowPublic, auth } from "../../os/mod.ts";
+import { allow, allowPublic, auth, cached, once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
+import { AuthWorld, eventually } from "../../tests/support/auth_world.ts";
 import { createGateway } from "../gateway/mod.ts";
 import { createClient } from "./mod.ts";
 
@@ -53,6 +54,22 @@ class Shop {
     yield await ctx.use(auth).verify("old");
   }
 
+  @Method({ interceptors: [allow("*")] })
+  async *quiet(_: void, { signal }: Context) {
+    if (++runs === 1) await new Promise((resolve) => signal.addEventListener("abort", resolve));
+    yield runs;
+  }
+
+  @Method({ interceptors: [once()] })
+  behindOnce() {
+    throw new MuonError("unauthenticated", `wrong PIN ${++runs}`);
+  }
+
+  @Method({ interceptors: [cached({ ttl: 1_000 })] })
+  behindCache() {
+    this.behindOnce();
+  }
+
   @Method({ interceptors: [refusingAfterwards, copying] })
   refusedLate() {
     runs++;
@@ -73,6 +90,8 @@ for (const transport of ["memory", "ws", "http"]) {
       guardedStream: "ok",
       passesOn: refused,
       verifies: refused,
+      behindOnce: refused,
+      behindCache: refused,
       refusedLate: refused,
     };
     for (const [method, expected] of Object.entries(table)) {
@@ -83,9 +102,45 @@ for (const transport of ["memory", "ws", "http"]) {
         fetch: (request) => gateway.fetch(request),
         token: ({ renew }) => renew ? stored = valid : stored,
       });
-      const status = await Array.fromAsync(shop[method]()).then(() => "ok", (error) => error.status);
+      const status = await Array.fromAsync(shop[method](undefined, { idempotencyKey: method })).then(
+        () => "ok",
+        (error) => error.status,
+      );
       assert.deepEqual([status, runs, stored], [expected, 1, valid], method);
     }
+  });
+}
+
+for (const who of ["gateway", "service"]) {
+  test(`a stream that the ${who} ends before its first item is not repeated`, async () => {
+    await using world = new AuthWorld();
+    const tokens = (await world.serve((service) => service.handle(Shop))).use(auth);
+    const first = await tokens.issue({ id: "ada" });
+    const second = await tokens.issue({ id: "ada" });
+    let removed = "";
+    const gateway = world.own(
+      await createGateway({
+        mesh: await world.mesh(),
+        clock: world.clock,
+        expose: "shop",
+        authorize({ header }) {
+          if (header("authorization") !== removed) return { name: "ada" };
+          throw new MuonError("unauthenticated", "removed", { notProcessed: true });
+        },
+      }),
+    );
+    const shop = createClient<Shop>("shop", {
+      url: "http://localhost",
+      fetch: (request) => gateway.fetch(request),
+      token: ({ renew }) => renew ? second : first,
+    });
+    runs = 0;
+    const ended = Array.fromAsync(shop.quiet()).catch((error) => error.status);
+    await eventually(() => runs === 1);
+    if (who === "service") await tokens.revoke(first);
+    else removed = `Bearer ${first}`;
+    await world.clock.advance(10_000);
+    assert.deepEqual([await ended, runs], ["unauthenticated", 1]);
   });
 }
 
