@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../runtime/system/clock.ts";
+import { type Clock, outsideOfTime, sleep, type Timer } from "../runtime/system/clock.ts";
 
 /** One run of a process, from its start to its crash. It is also the clock of that process. */
 export class EventLoop implements Clock {
@@ -55,6 +55,13 @@ export class EventLoop implements Clock {
         timer.cancel();
       },
     };
+  }
+
+  /** Stops the time of all processes until real work has ended. */
+  async outside<T>(work: Promise<T>): Promise<T> {
+    await outsideOfTime(this.#clock, work.catch(() => {}));
+    await sleep(this, 0);
+    return await work;
   }
 
   /** Handles an I/O event: now, later if the process is blocked, never if it has crashed. */

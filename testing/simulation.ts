@@ -80,6 +80,12 @@ export class Simulation {
   readonly #loops: EventLoop[] = [];
   readonly #history: string[] = [];
   readonly #outside: Promise<unknown>[] = [];
+  readonly #clockOfProcesses: Clock = {
+    now: () => this.#clock.now(),
+    wall: () => this.#clock.wall(),
+    after: (ms, callback) => this.#clock.after(ms, callback),
+    outside: (work) => this.outside(work),
+  };
   #hash = 0x811c9dc5;
   #failure: SimulationResult["failure"];
 
@@ -178,7 +184,7 @@ export class Simulation {
     if (this.#names.has(name)) throw new RangeError(`A process is already called "${name}"`);
     this.#names.add(name);
     const start = () => {
-      const loop = new EventLoop(this.#clock, { name, machine: options.machine ?? "virtual" });
+      const loop = new EventLoop(this.#clockOfProcesses, { name, machine: options.machine ?? "virtual" });
       const system = this.#systemOf(loop, options);
       const result = sleep(loop, 0).then(() => main(system));
       result.catch((error) => loop.crashed || (this.#failure ??= { error }));

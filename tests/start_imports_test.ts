@@ -61,6 +61,14 @@ test("importing muon loads the default plugins but the broker, so that a start w
   assert.ok(loaded.size <= 360, `${loaded.size} modules: load what few programs use by import()`);
 });
 
+test("importing the OS loads only the decorator and the client of workflows, and not their engine", async () => {
+  const loaded = [...await loadedWith(["mod.ts", "os/mod.ts", "testing.ts"])];
+  assert.deepEqual(
+    loaded.filter((file) => file.startsWith("os/workflow/")).sort(),
+    ["client", "endpoints", "flow", "options", "schemas", "workflow"].map((name) => `os/workflow/${name}.ts`),
+  );
+});
+
 test("a bundle imports only those of Node's modules that load quickly on Bun", async () => {
   // A bundler moves each declaration to the top, also from a module that is never loaded.
   const bundled = await loadedWith(["mod.ts"], undefined, ALL_IMPORTS);

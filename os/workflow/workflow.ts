@@ -18,6 +18,7 @@ import type { Context, Resource, ResourceContext } from "../../runtime/model/con
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { Scheduler } from "../../runtime/model/job.ts";
+import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { methodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";
@@ -135,13 +136,13 @@ export class WorkflowScheduler implements Scheduler, Disposable {
 
   /** Resolves if the store responds, and is fit for workflows. */
   async ready(): Promise<void> {
-    this.#module ??= await import("./engine.ts");
-    await this.#module.checkStore(this.#store);
+    const { checkStore } = await this.#load();
+    await checkStore(this.#store);
   }
 
   /** Returns the engine of the workflow in a service. */
   async engineOf(service: string): Promise<Engine> {
-    const { createEngine } = this.#module ??= await import("./engine.ts");
+    const { createEngine } = await this.#load();
     let engine = this.#engines.get(service);
     if (engine === undefined) {
       const workflow = { service, member: this.#member, settings: this.#settings };
@@ -163,5 +164,9 @@ export class WorkflowScheduler implements Scheduler, Disposable {
 
   [Symbol.dispose](): void {
     for (const { worker } of this.#engines.values()) worker.abandon();
+  }
+
+  async #load(): Promise<typeof import("./engine.ts")> {
+    return this.#module ??= await outsideOfTime(this.#context.system.clock, import("./engine.ts"));
   }
 }

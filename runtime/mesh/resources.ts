@@ -25,6 +25,7 @@ import { createPart, type PartContext } from "./create_plugin.ts";
 import { OWN_PARTS, type OwnParts } from "./own_parts.ts";
 import { deadlineIn, until } from "./phases.ts";
 import { RunningChecks } from "./running_checks.ts";
+import { outsideOfTime } from "../system/clock.ts";
 
 /** How long a start waits for a resource before the service starts without it, in ms. */
 const READY_TIMEOUT = 5_000;
@@ -213,7 +214,7 @@ export class Resources implements AsyncDisposable {
     const { settings, plugins } = this.#options;
     const tables = builtIn as Readonly<Record<string, PluginLoader>>;
     const { part, closing } = await createPart(
-      await settings.plugin({ kind, url, builtIn: tables }),
+      await outsideOfTime(plugins.system.clock, settings.plugin({ kind, url, builtIn: tables })),
       {
         ...plugins,
         namespace: (namespace ?? plugins.namespace) || undefined,

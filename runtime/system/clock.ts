@@ -49,6 +49,13 @@ export interface Clock {
    * @default {`endOfTurn` of the platform}
    */
   nextTurn?(): Promise<void>;
+  /** For a virtual clock: stands still until real work has ended. Use {@link outsideOfTime}. @default {it goes on} */
+  outside?<T>(work: Promise<T>): Promise<T>;
+}
+
+/** Waits for work that takes real time, such as an `import()`. A virtual clock lets no timeout pass meanwhile. */
+export function outsideOfTime<T>(clock: Clock, work: Promise<T>): Promise<T> {
+  return clock.outside?.(work) ?? work;
 }
 
 /**

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError, Service } from "../../mod.ts";
+import { definitionOf, MuonError, Service } from "../../mod.ts";
 import { Workflow, workflows } from "../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
 import { decode, encode } from "../../os/workflow/replay/facts.ts";
@@ -97,6 +97,11 @@ export class WorkflowWorld extends AuthWorld {
       mesh,
       stop,
       run: (id = "1") => workflows(mesh, "shop", { filters: [here] }).order(id),
+      /** Deletes a run, as an operator does. */
+      async remove(id) {
+        const { operations } = await service.use(definitionOf(Shop).jobs[0].scheduler).engineOf("shop");
+        await operations.delete({ id });
+      },
       /** For the other nodes, this is a crash: nothing reaches the store any more. */
       cut: () => void (node.around = away),
     });

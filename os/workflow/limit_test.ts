@@ -1,0 +1,105 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { z } from "zod";
+import { MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+
+const by = (customer) => customer;
+
+/** Runs that take a second. `began` has the id and time of each. The first letter of an id is its key. */
+function timed(world) {
+  const zero = world.clock.now();
+  const began = [];
+  const method = async (_, flow) => {
+    await flow.step("begin", () => began.push(`${flow.id} ${world.clock.now() - zero}`));
+    await flow.sleep("work", 1_000);
+    if (flow.id.endsWith("bug")) throw new Error("bug");
+  };
+  const node = (limit) => world.node(method, { signals: { go: z.void() }, ...limit && { limit } });
+  const start = async ({ run }, ...ids) => {
+    for (const id of ids) await run(id).start(id[0]);
+    await world.clock.advance(0);
+  };
+  return { began, node, start };
+}
+
+describe("the limit of a workflow", () => {
+  test("admits a number of runs for each key over all nodes, in order, and a full key delays no other", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const { began, node, start } = timed(world);
+    const nodes = [await node({ by, runs: 2 }), await node({ by, runs: 2 })];
+    for (const [n, id] of ["a1", "a2", "a3", "a3", "a4", "a5", "b1"].entries()) await start(nodes[n % 2], id);
+    await nodes[0].run("a3").send("go");
+    const { state, reason } = await world.status(nodes[0].run("a3"));
+    assert.deepEqual([state, reason], ["waiting", "Its key has as many runs as the limit allows"]);
+    await world.clock.advance(3_000);
+    assert.deepEqual(began.sort(), ["a1 0", "a2 0", "a3 1000", "a4 1000", "a5 2000", "b1 0"]);
+    assert.deepEqual([world.keys("gate"), world.keys("queue")], [[], []]);
+  });
+
+  test("holds for starts that arrive at once on several nodes", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node } = timed(world);
+    const nodes = [await node({ runs: 3 }), await node({ runs: 3 }), await node({ runs: 3 })];
+    await Promise.all(Array.from({ length: 30 }, (_, n) => nodes[n % 3].run(`${n}`).start()));
+    await world.clock.advance(10_000);
+    assert.deepEqual(
+      began.map((line) => line.split(" ")[1] / 1_000),
+      Array.from({ length: 30 }, (_, n) => Math.floor(n / 3)),
+    );
+  });
+
+  test("spaces the runs of a key after a burst, and forgets a key that has rested", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const { began, node, start } = timed(world);
+    const limit = { by, rate: 3 };
+    await start(await node(limit), "a1", "a2", "a3", "a4");
+    const other = await node(limit);
+    await start(other, "a5", "b1");
+    await other.run("a5").send("go");
+    assert.equal(await world.state(other.run("a5")), "waiting");
+    await world.clock.advance(1_700);
+    assert.deepEqual([began, world.keys("gate")], [["a1 0", "a2 0", "a3 0", "b1 0", "a4 333", "a5 667"], []]);
+  });
+
+  test("keeps its rate for the runs that leave the queue", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    await start(await node({ runs: 1, rate: 0.2 }), "a1", "a2", "a3");
+    await world.clock.advance(MINUTE);
+    assert.deepEqual(began, ["a1 0", "a2 5000", "a3 10000"]);
+  });
+
+  test("hands on the place of a canceled run, and keeps that of a blocked run until it is deleted", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    const only = await node({ runs: 1 });
+    await start(only, "a1", "a2", "a3bug", "a4");
+    for (const id of ["a2", "a1"]) await only.run(id).cancel();
+    await world.clock.advance(5_000);
+    await only.remove("a3bug");
+    await world.clock.advance(1_000);
+    assert.deepEqual(began, ["a1 0", "a3bug 0", "a4 5000"]);
+    assert.deepEqual(["gate", "queue", "blocked"].flatMap((area) => world.keys(area)), []);
+  });
+
+  for (const [what, limit] of [["raised", { runs: 100 }], ["removed", undefined]]) {
+    test(`strands no queued run if it is ${what}`, async () => {
+      await using world = new WorkflowWorld();
+      const { began, node, start } = timed(world);
+      const old = await node({ runs: 1 });
+      await start(old, ...Array.from({ length: 40 }, (_, n) => `a${n}`));
+      await old.stop();
+      await start(await node(limit), "a-late");
+      assert.equal(began.some((line) => line.startsWith("a-late")), limit === undefined);
+      await world.clock.advance(3_100);
+      assert.deepEqual([began.length, world.keys("gate")], [41, []]);
+    });
+  }
+
+  test("refuses a start whose key is no text, and stores nothing", async () => {
+    await using world = new WorkflowWorld();
+    const { run } = await timed(world).node({ by, runs: 1 });
+    await assert.rejects(run().start(5), /limit.by must return a text: it returned 5/);
+    assert.deepEqual(world.keys(), []);
+  });
+});

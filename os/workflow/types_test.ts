@@ -1,0 +1,87 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import {
+  type Context,
+  createService,
+  type Input,
+  Method,
+  safe,
+  Service,
+  SILENT,
+  type Throws,
+} from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
+import { type Flow, Workflow, type Workflows, workflows } from "../mod.ts";
+
+const Order = z.object({ item: z.string(), count: z.number().default(1) });
+const signals = { delivered: z.object({ by: z.string() }), lost: z.void() };
+const errors = { Lost: { status: "not_found", data: z.object({ count: z.number() }) } } as const;
+
+@Service("orders")
+class Orders {
+  @Workflow({ input: Order, output: z.string(), signals, errors, limit: { by: ({ item }) => item, runs: 1 } })
+  async fulfil(order: Input<typeof Order>, flow: Flow<typeof signals> & Throws<typeof errors>) {
+    const count = await flow.step("count", () => Promise.resolve(order.count), {
+      undo: (_, output) => output?.toFixed(),
+    });
+    const got = await flow.wait("delivery", ["delivered", "lost"]);
+    if (got.signal === "lost") throw flow.error("Lost", { count });
+    return got.data.by;
+  }
+
+  @Workflow()
+  async tidy(_: void, flow: Flow) {
+    await flow.sleep("pause", new Date(0));
+  }
+
+  @Method()
+  ping(_: void, _ctx: Context) {}
+}
+
+export class Mistakes {
+  // @ts-expect-error The input differs from its schema.
+  @Workflow({ input: Order })
+  a(_order: string, _flow: Flow) {}
+  // @ts-expect-error The output has no schema.
+  @Workflow()
+  b(_: void, _flow: Flow) {
+    return 1;
+  }
+  // @ts-expect-error Callers would not know the signals.
+  @Workflow({ signals })
+  c(_: void, _flow: Flow) {}
+  // @ts-expect-error The signals are not declared.
+  @Workflow()
+  d(_: void, _flow: Flow<typeof signals>) {}
+  // @ts-expect-error A workflow gets no context.
+  @Workflow()
+  e(_: void, _ctx: Context) {}
+  // @ts-expect-error Callers would not know the errors.
+  @Workflow({ errors })
+  f(_: void, _flow: Flow) {}
+
+  async uses(orders: Workflows<Orders>, flow: Flow<typeof signals>) {
+    // @ts-expect-error A method is no workflow.
+    orders.ping("1");
+    // @ts-expect-error The input is missing.
+    await orders.fulfil("1").start();
+    // @ts-expect-error The data does not fit.
+    await orders.fulfil("1").send("delivered", { by: 1 });
+    // @ts-expect-error This workflow has no signals.
+    await orders.tidy("1").send("lost");
+    // @ts-expect-error A wait with a timeout may return nothing.
+    return (await flow.wait("w", "delivered", { timeout: 1 })).data;
+  }
+}
+
+test("callers know the input, signals, output and errors of a workflow from the type of its class", async () => {
+  await using service = createService({ ...inMemory({ isolated: true }), log: SILENT }).handle(Orders);
+  await service.start();
+  const orders = workflows<Orders>(service, "orders");
+  await orders.tidy("1").start();
+  await orders.fulfil("1").start({ item: "tea" });
+  await orders.fulfil("1").send("lost");
+  const { output, error } = await safe(orders.fulfil("1").result());
+  assert.deepEqual([output?.toUpperCase(), error?.data.count.toFixed()], [undefined, "1"]);
+});
