@@ -432,6 +432,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       {
         serves: (service: string, handler?: string) => endpoints.serves(service, handler),
         takesStream: (service: string, endpoint: string) => endpoints.takesStream(service, endpoint),
+        honoursKeys: (service: string, endpoint: string) => endpoints.honoursKeys(service, endpoint),
         refused,
       },
     ),

@@ -177,8 +177,8 @@ export class Tools {
       repeatCheck(clock, () => recheck(method.called), (error) => refusal.abort(error));
     try {
       const call = mesh.call(service, endpoint, input, { credentials: mesh.use(osCredentials) });
-      const { items, ended } = await this.#read(call, AbortSignal.any([signal, refusal.signal]));
-      const text = items.length === 1 && ended ? textOf(items[0]) : items.map(textOf).join("\n");
+      const { items, ended } = await this.#read(call, AbortSignal.any([signal, refusal.signal]), maxResult);
+      const text = items.join("\n");
       return {
         content: [{
           type: "text",
@@ -202,12 +202,14 @@ export class Tools {
     }
   }
 
-  /** Reads the values of a call: one, or some of a stream that may not end. */
+  /** Reads the values of a call as texts: one, or some of a stream that may not end. */
   async #read(
     call: AsyncIterable<unknown> & { cancel(): void },
     signal: AbortSignal,
-  ): Promise<{ readonly items: readonly unknown[]; readonly ended: boolean }> {
-    const items: unknown[] = [];
+    maxResult: number,
+  ): Promise<{ readonly items: readonly string[]; readonly ended: boolean }> {
+    const items: string[] = [];
+    let length = 0;
     let late = false;
     const stop = () => {
       late = true;
@@ -220,7 +222,9 @@ export class Tools {
       for await (const item of call) {
         // The client's own timeout holds until the first value.
         timer ??= this.#options.clock.after(STREAM_TIME, stop);
-        if (items.push(item) >= MOST_ITEMS) return { items, ended: false };
+        const text = textOf(item);
+        length += text.length;
+        if (items.push(text) >= MOST_ITEMS || length > maxResult) return { items, ended: false };
       }
       return { items, ended: true };
     } catch (error) {
