@@ -172,6 +172,8 @@ export class ServiceRuntime {
       this.readiness.noteWork();
       return this.server.accept(call);
     };
+    // Transports also ask the handler about endpoints, and tell it of refused calls.
+    Object.assign(noteAndAccept, this.server.accept);
     const accept = this.readiness.hasChecks ? noteAndAccept : this.server.accept;
     this.#ports = new Ports({ ...shared, accept, ops: () => this.#ops });
     this.#subscriptions = new Subscriptions({
