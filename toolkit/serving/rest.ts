@@ -5,7 +5,13 @@
  * @module
  */
 
-export { declaredStatuses, HTTP_BODY, HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
+export {
+  declaredStatuses,
+  HTTP_BODY,
+  HTTP_DOWNLOAD,
+  type HttpRoute,
+  parseHttpRoute,
+} from "../../runtime/model/http_route.ts";
 export { withNativeTypes } from "../../runtime/model/json_input.ts";
 export { Shape } from "../../runtime/model/json_shape.ts";
 export { LIMITS, type Limits, limitsOf } from "../../runtime/model/policy.ts";
