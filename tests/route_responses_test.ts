@@ -37,6 +37,11 @@ class Media {
     ctx.setHeader({ ...VERSION, ...headers });
     return headers.location === undefined ? "item" : undefined;
   }
+  @Method({ http: "GET /dated" })
+  dated(_, ctx: Context) {
+    ctx.setHeader({ "last-modified": MODIFIED });
+    return "item";
+  }
   @Method({ http: "POST /item" })
   add(_, ctx: Context) {
     ctx.setHeader({ location: "/item" });
@@ -163,6 +168,8 @@ for (const server of ["the public port", "muon api over ws", "muon api over http
           "max-age=60",
         ]);
       }
+      assert.equal((await ask("GET /item?etag=bare", { "if-none-match": "bare" })).status, 304);
+      assert.equal((await ask("GET /dated", { "if-modified-since": MODIFIED })).status, 304);
       const cases = [
         [304, { "if-modified-since": MODIFIED }],
         [304, { "if-none-match": "*" }],
@@ -237,6 +244,7 @@ for (const server of ["the public port", "muon api over ws", "muon api over http
         "origin, x-tenant, accept",
       );
       assert.equal(await vary("DELETE /item"), "origin");
+      assert.equal(await vary("PUT /item"), "origin");
     });
 
     test("the qualities in Accept choose the format of a stream", async () => {
