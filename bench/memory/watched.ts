@@ -59,8 +59,8 @@ export function watched(system: System): Watched {
   };
 }
 
-/** Node and Deno have to be started with `--expose-gc`. */
-function collect(): void {
+/** Collects garbage. Node and Deno have to be started with `--expose-gc`. */
+export function collect(): void {
   const { Bun, gc } = globalThis as { Bun?: { gc(force: boolean): void }; gc?: () => void };
   const run = Bun !== undefined ? () => Bun.gc(true) : gc;
   if (run === undefined) throw new Error("garbage cannot be collected: start it with --expose-gc");
