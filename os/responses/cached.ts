@@ -190,7 +190,7 @@ class Cache {
     const context = call.context!;
     const chosen = await chosenOwner(this.#by, context);
     const caller = chosen === undefined ? new CallerFields(context, FOR_CACHE) : undefined;
-    let key = exactDigest(FORMAT, this.#version, chosen, caller?.digestFor(), call.input);
+    let key = exactDigest(FORMAT, this.#version, chosen, caller?.identity, call.input);
     for (let lookups = 0; lookups < MAX_LOOKUPS; lookups++) {
       const result = await this.#findOrLoad(key, { call, handler, caller });
       if ("output" in result) return result.output;

@@ -18,8 +18,8 @@ import {
   SESSION_CLAIMS,
   TOKEN_CLAIMS,
 } from "./changing_fields.ts";
-import { comparable } from "./comparable.ts";
-import { digest, exactDigest } from "./digest.ts";
+import { type Comparable, comparables } from "./comparable.ts";
+import { canonical, digest } from "./digest.ts";
 import { type Field, Reads, unwatched } from "./reads.ts";
 
 /** What a response depends on besides the input, as it is stored. */
@@ -39,20 +39,25 @@ export interface Comparison {
   readonly attempt: CountedRead;
   /** For fields that may differ in a retry: the client's address and program, and the id of its login. */
   readonly client: CountedRead;
-  /** Identifies values. */
-  readonly digest: typeof digest;
+  /** Whether the order of fields in a value counts. */
+  readonly exact: boolean;
+  /** Whether the key of a response has {@link CallerFields.identity} already. */
+  readonly isIdentityInKey: boolean;
+  /** A part of each stored digest. It keeps readers of the store from trying out passwords. @default {none} */
+  readonly salt?: string;
 }
 
 /** For `cached`, where a needless difference costs only a miss. */
-export const FOR_CACHE: Comparison = { attempt: "handler", client: "any", digest: exactDigest };
+export const FOR_CACHE: Comparison = {
+  attempt: "handler",
+  client: "any",
+  exact: true,
+  isIdentityInKey: true,
+};
 
-/**
- * For `once`, where a needless difference refuses a retry.
- *
- * @param key The idempotency key. As a part of each digest, it keeps readers of the store from trying out passwords.
- */
+/** For `once` and an idempotency key, where a needless difference refuses a retry. */
 export function forRetries(key: string): Comparison {
-  return { attempt: "none", client: "handler", digest: (...values) => digest(key, ...values) };
+  return { attempt: "none", client: "handler", exact: false, isIdentityInKey: false, salt: key };
 }
 
 /** The caller of one call, as the handler gets to see it. Create it after the guards and before the handler. */
@@ -60,7 +65,8 @@ export class CallerFields {
   readonly #reads: Reads;
   readonly #metadata: Metadata;
   readonly #comparison: Comparison;
-  /** Digests of the values, by the names of their keys. They are taken at once, as the handler may change a value. */
+  readonly #comparable: Comparable;
+  /** The values as texts, by the names of their keys. They are taken at once, as the handler may change a value. */
   readonly #values = new Map<string, string>();
   /** The fields that say who calls. They count even if nobody reads them. */
   readonly #identifying: readonly Field[];
@@ -69,10 +75,19 @@ export class CallerFields {
     this.#reads = Reads.of(context);
     this.#metadata = unwatched(context.metadata);
     this.#comparison = comparison;
+    this.#comparable = context.use(comparables);
     for (const [{ name }, value] of this.#reads.values) {
-      this.#values.set(name, comparison.digest(this.#values.get(name), comparable(value)));
+      this.#values.set(
+        name,
+        (this.#values.get(name) ?? "") + canonical(this.#comparable(value), comparison.exact),
+      );
     }
     this.#identifying = this.#findIdentifying();
+  }
+
+  /** Who calls, for a key. */
+  get identity(): unknown {
+    return this.#identifying.toSorted().map((field) => [field, this.#valueOf(field)]);
   }
 
   /** Returns what the response depends on, according to the reads so far. */
@@ -89,21 +104,22 @@ export class CallerFields {
       ?.[0];
   }
 
-  /** Returns a digest of who calls, and of this call's values in the fields that another response depends on. */
-  digestFor({ fields, allMetadata }: Varies = { fields: [], allMetadata: false }): string {
+  /** Returns a digest of this call's values in the fields that another response depends on. */
+  digestFor({ fields, allMetadata }: Varies): string {
     return digest(this.#digests(fields.map(([field]) => field), allMetadata));
   }
 
   #digests(read: readonly Field[], allMetadata: boolean): Varies["fields"] {
+    const { exact, isIdentityInKey, salt } = this.#comparison;
+    const digestOf = (field: Field): string =>
+      digest(salt, canonical(this.#valueOf(field), exact)).slice(0, 32);
     const metadata = allMetadata ? this.#keys().map((key): Field => `metadata ${key}`) : [];
     const fields = new Set([
-      ...this.#identifying,
+      ...isIdentityInKey ? [] : this.#identifying,
       ...read,
       ...metadata.filter((field) => this.#counts(field, false)),
     ]);
-    return [...fields].sort().map((
-      field,
-    ) => [field, this.#comparison.digest(this.#valueOf(field)).slice(0, 32)]);
+    return [...fields].sort().map((field) => [field, digestOf(field)]);
   }
 
   #findIdentifying(): readonly Field[] {
@@ -163,12 +179,12 @@ export class CallerFields {
         // If the gateway names the account, a token without claims says nothing more, and may be renewed.
         return sentAndSeen.map((value) => lastingClaimsIn(value) ?? sent.get("muon-account") ?? value);
       case "claim":
-        return comparable(account?.claims?.[name]);
+        return this.#comparable(account?.claims?.[name]);
       case "value":
         return this.#values.get(name);
       case "account":
         // A provider may give its accounts further fields.
-        return comparable({ ...account, id: account?.id, scopes: undefined, claims: undefined });
+        return this.#comparable({ ...account, id: account?.id, scopes: undefined, claims: undefined });
       case "scopes":
         return account?.scopes;
       case "certificate":
@@ -196,13 +212,16 @@ function isLastingClaim(name: string): boolean {
  * Returns the claims of a JSON Web Token that a renewal keeps; `undefined` for another credential. Anybody can have written
  * them. But code that checks the token must read it, and then its whole text counts.
  */
-function lastingClaimsIn(credential = ""): unknown {
+function lastingClaimsIn(credential = ""): string | undefined {
   const payload = /^(?:Bearer +)?[\w-]+\.([\w-]+)\.[\w-]+$/i.exec(credential)?.[1];
   if (payload === undefined) return undefined;
   try {
     const claims = JSON.parse(text(fromBase64Url(payload)));
     if (typeof claims.sub !== "string") return undefined;
-    return comparable(Object.fromEntries(Object.entries(claims).filter(([name]) => isLastingClaim(name))));
+    return canonical(
+      Object.fromEntries(Object.entries(claims).filter(([name]) => isLastingClaim(name))),
+      false,
+    );
   } catch {
     return undefined;
   }

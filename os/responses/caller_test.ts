@@ -61,6 +61,16 @@ const PAIRS = {
     read: (ctx) => ctx.metadata.size,
     field: "metadata a",
   },
+  "a header in a copy of the metadata": {
+    metadata: differing("a"),
+    read: (ctx) => ctx.metadata.with({ b: "1" }).toJSON(),
+    field: "metadata a",
+  },
+  "a header in the pairs": {
+    metadata: differing("a"),
+    read: (ctx) => ctx.metadata.pairs,
+    field: "metadata a",
+  },
   "metadata that a guard makes up": {
     guards: [
       (next) => (call) =>
@@ -104,7 +114,7 @@ const PAIRS = {
   "equal instances": { values: [new Visible(), new Visible()] },
   "the same cyclic object": { values: [cyclic, cyclic] },
   "instances with private fields": { values: [new Hidden(), new Hidden()], field: "value user" },
-  "functions in a value": { values: [{ id: () => 1 }, { id: () => 2 }], field: "value user" },
+  "functions in a value": { values: [{ a: 1, id: () => 1 }, { a: 1, id: () => 2 }], field: "value user" },
 };
 
 for (const [name, create] of Object.entries({ once, cached })) {
@@ -184,10 +194,11 @@ test("the certificate, an address that is read, and baggage that OpenTelemetry h
       metadata: Metadata.from({ baggage }),
       peer: { address, identity },
       values: new Values(),
+      use: () => (value) => value,
       span,
     };
     return recordReads(({ context }) => {
-      const fields = new CallerFields(context, FOR_CACHE);
+      const fields = new CallerFields(context, { ...FOR_CACHE, isIdentityInKey: false });
       Reads.of(context).beginHandler(context);
       assert.equal(context.peer.address, address);
       return fields;

@@ -4,21 +4,33 @@
  * @module
  */
 
+import type { Resource } from "../../runtime/model/resource.ts";
+import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes } from "../../runtime/util/bytes.ts";
 import { isPlainObject } from "../freeze.ts";
 
 /** Deepest nesting of a value that counts as data. Each cycle exceeds it. */
 const MAX_DEPTH = 32;
 
-const ids = new WeakMap<object, string>();
-
 /** Returns what stands for a value in a digest. Data is compared by its content. Anything else equals only itself. */
-export function comparable(value: unknown): unknown {
-  if (typeof value === "symbol") return { symbol: value.description };
-  if (isData(value, 0)) return { data: value };
-  if (!ids.has(value as object)) ids.set(value as object, crypto.randomUUID());
-  return { id: ids.get(value as object) };
-}
+export type Comparable = (value: unknown) => unknown;
+
+/** The {@link Comparable} of a node. No other node gives its objects the same ids. */
+export const comparables: Resource<Comparable> = {
+  name: "ids of objects",
+  lasting: true,
+  open({ system }) {
+    const node = uuid(system.entropy);
+    const ids = new WeakMap<object, number>();
+    let count = 0;
+    return (value) => {
+      if (typeof value === "symbol") return { symbol: value.description };
+      if (isData(value, 0)) return { data: value };
+      if (!ids.has(value as object)) ids.set(value as object, count++);
+      return { node, id: ids.get(value as object) };
+    };
+  },
+};
 
 function isData(value: unknown, depth: number): boolean {
   if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return false;

@@ -17,7 +17,8 @@ export function exactDigest(...values: readonly unknown[]): string {
   return toHex(sha256(utf8(canonical(values, true))));
 }
 
-function canonical(value: unknown, exact: boolean): string {
+/** Returns the text from which {@link digest} is made, or with `exact`, {@link exactDigest}. */
+export function canonical(value: unknown, exact: boolean): string {
   if (exact && Object.is(value, -0)) return "-0";
   if (typeof value === "string") return JSON.stringify(value);
   if (typeof value === "bigint") return `${value}n`;
