@@ -24,6 +24,7 @@ export const EDGE_CHUNKS: readonly string[] = [
   "os/db/table.js",
   "os/kv/bucket.js",
   "os/sync/every.js",
+  "os/workflow/workflow.js",
 ];
 
 /** What bundles have: that of `leanEdge`, one with calls, and one with a store. */

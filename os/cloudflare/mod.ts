@@ -74,7 +74,12 @@ export function cloudflare(
   const hosted = (environment: EdgeEnvironment): HostedOptions => {
     const options = typeof settings === "function" ? settings(environment) : settings;
     const plugins = [REGISTRY, consumer.plugin, ...STORES];
-    const host: EdgeHost = { plugins, defaults: DEFAULTS, fetch: fetchOver(environment) };
+    const host: EdgeHost = {
+      plugins,
+      defaults: DEFAULTS,
+      fetch: fetchOver(environment),
+      wakesWorkflows: true,
+    };
     const broker = new Settings({ ...options, [HOST]: host }, environment).choice("broker", {
       registry: {},
       broker: {},
@@ -88,17 +93,13 @@ export function cloudflare(
 
   let woken = jobs.length === 0;
   /** A job has no alarm before something has set it. */
-  const wake = async ({ parts: { options, log } }: EdgeCore, environment: EdgeEnvironment): Promise<void> => {
+  const wake = async (core: EdgeCore, environment: EdgeEnvironment): Promise<void> => {
     try {
-      await Promise.all(
-        jobs.map((job) =>
-          linkTo(objectsOf(environment, job), nameIn(options.namespace, `job/${job}`))("wake", job)
-        ),
-      );
+      await Promise.all(jobs.map((job) => wakeJob(job, core, environment)));
       woken = true;
     } catch (error) {
       if (!isUnavailable(error)) throw error;
-      log.warn("the alarms of jobs cannot be set; the next request will try again", { error });
+      core.parts.log.warn("the alarms of jobs cannot be set; the next request will try again", { error });
     }
   };
   const enter = async (beside: unknown, context: unknown): Promise<Entered> => {
@@ -126,7 +127,7 @@ export function cloudflare(
   return {
     fetch: answering(false),
     internal: { fetch: answering(true) },
-    MuonObject: objectClass({ jobs, system, start: app[CORE] }),
+    MuonObject: objectClass({ jobs, system, start: app[CORE], wake: wakeJob }),
     async queue(batch, environment, context) {
       const { messages } = batch as { readonly messages: readonly QueueMessage[] };
       await consumer.consume(messages, await enter(environment, context));
@@ -136,6 +137,10 @@ export function cloudflare(
       await (await enter(environment, context)).core.register();
     },
   };
+}
+
+function wakeJob(job: string, { parts: { options } }: EdgeCore, environment: EdgeEnvironment): Promise<void> {
+  return linkTo(objectsOf(environment, job), nameIn(options.namespace, `job/${job}`))("wake", job);
 }
 
 /** An invocation, once the services have started. */

@@ -1,5 +1,5 @@
 /**
- * The class of muon's Durable Objects. By its name, an object is a store, keeps the events of a Worker, or runs one job.
+ * The class of muon's Durable Objects. By its name, an object is a store, keeps the events of a Worker, or runs one job or workflow.
  * Each has an alarm of its own, so a slow job delays nothing else.
  *
  * @module
@@ -18,6 +18,7 @@ import { type Link, type Operations, respond } from "./link.ts";
 import { ObjectSql, type ObjectStorage } from "./object_sql.ts";
 import { hasOutbox, outboxTimeOf, relayOutbox } from "./outbox.ts";
 import { ObjectStore } from "./store.ts";
+import { WorkflowAlarms } from "./workflow_alarms.ts";
 
 /** Pause after an alarm has failed, in ms. Cloudflare's own retries end after the sixth. */
 const RETRY = 5_000;
@@ -38,6 +39,8 @@ export interface ObjectHost {
   readonly system: () => System;
   /** Starts its services. They use stores meanwhile, so no operation may wait for this. */
   readonly start: (environment: EdgeEnvironment, waitUntil: WaitUntil) => Promise<EdgeCore>;
+  /** Wakes the object of one of its jobs. */
+  readonly wake: (job: string, core: EdgeCore, environment: EdgeEnvironment) => Promise<void>;
 }
 
 interface ObjectState {
@@ -61,6 +64,7 @@ class MuonObject {
   readonly #environment: EdgeEnvironment;
   readonly #system: System;
   #opened: ObjectSql | undefined;
+  #workflowAlarms: WorkflowAlarms | undefined;
   /** The time of the alarm. It is kept here, so that a commit and its alarm are stored together. */
   #alarm = Infinity;
 
@@ -99,6 +103,10 @@ class MuonObject {
     return this.#opened ??= new ObjectSql(this.#state.storage, this.#system.clock);
   }
 
+  get #workflows(): WorkflowAlarms {
+    return this.#workflowAlarms ??= new WorkflowAlarms(this.#sql, this.#host.jobs);
+  }
+
   readonly #operations: Operations = {
     get: (key) => this.#sql.get(key),
     list: (range) => this.#sql.list(range),
@@ -107,6 +115,7 @@ class MuonObject {
     count: (filter) => this.#sql.count(filter),
     index: (field) => this.#sql.index(field),
     commit: (steps) => {
+      this.#wakeAt(this.#workflows.note(steps));
       const revision = this.#sql.commit(steps);
       const now = this.#system.clock.wall();
       if (revision !== undefined) this.#wakeAt(Math.min(...steps.map((step) => timeOf(step, now))));
@@ -141,7 +150,12 @@ class MuonObject {
     const start = (): Promise<EdgeCore> => this.#host.start(this.#environment, waitUntil);
     const job = this.#sql.note("job");
     if (job !== undefined) return await (await start()).runJobs(waitUntil, job);
-    const next = await releaseDue(this.#sql, [...queuesOf(this.#environment).values()], clock.wall());
+    const wake = async (workflow: string): Promise<void> =>
+      await this.#host.wake(workflow, await start(), this.#environment);
+    const next = Math.min(
+      await this.#workflows.wakeDue(clock.wall(), wake),
+      await releaseDue(this.#sql, [...queuesOf(this.#environment).values()], clock.wall()),
+    );
     if (!hasOutbox(this.#sql)) return next;
     await using kv = new ObjectStore(this.#perform, clock);
     return Math.min(next, await relayOutbox(kv, await start(), waitUntil));

@@ -84,14 +84,14 @@ export class ObjectSql {
   }
 
   /** Returns what the object has noted about itself. */
-  note(name: "format" | "job"): string | undefined {
+  note(name: "format" | "job" | "workflows"): string | undefined {
     return this.#database.prepare("SELECT value FROM muon WHERE name=?").get(name)?.value as
       | string
       | undefined;
   }
 
   /** Notes something about the object. */
-  setNote(name: "format" | "job", value: string): void {
+  setNote(name: "format" | "job" | "workflows", value: string): void {
     this.#database.prepare("INSERT OR REPLACE INTO muon VALUES(?,?)").run(name, value);
   }
 

@@ -10,7 +10,6 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
 import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/workflow.ts";
-import type { Operations } from "./operations.ts";
 import { OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
 import { RUN_ID, schemasOf } from "./schemas.ts";
 
@@ -65,7 +64,7 @@ export function memberOf(workflow: string, operation: WorkflowOperation): string
 export function methodsOf(
   workflow: string,
   settings: WorkflowSettings,
-  operationsOf: (ctx: Context) => Promise<Operations>,
+  operationsOf: (ctx: Context) => Promise<Record<WorkflowOperation, (input: never, ctx: Context) => unknown>>,
 ): AddedMethod[] {
   const { signals, routes, expose, errors, interceptors = [], description } = settings;
   const schemas = schemasOf(settings);

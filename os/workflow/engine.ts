@@ -5,9 +5,11 @@
  */
 
 import type { ResourceContext } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import type { Store } from "../kv/stores.ts";
 import { Operations } from "./operations.ts";
 import type { EngineParts } from "./parts.ts";
+import { ERROR_ID } from "./replay/facts.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 import { Endings } from "./run/endings.ts";
 import { Worker } from "./run/worker.ts";
@@ -48,8 +50,13 @@ export function createEngine(
 }
 
 /** Resolves if a store responds, is fit for workflows, and has them in a format that this release reads. */
-export async function checkStore(store: Store): Promise<void> {
+export async function checkStore(store: Store, { isolate }: ResourceContext): Promise<void> {
   await store.use(async (kv, options) => {
+    if (isolate !== undefined && kv.name !== "cloudflare") {
+      const text =
+        "On the edge, only the store cloudflare can wake runs. Add muon.flow=cloudflare: to MUON_KV";
+      throw new MuonError("unimplemented", text, { id: ERROR_ID });
+    }
     checkAbilities(kv);
     await kv.get("muon.flow/ready", options);
   });

@@ -137,7 +137,7 @@ export class WorkflowScheduler implements Scheduler, Disposable {
   /** Resolves if the store responds, and is fit for workflows. */
   async ready(): Promise<void> {
     const { checkStore } = await this.#load();
-    await checkStore(this.#store);
+    await checkStore(this.#store, this.#context);
   }
 
   /** Returns the engine of the workflow in a service. */

@@ -35,6 +35,7 @@ import type { pushProblem } from "./push.ts";
 import { EdgeSettings } from "./settings.ts";
 import type { SystemLink } from "./system_link.ts";
 import { holding, outgoingOf, Visit, type WaitUntil } from "./visit.ts";
+import { checkWorkflows } from "./workflows.ts";
 
 /** The key under which the result of `edge` gives the entry of a platform its {@link EdgeCore}. */
 export const CORE: unique symbol = Symbol.for("muon.edge.core");
@@ -193,6 +194,7 @@ export class EdgeCore {
     const pushed = !settings.host?.delivers;
     let problemOf: typeof pushProblem | undefined;
     const { loaders, headOf, services } = this.#how;
+    for (const { definition } of services) checkWorkflows(definition, parts.options, settings.host);
     if (
       services.some(({ definition: { subscriptions, jobs = [] } }) => subscriptions.length + jobs.length > 0)
     ) {

@@ -138,6 +138,8 @@ export interface EdgeHost {
   readonly lasting?: boolean;
   /** Whether it hands the events of subscriptions to the service. @default {false} */
   readonly delivers?: boolean;
+  /** Whether its store wakes the runs of workflows. @default {false} */
+  readonly wakesWorkflows?: boolean;
 }
 
 /** The key under which the entry of a platform adds its {@link EdgeHost} to the options. */

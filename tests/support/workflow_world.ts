@@ -4,23 +4,37 @@
  * @module
  */
 
-import { definitionOf, MuonError, Service } from "../../mod.ts";
-import { Workflow, workflows } from "../../os/mod.ts";
+import { definitionOf, type Filter, MuonError, Service } from "../../mod.ts";
+import {
+  type Flow,
+  type Kv,
+  type KvListOptions,
+  type KvStep,
+  type RunStatus,
+  Workflow,
+  workflows,
+} from "../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
-import { decode, encode } from "../../os/workflow/replay/facts.ts";
-import { definePlugin } from "../../plugin.ts";
+import { decode, encode, type Fact } from "../../os/workflow/replay/facts.ts";
+import type { Head } from "../../os/workflow/store/head.ts";
+import type { WorkflowScheduler } from "../../os/workflow/workflow.ts";
+import { definePlugin, type PluginContext } from "../../plugin.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { AuthWorld } from "./auth_world.ts";
 
 export const MINUTE = 60_000;
 export const DAY = 86_400_000;
 
+type Method = (input: void, flow: Flow) => void;
+type Operation = { name: string; key: string; steps?: readonly KvStep[]; range?: KvListOptions };
+type Run = { status(): Promise<RunStatus> };
+
 /** Returns the service `shop` with the workflow `order`. */
-export function shopWith(method, options = {}, serviceOptions = {}) {
+export function shopWith(method: Method, options = {}, serviceOptions = {}) {
   @Service("shop", serviceOptions)
   class Shop {
     @Workflow(options)
-    order(input, flow) {
+    order(input: void, flow: Flow) {
       return method(input, flow);
     }
   }
@@ -39,7 +53,7 @@ export function never() {
 
 /** See the module. */
 export class WorkflowWorld extends AuthWorld {
-  readonly memory = new KvMemory(this);
+  readonly memory: KvMemory = new KvMemory(this);
   readonly #polls;
 
   /** @param options `polls`: the nodes ask the store each second, as they do in real time. */
@@ -52,14 +66,17 @@ export class WorkflowWorld extends AuthWorld {
    * Starts a node of {@link shopWith}. Its `run` is a client that calls only this node. `operations` lists its uses of the
    * store, and its `around` may change each: `(perform, { name, key, steps }) => perform()`.
    */
-  async node(method, options = {}, { can = {}, service: serviceOptions = {}, ...process } = {}) {
-    const node = { operations: [], around: (perform) => perform() };
-    const through = async (operation, perform) => {
+  async node(method: Method, options = {}, { can = {}, service: serviceOptions = {}, ...process } = {}) {
+    const node = {
+      operations: [] as Operation[],
+      around: <T>(perform: () => Promise<T>, _: Operation) => perform(),
+    };
+    const through = async <T>(operation: Operation, perform: () => Promise<T>) => {
       if (!operation.key.startsWith("muon.flow/")) return await perform();
       node.operations.push(operation);
       return await node.around(perform, operation);
     };
-    const create = ({ system }) => {
+    const create = ({ system }: PluginContext): Kv => {
       const kv = new MemoryKv(system, this.memory);
       return {
         name: this.#polls ? "played" : "memory",
@@ -67,11 +84,11 @@ export class WorkflowWorld extends AuthWorld {
         get: (key) => through({ name: "get", key }, () => kv.get(key)),
         commit(steps) {
           // What the smallest of the real stores allows.
-          const isTooLarge = steps.length > 100 || steps.some(({ value }) => value?.length > 900_000);
+          const isTooLarge = steps.length > 100 || steps.some(({ value }) => (value?.length ?? 0) > 900_000);
           if (isTooLarge || new Set(steps.map(({ key }) => key)).size < steps.length) {
             throw new Error("Invalid commit");
           }
-          return through({ name: "commit", key: steps[0].key, steps }, () => kv.commit(steps));
+          return through({ name: "commit", key: steps[0]!.key, steps }, () => kv.commit(steps));
         },
         async *list(key, range) {
           yield* await through({ name: "list", key, range }, () => Array.fromAsync(kv.list(key, range)));
@@ -89,18 +106,19 @@ export class WorkflowWorld extends AuthWorld {
     const stop = () => this.until(service.stop());
     this.own({ [Symbol.asyncDispose]: stop });
     const mesh = await this.mesh();
-    const here = { name: "here", keep: (candidate) => candidate.node.address === service.address };
+    const here: Filter = { name: "here", keep: (candidate) => candidate.node.address === service.address };
     await this.clock.advance(0);
     return Object.assign(node, {
       Shop,
       service,
       mesh,
       stop,
-      run: (id = "1") => workflows(mesh, "shop", { filters: [here] }).order(id),
+      run: (id = "1") => workflows<InstanceType<typeof Shop>>(mesh, "shop", { filters: [here] }).order(id),
       /** Deletes a run, as an operator does. */
-      async remove(id) {
-        const { operations } = await service.use(definitionOf(Shop).jobs[0].scheduler).engineOf("shop");
-        await operations.delete({ id });
+      async remove(id: string) {
+        const scheduler = service.use(definitionOf(Shop).jobs![0]!.scheduler) as WorkflowScheduler;
+        const { operations } = await scheduler.engineOf("shop");
+        await operations.delete({ id }, { service: "shop", remaining: () => Infinity });
       },
       /** For the other nodes, this is a crash: nothing reaches the store any more. */
       cut: () => void (node.around = away),
@@ -108,12 +126,12 @@ export class WorkflowWorld extends AuthWorld {
   }
 
   /** Waits in virtual time, as the work of a step does. */
-  sleep(ms, signal) {
+  sleep(ms: number, signal?: AbortSignal) {
     return sleep(this.clock, ms, { signal });
   }
 
   /** Lets time pass until a promise has settled. */
-  async until(promise) {
+  async until<T>(promise: Promise<T>) {
     let isSettled = false;
     const settled = Promise.allSettled([promise]).then(() => isSettled = true);
     for (let ms = 0; !isSettled; ms = Math.min(1_000, ms + 10)) await this.clock.advance(ms);
@@ -122,13 +140,13 @@ export class WorkflowWorld extends AuthWorld {
   }
 
   /** Lets time pass, and returns the status of a run. */
-  async status(run, ms = 0) {
+  async status(run: Run, ms = 0) {
     await this.clock.advance(ms);
     return await run.status();
   }
 
   /** Lets time pass, and returns the state of a run. */
-  async state(run, ms = 0) {
+  async state(run: Run, ms = 0) {
     return (await this.status(run, ms)).state;
   }
 
@@ -141,11 +159,11 @@ export class WorkflowWorld extends AuthWorld {
 
   /** Returns the stored facts of a run. */
   facts(id = "1") {
-    return this.memory.list(`muon.flow/log/shop/order/${id}/`).flatMap(({ value }) => decode(value));
+    return this.memory.list(`muon.flow/log/shop/order/${id}/`).flatMap(({ value }) => decode<Fact[]>(value));
   }
 
   /** Changes fields of the stored head of a run. */
-  changeHead(fields, id = "1") {
+  changeHead(fields: Partial<Head>, id = "1") {
     this.memory.commit([{
       key: `muon.flow/run/shop/order/${id}`,
       value: encode({ ...this.head(id), ...fields }),
@@ -154,6 +172,6 @@ export class WorkflowWorld extends AuthWorld {
 
   /** Returns the stored head of a run. */
   head(id = "1") {
-    return decode(this.memory.get(`muon.flow/run/shop/order/${id}`)?.value);
+    return decode<Head>(this.memory.get(`muon.flow/run/shop/order/${id}`)?.value);
   }
 }

@@ -8,6 +8,6 @@ import process from "node:process";
 import { run, system } from "../../mod.ts";
 import { ordersWith } from "./scenario.ts";
 
-const notes = openSync(process.env.NOTES, "a");
-const note = (attempt) => void writeSync(notes, `${JSON.stringify(attempt)}\n`);
+const notes = openSync(process.env.NOTES!, "a");
+const note = (attempt: object) => void writeSync(notes, `${JSON.stringify(attempt)}\n`);
 await run(ordersWith(await system(), { note, lease: 2_000, keys: Number(process.env.KEYS) }));

@@ -7,24 +7,37 @@
 
 import assert from "node:assert/strict";
 import { z } from "zod";
-import { MuonError, Service } from "../../mod.ts";
-import { Workflow, workflows } from "../../os/mod.ts";
-import { sleep } from "../../plugin.ts";
+import { type Mesh, MuonError, Service } from "../../mod.ts";
+import { type Flow, type RunStatus, Workflow, workflows } from "../../os/mod.ts";
+import { type Clock, sleep, type System } from "../../plugin.ts";
 
+/** An attempt of a step or undo. `seen`: what the method had seen when it reached the step. */
+export type Note = Readonly<Record<"id" | "name" | "key" | "seen", string>>;
+type Machine = Pick<System, "clock" | "random">;
+type Orders = InstanceType<ReturnType<typeof ordersWith>>;
+type End = RunStatus & { readonly output?: string };
+
+const signals = { part: z.number() };
 const retry = { attempts: 50, backoff: 20, maxBackoff: 200 };
 
-/**
- * Returns the service. Each attempt of a step has a random output, and reports what the method had seen before it:
- * `note({ id, name, key, seen })`.
- */
-export function ordersWith({ clock, random }, { note, lease, keys }) {
+/** Returns the service. Each attempt of a step has a random output, so a second record of a step would show. */
+export function ordersWith(
+  { clock, random }: Machine,
+  { note, lease, keys }: { note(attempt: Note): void; lease: number; keys: number },
+) {
   @Service("orders")
   class Orders {
-    @Workflow({ signals: { part: z.number() }, lease, limit: { by: (n) => `${n % keys}`, runs: 2 } })
-    async fulfil(n, flow) {
+    @Workflow({
+      input: z.number(),
+      output: z.string(),
+      signals,
+      lease,
+      limit: { by: (n) => `${n % keys}`, runs: 2 },
+    })
+    async fulfil(n: number, flow: Flow<typeof signals>) {
       const { id } = flow;
-      const seen = [];
-      const step = async (name, work = () => {}) => {
+      const seen: string[] = [];
+      const step = async (name: string, work = (_attempt: number) => {}) => {
         const before = seen.join();
         const output = await flow.step(name, async (_, { key, attempt }) => {
           note({ id, name, key, seen: before });
@@ -49,26 +62,28 @@ export function ordersWith({ clock, random }, { note, lease, keys }) {
   return Orders;
 }
 
-function expectedState(n) {
+function expectedState(n: number) {
   return n % 7 === 0 ? "canceled" : n % 5 === 0 ? "failed" : "done";
 }
 
 /** Repeats a call until a node has responded. */
-async function insisting(clock, call) {
+async function insisting<T>(clock: Clock, call: () => Promise<T>) {
   for (let tries = 1;; tries++) {
     try {
       return await call();
     } catch (error) {
-      if (tries === 500 || !["unavailable", "deadline_exceeded"].includes(error.status)) throw error;
+      if (tries === 500 || !["unavailable", "deadline_exceeded"].includes(MuonError.from(error).status)) {
+        throw error;
+      }
       await sleep(clock, 250);
     }
   }
 }
 
 /** Starts the run with a number, and sends its signals or cancels it. It repeats calls, as a careless caller does. */
-export async function drive(mesh, { clock, random }, n) {
-  const run = workflows(mesh, "orders").fulfil(`${n}`);
-  const send = (part) => () => run.send("part", part, { idempotencyKey: `part ${part}` });
+export async function drive(mesh: Mesh, { clock, random }: Machine, n: number) {
+  const run = workflows<Orders>(mesh, "orders").fulfil(`${n}`);
+  const send = (part: number) => () => run.send("part", part, { idempotencyKey: `part ${part}` });
   const last = expectedState(n) === "canceled" ? () => run.cancel() : send(2);
   for (const call of [() => run.start(n), send(1), n % 2 ? send(1) : () => run.start(n), last]) {
     await insisting(clock, call);
@@ -77,8 +92,8 @@ export async function drive(mesh, { clock, random }, n) {
 }
 
 /** Waits for the end of a run, and returns its status and output. */
-export async function endOf(mesh, { clock }, n) {
-  const run = workflows(mesh, "orders").fulfil(`${n}`);
+export async function endOf(mesh: Mesh, { clock }: Machine, n: number): Promise<End> {
+  const run = workflows<Orders>(mesh, "orders").fulfil(`${n}`);
   for (let seconds = 0;; seconds++) {
     const status = await insisting(clock, () => run.status());
     if (status.state === "done") return { ...status, output: await run.result() };
@@ -89,7 +104,7 @@ export async function endOf(mesh, { clock }, n) {
 }
 
 /** Checks the end of a run against the notes of its attempts. Returns how many attempts were repeated. */
-export function checkRun({ id, state, output, unread }, notes = []) {
+export function checkRun({ id, state, output, unread }: End, notes: readonly Note[] = []) {
   const about = JSON.stringify({ id, state, output, notes });
   assert.equal(state, expectedState(Number(id)), about);
   const byName = Map.groupBy(notes, ({ name }) => name);
@@ -105,5 +120,5 @@ export function checkRun({ id, state, output, unread }, notes = []) {
     assert.deepEqual([steps.length, unread, history.includes("first=1,second=2")], [6, [], true], about);
   }
   for (const name of steps) assert.equal(byName.has(`undo ${name}`), state !== "done", about);
-  return notes.length - byName.size - Number(Number(id) % 3 === 0 && byName.get("flaky")?.length > 1);
+  return notes.length - byName.size - Number(Number(id) % 3 === 0 && (byName.get("flaky")?.length ?? 0) > 1);
 }

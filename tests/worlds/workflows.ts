@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { connect, createService } from "../../mod.ts";
 import type { Simulation } from "../../testing.ts";
-import { checkRun, drive, endOf, ordersWith } from "../workflows/scenario.ts";
+import { checkRun, drive, endOf, type Note, ordersWith } from "../workflows/scenario.ts";
 import { causeFaults, spread } from "./faults.ts";
 
 const RUNS = 15;
@@ -15,9 +15,9 @@ const KEYS = 3;
 
 /** Nodes crash and hang. Every run ends as it should, with one history, and no key has more runs than its limit. */
 export async function workflowRuns(sim: Simulation): Promise<void> {
-  const notes = [];
+  const notes: Note[] = [];
   const began = new Map();
-  const note = (attempt) => {
+  const note = (attempt: Note) => {
     notes.push(attempt);
     if (!began.has(attempt.id)) began.set(attempt.id, sim.clock.wall());
     sim.note(`run ${attempt.id}: ${attempt.name}`);
@@ -44,7 +44,7 @@ export async function workflowRuns(sim: Simulation): Promise<void> {
     checkRun(end, notes.filter(({ id }) => id === end.id));
     const time = began.get(end.id);
     const together = ends.filter(({ id, ended }) =>
-      id % KEYS === end.id % KEYS && began.get(id) <= time && time < ended
+      Number(id) % KEYS === Number(end.id) % KEYS && began.get(id) <= time && time < ended!
     );
     assert.ok(together.length <= 2, `The runs ${together.map(({ id }) => id)} of one key ran together`);
   }

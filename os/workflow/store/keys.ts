@@ -51,6 +51,11 @@ export function timeOf(dueKey: string): number {
   return Number(dueKey.split("/").at(-2));
 }
 
+/** Returns `service/method` of a key that wakes a run; `undefined` for any other key. */
+export function workflowOf(key: string): string | undefined {
+  return /^muon\.flow\/due\/([^/]+\/[^/]+)\//.exec(key)?.[1];
+}
+
 function escaped(id: string): string {
   return id.replaceAll("%", "%25").replaceAll("/", "%2F");
 }

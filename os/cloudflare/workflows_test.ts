@@ -1,0 +1,116 @@
+// test: once
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { edge } from "../../edge.ts";
+import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
+import { shopWith } from "../../tests/support/workflow_world.ts";
+import { Keys } from "../workflow/store/keys.ts";
+import { cloudflare } from "./mod.ts";
+import { WorkflowAlarms } from "./workflow_alarms.ts";
+
+const TRIALS = {
+  name: "trials",
+  main: "tests/fixtures/cloudflare/trials.ts",
+  ...OBJECTS,
+  ...queues("events"),
+};
+
+async function call({ url }, request, input = {}) {
+  const [method, path] = request.split(" ");
+  const body = method === "GET" ? undefined : JSON.stringify(input);
+  const response = await fetch(url + path, { method, body, headers: { "content-type": "application/json" } });
+  return `${response.status} ${await response.text()}`.trim();
+}
+
+test("runs survive a restart of workerd: in a step, in a sleep and in a wait", async () => {
+  const state = await mkdtemp(join(tmpdir(), "muon-trials-"));
+  await using _removal = { [Symbol.asyncDispose]: () => rm(state, { recursive: true, force: true }) };
+  let interrupted;
+  {
+    await using first = await startWorkers([{ ...TRIALS, bindings: { HANG: "1" } }], state);
+    for (const [id, ms] of [["waiting", 0], ["sleeping", 2_500], ["working", 0]]) {
+      assert.equal(await call(first, `PUT /trials/${id}`, ms), "204");
+      await first.printed(new RegExp(`STEP ${id} welcome`));
+      if (id !== "waiting") assert.equal(await call(first, `POST /payments/${id}`), "204");
+    }
+    await first.printed(/STEP working charge \w{64}/);
+    [interrupted] = /STEP working charge \w{64}/.exec(first.output());
+    assert.match(await call(first, "POST /trials.Trials/TrialStatus", { id: "waiting" }), /^403/);
+  }
+  await using second = await startWorkers([TRIALS], state);
+  assert.equal(await call(second, "DELETE /trials/waiting"), "204");
+  for (const step of [interrupted, "STEP sleeping charge", "STEP waiting goodbye"]) {
+    await second.printed(new RegExp(step));
+  }
+  for (const id of ["working", "sleeping"]) {
+    assert.equal(await call(second, `GET /trials/${id}`), '200 {"state":"done","output":900}');
+  }
+  assert.match(await call(second, "GET /trials/waiting"), /was canceled/);
+  assert.doesNotMatch(second.output(), /welcome| error | warn /);
+});
+
+describe("the first request of a service with a workflow fails", () => {
+  const MUON = { idFromName() {}, get() {} };
+  const first = (app, more) =>
+    app.fetch(new Request("http://shop/healthz"), { MUON, ...more }, { waitUntil() {} });
+  const Shop = shopWith(() => {});
+
+  test("on another platform", async () => {
+    await assert.rejects(
+      first(edge(Shop, { public: "routes" })),
+      /workflow shop\/order needs a process, or the entry/,
+    );
+  });
+
+  test("if all methods are public, and the workflow does not expose them", async () => {
+    await assert.rejects(first(cloudflare(Shop)), /Anybody could call Shop.OrderCancel.*public: "routes"/);
+  });
+
+  test("on a store that cannot wake it", async () => {
+    const Open = shopWith(() => {}, { expose: ["cancel", "resume", "status", "result"] });
+    await assert.rejects(
+      first(cloudflare(Open), { MUON_KV: "memory:" }),
+      /only the store cloudflare can wake/,
+    );
+  });
+});
+
+describe("the alarms of a store", () => {
+  function setUp() {
+    const notes = new Map();
+    const sql = { note: (name) => notes.get(name), setNote: (name, value) => notes.set(name, value) };
+    const due = (member, time, value = Uint8Array.of(1)) => ({
+      key: new Keys("shop", member).due(time, "a/b"),
+      value,
+    });
+    return { due, open: (jobs = ["shop/a", "shop/b"]) => new WorkflowAlarms(sql, jobs) };
+  }
+
+  test("wake each workflow at its earliest time, also after a restart or a failed wake", async () => {
+    const { due, open } = setUp();
+    const others = [due("a", 1, null), { key: "muon.flow/run/shop/c/1", value: Uint8Array.of(1) }];
+    assert.equal(open().note([due("a", 30), due("a", 10), due("a", 40), due("b", 20), ...others]), 10);
+    await assert.rejects(open().wakeDue(10, () => Promise.reject(new Error("away"))));
+    const woken = [];
+    assert.deepEqual([await open().wakeDue(10, (job) => woken.push(job)), woken], [20, ["shop/a"]]);
+    assert.equal(await open(["shop/a"]).wakeDue(20, assert.fail), Infinity);
+  });
+
+  test("keep the time of a commit that comes during the wake", async () => {
+    const { due, open } = setUp();
+    const alarms = open();
+    alarms.note([due("a", 10)]);
+    assert.equal(await alarms.wakeDue(10, () => alarms.note([due("a", 11), due("a", 12)])), 11);
+  });
+
+  test("refuse a run that the Worker of the store cannot wake", () => {
+    const { due, open } = setUp();
+    assert.throws(() => open().note([due("c", 1)]), {
+      status: "failed_precondition",
+      detail: /workflow shop\/c/,
+    });
+  });
+});

@@ -1,0 +1,30 @@
+/**
+ * Checks that the edge can serve the workflows of a service.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../model/definition.ts";
+import { MESH_ONLY } from "../model/workflow.ts";
+import { StartError } from "../system/start_error.ts";
+import type { EdgeHost, EdgeOptions } from "./options.ts";
+
+/** @throws {StartError} If nothing would wake the runs of a workflow, or strangers could steer them. */
+export function checkWorkflows(
+  { name, jobs = [], endpoints }: ServiceDefinition,
+  options: Pick<EdgeOptions, "public">,
+  host: EdgeHost | undefined,
+): void {
+  const job = jobs.find(({ workflow }) => workflow !== undefined);
+  if (job !== undefined && !host?.wakesWorkflows) {
+    throw new StartError(
+      `The workflow ${name}/${job.member} needs a process, or the entry "@muon/muon/cloudflare". Other platforms can only call it`,
+    );
+  }
+  const inner = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
+  if (inner !== undefined && options.public !== "routes") {
+    throw new StartError(
+      `Anybody could call ${inner.name}. Set the option public: "routes", or list each operation in expose of the workflow`,
+    );
+  }
+}
