@@ -16,6 +16,7 @@ import {
   setTokenCookie,
   tokenOf,
 } from "../mod.ts";
+import { metadataOf } from "../../toolkit/inspect/unlisted_methods.ts";
 
 @Service("shop", { forward: ["authorization"] })
 class Shop {
@@ -101,6 +102,15 @@ test("at the gateway, the cookie counts only for allowed pages", async () => {
   await using world = new AuthWorld();
   await world.serve((service) => service.handle(Shop));
   for (const apiAuth of ["none", "auth:,none"]) await assertCookieCounts(await gatewayOf(world, apiAuth));
+});
+
+test("a gateway also learns of allowPublic if the registry lists no methods", async () => {
+  await using world = new AuthWorld();
+  const { endpoints } = await (await world.serve((service) => service.handle(Shop))).call(
+    "shop",
+    "Debug.Describe",
+  );
+  assert.deepEqual(endpoints.map((endpoint) => metadataOf(endpoint).ignoresToken), ["true", undefined]);
 });
 
 test("allowPublic does not open a gateway that needs a token", async () => {

@@ -27,6 +27,8 @@ export interface EndpointDescription {
   readonly requiresKey?: boolean;
   /** Whether it changes nothing. @default {false} */
   readonly readOnly?: boolean;
+  /** Whether it takes calls whose token is not valid. @default {false} */
+  readonly ignoresToken?: boolean;
   /** Whether no gateway may expose it. @default {false} */
   readonly meshOnly?: boolean;
   /** Route for callers over plain HTTP: `GET /users/:id`. */

@@ -18,6 +18,7 @@ import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
+import { ignoresToken } from "./guards.ts";
 
 export type { EndpointDescription } from "../model/description.ts";
 
@@ -344,7 +345,10 @@ export function describeService(
   return {
     name: definition.name,
     version: definition.version,
-    endpoints: definition.endpoints.map(describeEndpoint),
+    endpoints: definition.endpoints.map((endpoint) => ({
+      ...describeEndpoint(endpoint),
+      ...[definition, endpoint].some(ignoresToken) && { ignoresToken: true },
+    })),
     subscriptions: definition.subscriptions.map((subscription) => ({
       topic: subscription.topic,
       ...(subscription.queue === undefined ? {} : { queue: subscription.queue }),

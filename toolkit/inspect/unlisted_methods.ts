@@ -10,6 +10,7 @@ import { HTTP_BODY, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_
 import { schemaHash } from "../../runtime/model/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/value_record.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
+import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 
 /** Whether only the nodes of a record know its methods. */
 export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {
@@ -45,7 +46,7 @@ export function withMethods<T extends ServiceRecord>(
 
 /** Returns what the record of an endpoint says about how it is called. */
 export function metadataOf(
-  { member, kind = "unary", readOnly = false, meshOnly, http, body, download, httpStatus }:
+  { member, kind = "unary", readOnly = false, meshOnly, ignoresToken, http, body, download, httpStatus }:
     EndpointDescription,
 ): EndpointRecord["metadata"] {
   return {
@@ -54,6 +55,7 @@ export function metadataOf(
     stream: String(kind !== "unary"),
     readOnly: String(readOnly),
     ...meshOnly && { [MESH_ONLY]: "true" },
+    ...ignoresToken && { [IGNORES_TOKEN]: "true" },
     ...http !== undefined && { http },
     ...body !== undefined && { [HTTP_BODY]: body },
     ...download && { [HTTP_DOWNLOAD]: "true" },
