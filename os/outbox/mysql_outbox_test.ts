@@ -113,7 +113,7 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       assert.deepEqual([await shop.cancel("a", "former"), await shop.cancel("a", "new")], [false, true]);
     });
 
-    test("an account that may not create tables is told the command that prints them", async () => {
+    test("for an account that may not create tables, the error names the command that prints them", async () => {
       await using world = await start(() => storageIn(pool));
       await pool.query("CREATE USER clerk");
       await pool.query("GRANT SELECT, INSERT, UPDATE, DELETE ON test.* TO clerk");

@@ -180,7 +180,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       ]);
     });
 
-    test("a role that owns nothing is told what the owner must do, and then works", async () => {
+    test("a role that owns nothing works once the owner has done what the error says", async () => {
       await pool.unsafe("CREATE ROLE clerk LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
       await pool`DROP TABLE muon_outbox, muon_handled`;
       await using clerk = postgres(server.url, { user: "clerk", onnotice() {} });

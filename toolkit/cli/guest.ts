@@ -33,7 +33,7 @@ export interface Guest {
   readonly changes: boolean;
   /** Without `changes`: asks the guest to confirm a change, and to send the command again. */
   confirm?(what: string): void;
-  /** Is told each method that the guest calls. @default {nothing} */
+  /** Called with each method that the guest calls. @default {nothing} */
   calls?(called: { readonly record: ServiceRecord; readonly method: EndpointRecord }): void;
   /** Whether methods also need `changes`, unless they declare `readOnly`. @default {false} */
   readonly callsAreChanges?: boolean;

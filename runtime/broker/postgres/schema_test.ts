@@ -126,7 +126,7 @@ describe("the tables of the postgres broker", { skip }, () => {
     assert.deepEqual(await sql(url, "SELECT position FROM muon_events"), [{ position: "1" }]);
   });
 
-  test("a restricted role needs no view, and is told how to get a dropped table back", async () => {
+  test("a restricted role needs no view, and its error says how to get a dropped table back", async () => {
     await (await open(url))[Symbol.asyncDispose]();
     const address = await restricted("mail");
     await sql(url, "DROP VIEW muon_events");

@@ -41,7 +41,7 @@ interface Own {
   readonly token: string | undefined;
 }
 
-/** A node, and what an agent is told about it. */
+/** A node, and its registration for an agent. */
 interface Registration {
   readonly record: ServiceRecord;
   readonly service: Omit<ConsulService, "ID">;
