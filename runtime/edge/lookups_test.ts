@@ -24,6 +24,16 @@ async function lookUpAfter(age: number) {
   return { clock, reading, find, found: find() };
 }
 
+for (const [age, version] of [[4_999, "old"], [5_000, "new"]]) {
+  test(`a lookup after ${age} ms leaves the ${version} records for the next lookup`, async () => {
+    const { clock, reading, found, find } = await lookUpAfter(age);
+    reading.resolve([{ version: "new" }]);
+    await found;
+    await clock.advance(0);
+    assert.equal(await find(), version);
+  });
+}
+
 test("records of less than a minute are used while the registry is asked again", async () => {
   const { found, find } = await lookUpAfter(USABLE - 1);
   assert.equal(await soFar(find()), "old");
