@@ -302,6 +302,23 @@ describe("a node", () => {
     });
   }
 
+  test("gives a free slot to a run that has waited, and to new runs again once none waits", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const order = [];
+    const node = await world.node(
+      (_, flow) => flow.step("a", () => (order.push(flow.id), world.sleep(100))),
+      { concurrency: 1 },
+    );
+    node.around = async (perform, { key }) => (key.includes("/due/") && await world.sleep(20), perform());
+    for (const id of ["first", "waiting"]) await node.run(id).start();
+    await world.clock.advance(110);
+    await node.run("new").start();
+    await world.clock.advance(500);
+    await node.run("direct").start();
+    await world.clock.advance(0);
+    assert.deepEqual(order, ["first", "waiting", "new", "direct"]);
+  });
+
   test("renews its lease during a long replay", async () => {
     await using world = new WorkflowWorld();
     let replays = 0;

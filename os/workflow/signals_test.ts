@@ -128,6 +128,20 @@ describe("a signal", () => {
     assert.deepEqual([await world.state(run()), world.keys("in")], ["waiting", []]);
   });
 
+  test("whose data the store has lost blocks its run, which can still be canceled", async () => {
+    await using world = new WorkflowWorld();
+    const { run } = await world.node((_, flow) => flow.sleep("s", 1_000).then(() => flow.wait("w", "stop")), {
+      signals,
+    });
+    await run().start();
+    await run().send("stop");
+    world.memory.commit([{ key: world.memory.list("muon.flow/in/")[0].key, value: null }]);
+    const { state, reason } = await world.status(run(), 1_000);
+    assert.deepEqual([state, reason], ["blocked", 'The data of the signal "stop" is missing in the store']);
+    await run().cancel();
+    assert.equal(await world.state(run()), "canceled");
+  });
+
   test("is refused if 1,000 are unread", async () => {
     await using world = new WorkflowWorld();
     const { run } = await world.node((_, flow) => flow.wait("w", "stop"), { signals });

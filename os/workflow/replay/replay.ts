@@ -66,7 +66,7 @@ export class Replay {
   outcome: Outcome | undefined;
   /** The fact with which the undos have begun. */
   undoing: RunFact | undefined;
-  /** Why the journal does not fit the code. Then not even the undos are known. */
+  /** Why the stored run is damaged, or does not fit the code. Then not even the undos are known. */
   mismatch: string | undefined;
   readonly #options: ReplayOptions;
   readonly #names = new Set<string>();

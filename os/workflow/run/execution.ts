@@ -189,7 +189,14 @@ export class Execution {
 
   async #record({ facts: decided = [], taken }: Decision, head: Head | undefined): Promise<void> {
     const facts = [...decided];
-    if (taken !== undefined) facts.push({ ...facts.pop()!, value: await this.#dataOf(taken) });
+    if (taken !== undefined) {
+      const value = await this.#dataOf(taken);
+      if (value === undefined) {
+        this.#replay.mismatch = `The data of the signal "${taken.signal}" is missing in the store`;
+        return;
+      }
+      facts.push({ ...facts.pop()!, value });
+    }
     const shareBefore = shareOfLimit(this.#ownership.size);
     if (!await this.#ownership.commit({ facts, head })) return;
     this.#unapplied = facts;
@@ -204,14 +211,11 @@ export class Execution {
     if (head !== undefined && head.owner === undefined) this.#report(head);
   }
 
-  async #dataOf({ signal, digest }: UnreadSignal): Promise<Uint8Array> {
+  async #dataOf({ digest }: UnreadSignal): Promise<Uint8Array | undefined> {
     const { runs } = this.#options.parts;
     const key = runs.keys.under("in", this.#id) + digest;
     const entry = await this.#ownership.whileLeaseLasts((patience) => runs.get(key, patience));
-    if (entry !== undefined) return decode<StoredSignal>(entry.value).value;
-    throw new MuonError("data_loss", `The data of the signal "${signal}" is missing in the store`, {
-      id: ERROR_ID,
-    });
+    return entry && decode<StoredSignal>(entry.value).value;
   }
 
   #report({ state, reason, ended }: Head): void {

@@ -25,7 +25,7 @@ export class Worker {
   #slots: Slots | undefined;
   /** When the next run is known to be due, in ms since the epoch. */
   #next = Infinity;
-  /** Whether the look that is under way is for runs that are known to be due. */
+  /** Whether due runs may be waiting because all slots were taken. */
   #isBehind = false;
   #isFailing = false;
 
@@ -41,7 +41,7 @@ export class Worker {
 
   /** Returns the slots, unless due runs wait for them: a stream of new runs must not keep older runs waiting. */
   slotsForNewRuns(): Slots | undefined {
-    return this.#next > this.#parts.system.clock.wall() && !this.#isBehind ? this.#slots : undefined;
+    return this.#isBehind ? undefined : this.#slots;
   }
 
   /** Takes note that a run is due at a time, so that it need not wait for the next look. */
@@ -103,8 +103,10 @@ export class Worker {
       if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#next > clock.wall())) break;
       // A full node has not looked, so it looks as soon as a slot is free.
       if (slots.room === 0 && (isNotified || clock.now() >= pollAt)) this.#next = -Infinity;
+      const needsSlot = slots.room === 0 && this.#next <= clock.wall();
+      this.#isBehind ||= needsSlot;
       await wakeup.wait((raise): Timer | undefined => {
-        if (slots.room === 0 && this.#next <= clock.wall()) return undefined;
+        if (needsSlot) return undefined;
         if (isNotified) return this.#next === Infinity ? undefined : clock.at!(this.#next, raise);
         return clock.after(Math.max(0, Math.min(pollAt - clock.now(), this.#next - clock.wall())), raise);
       });
@@ -115,7 +117,6 @@ export class Worker {
 
   async #look(job: HostedJob, slots: Slots, ahead: number): Promise<void> {
     const { log, system: { clock } } = this.#parts;
-    this.#isBehind = this.#next <= clock.wall();
     this.#next = Infinity;
     let next = clock.wall() + POLL;
     try {
@@ -132,7 +133,7 @@ export class Worker {
       }
       this.#isFailing = true;
     }
-    this.#isBehind = false;
+    this.#isBehind = next <= clock.wall();
     this.#next = Math.min(this.#next, next);
   }
 }
