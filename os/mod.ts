@@ -104,7 +104,7 @@ export type { NodeName } from "./nodes/places.ts";
 export type { UnreadNode } from "./nodes/recordings.ts";
 export { cached, type CacheOptions } from "./responses/cached.ts";
 export { once, type OnceOptions } from "./responses/once.ts";
-export { limit, type LimitOptions } from "./router/limit.ts";
+export { limit, type LimitOptions, type SharedLimitOptions } from "./router/limit.ts";
 export { routed } from "./router/routed.ts";
 export type { Load, NewRoute, Route, RouteKey, Router, Selection, SelectRequest } from "./router/router.ts";
 export { router } from "./router/service.ts";

@@ -33,6 +33,7 @@ export const ABILITIES: BrokerAbilities = {
   replay: false,
   ordered: false,
   delay: true,
+  postpone: true,
   wildcard: false,
   schedule: true,
 };
@@ -183,6 +184,7 @@ export class QueuesDriver implements QueueDriver {
       attempt,
       done,
       retry: (delay) => again(attempt + 1, delay),
+      postpone: (delay) => again(attempt, delay),
       release: ({ begun }) => begun && queue === undefined ? done() : again(attempt + Number(begun), 0),
       giveUp: (reason, attempts = attempt) =>
         this.letters.add({ parcel, queue, attempts, reason }).then(done),

@@ -80,7 +80,7 @@ export class QueueConsumer {
     const visit = core.visit(waitUntil);
     for (const { service, member, topic, options, deliver } of core.subscriptions) {
       const queue = queueOf(service, { ...options, member });
-      await broker.subscribe(topic, (delivery) => deliver(delivery, visit), { ...options, queue });
+      await broker.subscribe(topic, (delivery) => deliver(delivery, visit, ABILITIES), { ...options, queue });
     }
     const late = Promise.withResolvers<true>();
     const timer = core.parts.system.clock.after(LONGEST, () => late.resolve(true));

@@ -254,7 +254,14 @@ class Pusher implements Pushes {
     const encoded = { id, key, header, body: toBase64(body) };
     for (let pause = WAIT.first;; pause = Math.min(2 * pause, WAIT.longest)) {
       const { service, announced, sites } = current();
-      const event = { service, subscription: subscriptionName(announced), topic, attempt, message: encoded };
+      const event = {
+        service,
+        subscription: subscriptionName(announced),
+        topic,
+        attempt,
+        canPostpone: this.#broker.can.postpone,
+        message: encoded,
+      };
       for (const site of sites) {
         const response = await site.push(event, {
           timeout: announced.timeout,
@@ -276,7 +283,7 @@ function optionsOf({ service, announced: { member, options } }: Wanted): Subscri
 
 function resultOf(response: PushResponse): DeliveryResult {
   if (response.result === "handled") return;
-  if (response.result === "retry") return { retry: response.delay };
+  if (response.result === "retry") return { retry: response.delay, counted: response.counted !== false };
   if (response.result === "dead_letter") return { deadLetter: response.reason };
   throw new Error(
     "reason" in response ? response.reason : `the edge has responded with "${response.result}"`,

@@ -1,5 +1,5 @@
 /**
- * Rate limits for methods.
+ * Limits for methods and subscriptions.
  *
  * @module
  */
@@ -9,30 +9,49 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
+import { type InterceptorNeeds, interceptorsOf } from "../../runtime/server/interceptor_needs.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { RateLimit } from "../../runtime/util/rate_limit.ts";
+import type { GateRate } from "../limits/gate.ts";
+import { type KeyFunction, keyOf } from "../limits/key.ts";
+import { ERROR_ID, sharedLimit } from "../limits/shared_limit.ts";
 
-/** Options of {@link limit}. */
-export interface LimitOptions {
+/** Options of {@link limit}. `I`: the input or event. */
+export interface LimitOptions<I = unknown> {
   /** Calls a second. It may be a fraction: `10 / 60` is 10 a minute. */
   readonly rate: number;
   /** Calls that may arrive at once after a pause. @default {`rate`, and at least 1} */
   readonly burst?: number;
   /**
-   * Returns whose call it is, such as an account, in up to 256 characters. Each has its own limit, and all with `undefined`
-   * share one.
+   * Returns whose call it is, such as an account. Each has its own limit, and all with `undefined` share one. Without
+   * `shared`, a key has up to 256 characters. The input or event is as it was sent: no schema has checked or changed it yet.
    *
    * @default {all calls share one limit}
    */
-  readonly by?: (ctx: Context) => string | undefined | Promise<string | undefined>;
+  readonly by?: (ctx: Context, input: I) => string | undefined | Promise<string | undefined>;
+  /** Whether all nodes count together, in the store of `--kv`. Only then are events limited. @default {false} */
+  readonly shared?: boolean;
+}
+
+/** Options of a {@link limit} that all nodes share. It needs `rate`, `concurrency` or both. */
+export interface SharedLimitOptions<I = unknown> extends Partial<LimitOptions<I>> {
+  /** All nodes count together. */
+  readonly shared: true;
+  /** How many handlers of one key may run at a time, up to 1,000. @default {any number} */
+  readonly concurrency?: number;
+  /** Limits with the same name count together, also in different services. @default {each service counts by itself} */
+  readonly name?: string;
 }
 
 /** Longest key. Callers often choose it, and 100,000 are remembered. */
 const LONGEST_KEY = 256;
+/** The leases of a key are in one entry of the store. */
+const MOST_CONCURRENT = 1_000;
 
 /**
- * Limits the rate of calls on each node. Further calls fail with `resource_exhausted`, and a `google.rpc.RetryInfo` with the
- * time to wait. Methods with the same interceptor object share its limit. A stream counts once, and events are not limited.
+ * Limits the rate of calls on each node, or with `shared`, of calls and events on all nodes together. Further calls fail with
+ * `resource_exhausted`, and a `google.rpc.RetryInfo` with the time to wait. Further events wait for their turn, and use up no
+ * attempt. Methods with the same interceptor object share its limit. A stream counts once.
  *
  * @throws {TypeError | RangeError} If an option is invalid.
  *
@@ -41,47 +60,86 @@ const LONGEST_KEY = 256;
  * @Method({ interceptors: [allow("*"), limit({ rate: 5, by: (ctx) => accountOf(ctx)?.id })] })
  * ```
  */
-export function limit(options: LimitOptions): Interceptor {
-  checkNames(options, { names: ["rate", "burst", "by"], of: "limit" });
-  const { rate, burst = Math.max(1, rate), by } = options;
-  if (!(Number.isFinite(rate) && rate > 0)) {
+export function limit<I = unknown>(options: LimitOptions<I> | SharedLimitOptions<I>): Interceptor {
+  checkNames(options, { names: ["rate", "burst", "by", "shared", "concurrency", "name"], of: "limit" });
+  const { rate, burst, by, shared = false } = options;
+  const { concurrency, name } = options as SharedLimitOptions<I>;
+  if (by !== undefined && typeof by !== "function") {
+    throw new TypeError(`limit: by must be a function: current value is ${valueText(by)}`);
+  }
+  if (typeof shared !== "boolean") {
+    throw new TypeError(`limit: shared must be true or false: current value is ${valueText(shared)}`);
+  }
+  if (!shared) {
+    if (concurrency === undefined && name === undefined) return localLimit(checkedRate(rate, burst), by);
+    throw new TypeError("limit: concurrency and name need shared: true");
+  }
+  if (name !== undefined && (typeof name !== "string" || name === "")) {
+    throw new TypeError(`limit: name must be a text that is not empty: current value is ${valueText(name)}`);
+  }
+  if (
+    concurrency !== undefined &&
+    !(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= MOST_CONCURRENT)
+  ) {
+    throw new RangeError(
+      `limit: concurrency must be a whole number from 1 to ${MOST_CONCURRENT}: current value is ${
+        valueText(concurrency)
+      }`,
+    );
+  }
+  const isOnlyConcurrency = concurrency !== undefined && rate === undefined && burst === undefined;
+  return sharedLimit({
+    pace: isOnlyConcurrency ? undefined : checkedRate(rate, burst),
+    concurrency,
+    by,
+    name,
+  });
+}
+
+function checkedRate(rate: number | undefined, burst: number = Math.max(1, rate ?? 1)): GateRate {
+  if (rate === undefined || !(Number.isFinite(rate) && rate > 0)) {
     throw new RangeError(`limit: rate must be above 0 calls a second: current value is ${valueText(rate)}`);
   }
   if (!(Number.isFinite(burst) && burst >= 1)) {
     throw new RangeError(`limit: burst must be at least 1: current value is ${valueText(burst)}`);
   }
-  if (by !== undefined && typeof by !== "function") {
-    throw new TypeError(`limit: by must be a function: current value is ${valueText(by)}`);
-  }
+  return { rate, burst };
+}
+
+function localLimit({ rate, burst }: GateRate, by: KeyFunction | undefined): Interceptor {
   const per = rate >= 1 ? { requests: rate, period: 1_000 } : { requests: 1, period: 1_000 / rate };
   const buckets: Resource<RateLimit> = {
     name: "rate limit",
     lasting: true,
-    open: ({ system: { clock } }) => new RateLimit({ ...per, burst }, { clock, id: "muon.limit" }),
+    open: ({ system: { clock } }) => new RateLimit({ ...per, burst }, { clock, id: ERROR_ID }),
   };
-  return (next) => (call) => {
-    if (call.context === undefined) {
-      throw new TypeError("limit belongs into interceptors, not callInterceptors");
-    }
+  const interceptor: Interceptor = (next) => (call) => {
     // A refused event would use up its retries, and become a dead letter.
-    if (call.kind === "event") return next(call);
-    const admit = (key: unknown) => {
-      call.use(buckets).take(keyOf(key ?? ""));
+    if (call.kind === "event" && call.side === "server") return next(call);
+    const admit = (key: string) => {
+      checkLength(key);
+      call.use(buckets).take(key);
       return next(call);
     };
-    const key = by?.(call.context);
+    const key = keyOf(call, by);
     return isPromise(key) ? key.then(admit) : admit(key);
   };
+  const needs: InterceptorNeeds = {
+    prepareFor({ name: service, subscriptions }, { log }) {
+      for (const { topic } of subscriptions.filter((one) => interceptorsOf(one).includes(interceptor))) {
+        log.warn("limit does nothing on a subscription; add shared: true", { service, topic });
+      }
+      return [];
+    },
+  };
+  return Object.assign(interceptor, needs);
 }
 
-function keyOf(key: unknown): string {
-  if (typeof key !== "string") {
-    throw new TypeError(`limit: by must return a text: it returned a value of type ${typeof key}`);
-  }
-  if (key.length <= LONGEST_KEY) return key;
+function checkLength(key: string): void {
+  if (key.length <= LONGEST_KEY) return;
   throw new MuonError(
     "invalid_argument",
     `The key of the rate limit has more than ${LONGEST_KEY} characters`,
-    { id: "muon.limit" },
+    { id: ERROR_ID },
   );
 }

@@ -28,6 +28,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "muon.config": "settings",
   "muon.router": "routes",
   "muon.load": "the loads of routes",
+  "muon.limits": "shared limits",
   "muon.once": "idempotency keys",
   "muon.outbox": "an outbox",
 };

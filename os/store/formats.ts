@@ -33,6 +33,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "muon.flow/": "workflows",
   "muon.jobs/": "jobs",
   "muon.load/": "loads",
+  "muon.limits/": "shared limits",
   "muon.locks/": "locks",
   "muon.once/": "idempotency keys",
   "muon.outbox/": "outbox",

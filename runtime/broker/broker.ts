@@ -32,7 +32,7 @@ export interface Delivery {
   readonly topic: string;
   /** The message. */
   readonly message: Message;
-  /** Number of this delivery, from 1. Deliveries to other members of the queue count, too. */
+  /** Number of this delivery, from 1. Deliveries to other members of the queue count, too. Postponed deliveries do not. */
   readonly attempt: number;
   /** Aborted when the subscription or the broker closes before the handler has finished. */
   readonly signal: AbortSignal;
@@ -41,8 +41,14 @@ export interface Delivery {
 /**
  * The result of a delivery. Nothing: the message was handled. `retry`: deliver it again after so many ms. `deadLetter`:
  * do not deliver it again, for this reason. If the handler throws, the broker's own policy decides on a retry.
+ *
+ * `retry` with `counted: false` postpones the message: this delivery uses up no attempt. That needs `can.postpone`. To any
+ * other broker the result is an ordinary `retry`, so the message is not taken for handled.
  */
-export type DeliveryResult = void | { readonly retry: number } | { readonly deadLetter: string };
+export type DeliveryResult =
+  | void
+  | { readonly retry: number; readonly counted?: boolean }
+  | { readonly deadLetter: string };
 
 /**
  * Reads a `DeliveryResult` from the value that a handler returned. Returns `undefined` if the event was handled. If
@@ -57,8 +63,10 @@ export type DeliveryResult = void | { readonly retry: number } | { readonly dead
  */
 export function verdictOf(returned: unknown): Exclude<DeliveryResult, void> | undefined {
   if (typeof returned !== "object" || returned === null) return undefined;
-  const { retry, deadLetter } = returned as { readonly retry?: unknown; readonly deadLetter?: unknown };
-  if (typeof retry === "number" && Number.isFinite(retry)) return { retry };
+  const { retry, counted, deadLetter } = returned as Readonly<Record<string, unknown>>;
+  if (typeof retry === "number" && Number.isFinite(retry)) {
+    return counted === false ? { retry, counted } : { retry };
+  }
   if (typeof deadLetter === "string") return { deadLetter };
   const key = "retry" in returned ? "retry" : "deadLetter" in returned ? "deadLetter" : undefined;
   if (key === undefined) return undefined;
@@ -68,6 +76,13 @@ export function verdictOf(returned: unknown): Exclude<DeliveryResult, void> | un
       `the handler returned { ${key}: ${textOf(value).slice(0, 100)} }, a ${typeof value}, which is no ` +
       "verdict: return { retry: <ms, a number> } for another delivery, or { deadLetter: <why, a string> } for none",
   };
+}
+
+/** Whether a result of {@link verdictOf} asks for another delivery that uses up no attempt. */
+export function isPostponement(
+  verdict: object | void,
+): verdict is { readonly retry: number; readonly counted: false } {
+  return verdict !== undefined && "counted" in verdict && verdict.counted === false;
 }
 
 const REFUSED = Symbol.for("muon.RefusedMessage");
@@ -144,6 +159,8 @@ export interface SubscribeOptions {
   readonly retry?: Partial<RetryPolicy> | undefined;
   /** Where a new queue, or a subscription without a queue, starts to read. Needs `can.replay`. @default {"new"} */
   readonly from?: ReadFrom | undefined;
+  /** Whether the handler relies on postponing messages. Needs `can.postpone`. @default {false} */
+  readonly postpones?: boolean;
 }
 
 /** A subscription. Disposing it ends it at once. */
@@ -178,6 +195,8 @@ export interface BrokerAbilities {
   readonly wildcard: boolean;
   /** Can keep a message until a given time, and cancel it before. @default {false} */
   readonly schedule?: boolean;
+  /** Can deliver a message again without using up an attempt: `{ retry, counted: false }`. @default {false} */
+  readonly postpone?: boolean;
   /**
    * Divides a topic into partitions, and gives each to one member of a queue, which also gets the retries. Only messages
    * with the same key are stored and read in order.

@@ -16,6 +16,7 @@ import { sharedBy } from "../util/shared.ts";
 import {
   type Delivery,
   type DeliveryResult,
+  isPostponement,
   RefusedMessage,
   type SubscribeOptions,
   type Subscription,
@@ -282,6 +283,10 @@ export class Consumer implements Subscription {
     this.#renewals?.catchUp();
     if (verdict === undefined) return await this.#succeed(held);
     if ("deadLetter" in verdict) return await this.#giveUp(held, verdict.deadLetter);
+    if (isPostponement(verdict) && held.reserved.postpone !== undefined) {
+      const delay = Math.min(MAX_DELAY, Math.max(1, Math.ceil(verdict.retry)));
+      return await this.#end(held, "returning", () => held.reserved.postpone!(delay));
+    }
     if (attempt >= this.#retry.attempts) {
       return await this.#giveUp(
         held,

@@ -82,6 +82,11 @@ export function deliveryPolicyOf(given: Partial<DeliveryPolicy> | null | undefin
 /** What the in-memory brokers support: queueing, retries, and passing messages to other members. */
 export const INBOX_ABILITIES: BrokerAbilities = BROKER_ABILITIES.http!;
 
+/** Says why a broker without `can.postpone` refuses a subscription that relies on postponing. */
+export function postponeRefusal(topic: string, broker: string): string {
+  return `events of "${topic}" must wait for their turn, and the ${broker} broker cannot postpone an event without using up an attempt`;
+}
+
 /**
  * Checks that a broker supports what a subscriber asks for.
  *
@@ -98,7 +103,9 @@ export const INBOX_ABILITIES: BrokerAbilities = BROKER_ABILITIES.http!;
  */
 export function checkSubscribe(
   { name, can }: Pick<Broker, "name" | "can">,
-  { topic, queue, durable, concurrency, retry, from }: SubscribeOptions & { readonly topic: string },
+  { topic, queue, durable, concurrency, retry, from, postpones }: SubscribeOptions & {
+    readonly topic: string;
+  },
 ): void {
   checkTopicName(topic);
   if (isPattern(topic) && !can.wildcard) {
@@ -120,6 +127,11 @@ export function checkSubscribe(
       }`,
       { id: "muon.broker" },
     );
+  }
+  if (postpones === true && can.postpone !== true) {
+    throw new MuonError("unimplemented", postponeRefusal(topic, name) + brokersThat("postpone"), {
+      id: "muon.broker",
+    });
   }
   const problem = retryProblem(retry);
   if (problem !== undefined) throw new RangeError(`Subscription to "${topic}": ${problem}`);

@@ -8,7 +8,7 @@ import type { Timer } from "../system/clock.ts";
 import { redact } from "../system/redact.ts";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { retryPolicyOf } from "../model/policy.ts";
-import { type Message, type QueueState, verdictOf } from "./broker.ts";
+import { isPostponement, type Message, type QueueState, verdictOf } from "./broker.ts";
 import { CrowdedRetries, isFullInbox } from "./inbox_retries.ts";
 import { retryDelay } from "./delivery_policy.ts";
 import { type Handed, type History, type InboxOptions, NEW } from "./inbox_options.ts";
@@ -26,6 +26,8 @@ const MAX_DELAY = 2 ** 31 - 1;
 interface Failure {
   readonly reason: string;
   readonly wait?: number;
+  /** Whether the delivery uses up an attempt. @default {true} */
+  readonly counted?: boolean;
 }
 
 interface Entry {
@@ -295,6 +297,10 @@ export class Inbox {
       const verdict = verdictOf(await handle({ topic, message, attempt, signal }));
       if (verdict === undefined) {
         entry.over = true;
+      } else if (isPostponement(verdict)) {
+        // Without a timer in between, a handler that always postpones would block the event loop.
+        const wait = Math.max(1, verdict.retry);
+        failure = { reason: "it was postponed, and its subscription ended", wait, counted: false };
       } else if ("retry" in verdict) {
         failure = { reason: "the handler asked for another delivery", wait: verdict.retry };
       } else if (!entry.over) {
@@ -312,11 +318,13 @@ export class Inbox {
     this.#pump();
   }
 
-  #failed(entry: Entry, { reason, wait }: Failure): void {
+  #failed(entry: Entry, { reason, wait, counted = true }: Failure): void {
     const { policy, system, pass } = this.#options;
     entry.reason = reason;
-    entry.attempt++;
-    entry.failed++;
+    if (counted) {
+      entry.attempt++;
+      entry.failed++;
+    }
     // It is already being offered to other members.
     if (entry.leaving) return;
     if (this.#abort.signal.aborted) return this.#giveUp(entry, reason);

@@ -57,6 +57,8 @@ export interface Reserved {
   done(): Promise<void> | void;
   /** Delivers the message again after `delay` ms, to any member of the queue. */
   retry(delay: number): Promise<void> | void;
+  /** As `retry`, but the next delivery has the same `attempt`. A driver with `can.postpone` must have it. */
+  postpone?(delay: number): Promise<void> | void;
   /**
    * Stores the message as a dead letter. No member receives it again.
    *

@@ -14,6 +14,7 @@ import type { ServiceRecord } from "../model/record.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { createServerWith, type Server } from "../server/server.ts";
 import { checkGuards } from "../server/guards.ts";
+import { prepareInterceptors } from "../server/interceptor_needs.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { createOps, type OpsOptions, unready } from "../server/ops.ts";
 import type { Recorder } from "../tracing/recorder.ts";
@@ -133,7 +134,11 @@ export class EdgeCore {
     for (const { definition, implementation } of how.services) {
       this.#server.handle(definition, implementation);
       if (servesNothing(definition)) log.warn(NOTHING_SERVED, { service: definition.name });
-      uses.push(...definition.uses ?? [], ...checkGuards(definition, { ...options, log }));
+      uses.push(
+        ...definition.uses ?? [],
+        ...checkGuards(definition, { ...options, log }),
+        ...prepareInterceptors(definition, { ...options, log }),
+      );
     }
     this.#uses = [...new Set(uses)];
   }

@@ -4,11 +4,12 @@
  * @module
  */
 
-import type { Delivery, DeliveryResult, SubscribeOptions } from "../broker/broker.ts";
+import type { BrokerAbilities, Delivery, DeliveryResult, SubscribeOptions } from "../broker/broker.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { EVENT_TIMEOUT } from "../events/event_carrier.ts";
 import { eventHandler } from "../events/event_handler.ts";
 import { SubscriptionStats } from "../events/event_stats.ts";
+import { withoutPostponing } from "../events/postponing.ts";
 import {
   allOf,
   deliveryOptionsOf,
@@ -18,6 +19,7 @@ import {
   sharedOptions,
 } from "../events/queue_handlers.ts";
 import type { Recorder } from "../tracing/recorder.ts";
+import { postponesEvents } from "../server/interceptor_needs.ts";
 import type { Handled } from "../server/served.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
@@ -38,8 +40,12 @@ export interface EdgeSubscription {
   readonly timeout: number;
   /** Counts its events. */
   readonly stats: SubscriptionStats;
-  /** Runs its handlers. It rejects if the event should come again by the retry policy. */
-  deliver(delivery: Delivery, visit: Visit): Promise<DeliveryResult>;
+  /**
+   * Runs its handlers. It rejects if the event should come again by the retry policy.
+   *
+   * @param can What the broker that brings the event supports.
+   */
+  deliver(delivery: Delivery, visit: Visit, can: Pick<BrokerAbilities, "postpone">): Promise<DeliveryResult>;
 }
 
 /** What handlers of events run with. */
@@ -88,10 +94,17 @@ export function subscriptionsOf(
       service,
       member: all[0]!.member,
       topic,
-      options: deliveryOptionsOf(shared, eventRetry),
+      options: {
+        ...deliveryOptionsOf(shared, eventRetry),
+        ...[parts.options, ...all].some(postponesEvents) && { postpones: true },
+      },
       timeout: all.reduce((sum, { timeout = EVENT_TIMEOUT }) => sum + timeout, 0),
       stats,
-      deliver: (delivery, visit) => visit.during(() => handlerFor(visit)(delivery)),
+      deliver: (delivery, visit, can) =>
+        visit.during(() => {
+          const handle = handlerFor(visit);
+          return can.postpone ? handle(delivery) : withoutPostponing(handle, log)(delivery);
+        }),
     };
   });
 }

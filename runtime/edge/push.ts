@@ -75,15 +75,16 @@ export function pushProtocol({ subscriptions, options, visitOf, register }: Push
 
 async function deliver(
   subscription: EdgeSubscription,
-  { topic, attempt, message: { id, key, header, body } }: PushedEvent,
+  { topic, attempt, canPostpone = false, message: { id, key, header, body } }: PushedEvent,
   { visit, signal }: { readonly visit: Visit; readonly signal: AbortSignal },
 ): Promise<PushResponse> {
   const message = { id, key, header, body: fromBase64(body) };
   try {
-    const verdict = verdictOf(await subscription.deliver({ topic, attempt, message, signal }, visit));
+    const delivery = { topic, attempt, message, signal };
+    const verdict = verdictOf(await subscription.deliver(delivery, visit, { postpone: canPostpone }));
     if (verdict === undefined) return { result: "handled" };
     return "retry" in verdict
-      ? { result: "retry", delay: verdict.retry }
+      ? { result: "retry", delay: verdict.retry, counted: verdict.counted }
       : { result: "dead_letter", reason: verdict.deadLetter };
   } catch (error) {
     return { result: "failed", reason: redact(messageOf(error)) };

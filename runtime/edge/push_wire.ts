@@ -54,6 +54,8 @@ export interface PushedEvent {
   readonly topic: string;
   /** Number of this delivery, from 1. */
   readonly attempt: number;
+  /** Whether `muon os` and its broker follow `counted: false` in the response. @default {false} */
+  readonly canPostpone?: boolean | undefined;
   /** The message, with its body in base64. */
   readonly message: {
     readonly id: string;
@@ -74,7 +76,7 @@ export interface PushRequest {
 /** The body of a response. `unknown`: this deployment has no such subscription. */
 export type PushResponse =
   | { readonly result: "up" | "handled" | "unknown" }
-  | { readonly result: "retry"; readonly delay: number }
+  | { readonly result: "retry"; readonly delay: number; readonly counted?: boolean | undefined }
   | { readonly result: "dead_letter" | "failed"; readonly reason: string };
 
 /** Names a subscription within its service. One with a queue keeps its name when its method is renamed. */

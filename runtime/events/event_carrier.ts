@@ -101,6 +101,10 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
     return this.#uniqueId ??= uniqueIdOf(this.delivery.topic, this.delivery.message);
   }
 
+  get attempt(): number {
+    return this.delivery.attempt;
+  }
+
   get notBefore(): number | undefined {
     return notBeforeOf(this.delivery.message);
   }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Delivery, type DeliveryResult, verdictOf } from "../broker/broker.ts";
+import { type Delivery, type DeliveryResult, isPostponement, verdictOf } from "../broker/broker.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { type ServiceDefinition, type SubscriptionDefinition, timeoutProblem } from "../model/definition.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
@@ -108,7 +108,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       const ms = host.clock.now() - began;
       stats.count(result, { attempt, ms });
       if (span !== undefined) span.end(why);
-      else if (recorder !== undefined && (result !== "ok" || ms > recorder.slow)) {
+      else if (recorder !== undefined && (why !== undefined || ms > recorder.slow)) {
         recorder.keep({ ...what, ...why, ms }, traceparent);
       }
       return roundMs(ms);
@@ -151,6 +151,8 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       const verdict = verdictOf(isPromise(output) ? await carrier.inTime(output) : output);
       const ms = verdict === undefined
         ? over("ok")
+        : isPostponement(verdict)
+        ? over("postponed")
         : "retry" in verdict
         ? over("retry", { status: "aborted", detail: "The handler asked for another delivery" })
         : over("dead_letter", { status: "aborted", detail: verdict.deadLetter });

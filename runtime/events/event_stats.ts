@@ -10,15 +10,15 @@ import type { Traffic } from "../server/debug.ts";
 import { Latency } from "../util/latency.ts";
 import { byStatus, counter, gauge, histogram } from "../util/metrics_text.ts";
 
-/** Result of an event handler: success, an error, a request for another delivery, or a dead letter. */
-export type EventResult = "ok" | "error" | "retry" | "dead_letter";
+/** Result of an event handler: success, an error, a request for another delivery, a postponement, or a dead letter. */
+export type EventResult = "ok" | "error" | "retry" | "postponed" | "dead_letter";
 
 /** Counts of a subscription. */
 export class SubscriptionStats {
   /** The subscribed service, the topic and the queue. */
   readonly labels: Readonly<Record<"service" | "topic" | "queue", string>>;
   /** Finished deliveries by result. */
-  readonly results: Record<EventResult, number> = { ok: 0, error: 0, retry: 0, dead_letter: 0 };
+  readonly results: Record<EventResult, number> = { ok: 0, error: 0, retry: 0, postponed: 0, dead_letter: 0 };
   /** Finished deliveries of events that had been delivered before. */
   redeliveries = 0;
   /** How long the handler took. */
@@ -42,6 +42,8 @@ export class SubscriptionStats {
   /** Counts a finished delivery. */
   count(result: EventResult, { attempt, ms }: { readonly attempt: number; readonly ms: number }): void {
     this.results[result]++;
+    // Most postponed events have not reached their method, whose figures they would distort.
+    if (result === "postponed") return;
     if (attempt > 1) this.redeliveries++;
     this.latency.observe(ms);
   }

@@ -4,7 +4,12 @@
  * @module
  */
 
-import type { Delivery, DeliveryResult, SubscribeOptions } from "../broker/broker.ts";
+import {
+  type Delivery,
+  type DeliveryResult,
+  isPostponement,
+  type SubscribeOptions,
+} from "../broker/broker.ts";
 import { uniqueIdOf } from "../broker/event_identity.ts";
 import type { SubscriptionDefinition } from "../model/definition.ts";
 import type { RetryPolicy } from "../model/policy.ts";
@@ -42,7 +47,9 @@ export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
   };
   return async (delivery) => {
     const remembered = takeEarlier(delivery);
-    const before = delivery.attempt > 1 ? remembered : undefined;
+    const before = delivery.attempt > 1 || (remembered && isOnlyPostponed(remembered))
+      ? remembered
+      : undefined;
     const results = await Promise.allSettled(handlers.map((handle, at) => {
       const last = before?.[at];
       return last?.status === "fulfilled" && retryOf(last) === undefined ? last.value : handle(delivery);
@@ -55,9 +62,17 @@ export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
     const id = uniqueIdOf(delivery.topic, delivery.message);
     if (id !== undefined) earlier.set(id, results);
     if (earlier.size > REMEMBERED) earlier.delete(earlier.keys().next().value!);
+    if (isOnlyPostponed(results)) return { retry: Math.max(...delays), counted: false };
     if (delays.length > 0) return { retry: Math.max(...delays) };
     throw failure!.reason;
   };
+}
+
+/** Whether each method that is not done has postponed the event. */
+function isOnlyPostponed(results: Results): boolean {
+  return results.every((result) =>
+    result.status === "fulfilled" && (retryOf(result) === undefined || isPostponement(result.value))
+  );
 }
 
 function retryOf(result: PromiseSettledResult<DeliveryResult>): number | undefined {

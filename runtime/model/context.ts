@@ -142,6 +142,11 @@ export interface Context extends Caller {
    */
   readonly uniqueEventId?: string | undefined;
   /**
+   * Number of this attempt to handle the event, from 1, over all members of the queue; `undefined` in a call. It stays the
+   * same after the handler has returned `{ retry, counted: false }`.
+   */
+  readonly eventAttempt?: number | undefined;
+  /**
    * Aborted when the caller cancels or disconnects, or when the deadline has passed. For an event: when its
    * subscription is closed, or its `timeout` has passed.
    */

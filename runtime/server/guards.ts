@@ -5,13 +5,10 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import type { Guard, Interceptor } from "../model/interceptor.ts";
+import type { Guard } from "../model/interceptor.ts";
 import type { AnyResource } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
-
-interface Intercepted {
-  readonly interceptors?: readonly Interceptor[] | undefined;
-}
+import type { Intercepted } from "./interceptor_needs.ts";
 
 /**
  * Returns the resources that the guards of a service use. Logs a warning if only some methods have a guard: the others

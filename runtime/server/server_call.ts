@@ -109,6 +109,8 @@ export interface EventIdentity {
   readonly id: string;
   /** As {@link Context.uniqueEventId}. */
   readonly uniqueId: string | undefined;
+  /** As {@link Context.eventAttempt}. */
+  readonly attempt: number;
   /** As {@link ServerCall.eventNotBefore}. */
   readonly notBefore: number | undefined;
 }
@@ -259,6 +261,10 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
 
   get eventId(): string | undefined {
     return this.#carrier.event?.id;
+  }
+
+  get eventAttempt(): number | undefined {
+    return this.#carrier.event?.attempt;
   }
 
   get uniqueEventId(): string | undefined {

@@ -6,14 +6,16 @@
 
 import { brokersThat } from "../broker/abilities.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
+import { postponeRefusal } from "../broker/delivery_policy.ts";
 import { isPattern, patternRefusal, type ServiceDefinition } from "../model/definition.ts";
 import type { Origins } from "../config/setting_source.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
+import { type Intercepted, postponesEvents } from "../server/interceptor_needs.ts";
 
 /**
  * Checks the subscriptions of a service.
  *
- * @param using The broker, the plugins that could be used instead, and who chose the broker.
+ * @param using The broker, the plugins that could be used instead, who chose the broker, and the options of the process.
  * @throws {TypeError} If the broker lacks an ability. The message names the subscription and the brokers that have it.
  */
 export function checkAbilities(
@@ -22,6 +24,7 @@ export function checkAbilities(
     readonly broker: Broker;
     readonly plugins: readonly PluginDefinition[];
     readonly origins: Origins;
+    readonly process: Intercepted;
   },
 ): void {
   const { broker, plugins, origins } = using;
@@ -30,7 +33,7 @@ export function checkAbilities(
     const instead = brokersThat(ability, able.map((plugin) => plugin.name));
     throw origins.wrong(["broker"], `Cannot subscribe "${name}": ${why}${instead}`);
   };
-  for (const { topic, durable, retry, from } of subscriptions) {
+  for (const { topic, durable, retry, from, interceptors } of subscriptions) {
     // A broker in plain JavaScript may lack `can`. That is fine here: it throws itself, and no event is lost.
     if (isPattern(topic) && broker.can?.wildcard === false) {
       refuse(patternRefusal(topic, broker.name), "wildcard");
@@ -44,6 +47,9 @@ export function checkAbilities(
     }
     if (from !== undefined && from !== "new" && broker.can?.replay !== true) {
       refuse(`"${topic}" has the option from, and the ${broker.name} broker does not keep events`, "replay");
+    }
+    if ([using.process, { interceptors }].some(postponesEvents) && broker.can?.postpone !== true) {
+      refuse(postponeRefusal(topic, broker.name), "postpone");
     }
     if ((retry?.attempts ?? 1) > 1 && broker.can?.ack === false) {
       refuse(`"${topic}" has the option retry, and the ${broker.name} broker delivers an event once`, "ack");

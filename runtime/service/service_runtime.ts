@@ -18,6 +18,7 @@ import { Backlog } from "./backlog.ts";
 import type { Components } from "../mesh/components.ts";
 import { subscriptionMetrics } from "../events/event_stats.ts";
 import { checkGuards } from "../server/guards.ts";
+import { prepareInterceptors } from "../server/interceptor_needs.ts";
 import { jobMetrics, type JobStats, runJobs } from "../mesh/jobs.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
 import { type OpsOptions, scrape, unready } from "../server/ops.ts";
@@ -94,12 +95,18 @@ export class ServiceRuntime {
     this.components = components;
     const { broker, codecs, log, recorder } = this.components;
     const { origins, options: { plugins = [] } } = how;
-    for (const { definition } of handled) checkAbilities(definition, { broker, plugins, origins });
+    for (const { definition } of handled) {
+      checkAbilities(definition, { broker, plugins, origins, process: options });
+    }
     this.#uses = [
       ...new Set([
         ...handled.flatMap((
           { definition },
-        ) => [...definition.uses ?? [], ...checkGuards(definition, { ...options, log })]),
+        ) => [
+          ...definition.uses ?? [],
+          ...checkGuards(definition, { ...options, log }),
+          ...prepareInterceptors(definition, { ...options, log }),
+        ]),
         ...options.uses ?? [],
       ]),
     ];

@@ -14,6 +14,7 @@ import type { Timer } from "../system/clock.ts";
 import { redact } from "../system/redact.ts";
 import { SubscriptionStats } from "../events/event_stats.ts";
 import { eventHandler } from "../events/event_handler.ts";
+import { withoutPostponing } from "../events/postponing.ts";
 import { otherVersionsOf } from "./other_versions.ts";
 import { drainAll, until } from "../mesh/phases.ts";
 import {
@@ -148,7 +149,7 @@ export class Subscriptions {
       const othersMayRead = queue === undefined
         ? undefined
         : otherVersionsOf(definition, { registry, clock: system.clock, handled });
-      const handle = allOf(methods.map((method, at) => {
+      const handleAll = allOf(methods.map((method, at) => {
         const subscription = { ...method.subscription };
         if (at > 0) FURTHER_METHODS.add(subscription);
         const interceptors = options.interceptors ?? [];
@@ -163,6 +164,7 @@ export class Subscriptions {
           interceptors,
         });
       }));
+      const handle = broker.can.postpone ? handleAll : withoutPostponing(handleAll, log);
       const subscribe = (): Promise<Subscription> =>
         broker.subscribe(
           topic,

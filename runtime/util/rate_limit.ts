@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
+import { type ErrorDetail, MuonError } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 
 /** A rate: so many requests in so many ms. */
@@ -19,6 +19,11 @@ export interface Rate {
 
 /** Most clients that are remembered. Beyond, those that have all their tokens are forgotten first. */
 const MAX_CLIENTS = 100_000;
+
+/** Returns the detail of an error that tells its caller to wait for so many ms. */
+export function retryInfo(wait: number): ErrorDetail {
+  return { type: "google.rpc.RetryInfo", value: { retryDelay: `${(Math.ceil(wait) / 1_000).toFixed(3)}s` } };
+}
 
 /** Counts the requests of each client. */
 export class RateLimit {
@@ -49,10 +54,7 @@ export class RateLimit {
     if (wait > Math.min(0.1, period / requests / 2)) {
       throw new MuonError("resource_exhausted", `more than ${requests} requests in ${period / 1_000} s`, {
         id: this.#id,
-        details: [{
-          type: "google.rpc.RetryInfo",
-          value: { retryDelay: `${(Math.ceil(wait) / 1_000).toFixed(3)}s` },
-        }],
+        details: [retryInfo(wait)],
       });
     }
     this.#fullAt.delete(client);

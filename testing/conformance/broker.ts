@@ -13,6 +13,7 @@ import { testFaults, testOutages } from "./broker/faults.ts";
 import type { BrokerHarness, BrokerSettings, Run } from "./broker/harness.ts";
 import { testIdentity } from "./broker/identity.ts";
 import { testLater } from "./broker/later.ts";
+import { testPostponing } from "./broker/postponing.ts";
 import { testQueues } from "./broker/queues.ts";
 import { testRedelivery } from "./broker/redelivery.ts";
 import { testRefusals } from "./broker/refusals.ts";
@@ -78,6 +79,7 @@ export function testBroker(suite: BrokerSuite): void {
   describe(`broker ${suite.name}`, () => {
     testDelivery(run);
     testRetries(run);
+    testPostponing(run);
     testClosing(run);
     testRedelivery(suite.redelivery ?? true ? run : lacking("a message never goes to another member"));
     testDurable(run);

@@ -138,7 +138,7 @@ export class Notes {
       this.#forbidden = /permissions violation/i.test(messageOf(error));
       if (!this.#failing && this.#options.nats.connected) {
         this.#options.log.warn(
-          `the stream ${this.#options.streams.layout.notes.name} cannot be used: an event that crashes the process may use up the attempts of others`,
+          `the stream ${this.#options.streams.layout.notes.name} cannot be used: an event that crashes the process may use up the attempts of others, and postponing an event uses up an attempt`,
           { error },
         );
       }

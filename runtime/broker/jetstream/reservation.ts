@@ -126,6 +126,11 @@ export class Reservation implements Reserved {
     this.#respond(again(delay));
   }
 
+  async postpone(delay: number): Promise<void> {
+    await this.#noteAttempts(this.attempt - 1, false);
+    this.#respond(again(delay));
+  }
+
   async release({ begun }: { readonly begun: boolean }): Promise<void> {
     if (!this.#counted) return this.#respond(again(HANDOVER));
     if (begun) return await this.retry(HANDOVER);

@@ -202,6 +202,11 @@ export class KafkaMember implements Member {
         entry.interrupted = false;
         postpone(clock.wall() + delay);
       },
+      postpone: (delay) => {
+        entry.attempts = before;
+        entry.interrupted = false;
+        postpone(clock.wall() + delay);
+      },
       giveUp: async (reason, attempts = Math.max(1, entry.attempts)) => {
         if (partition.lost) return;
         if (!entry.settled) {

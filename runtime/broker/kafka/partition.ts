@@ -228,7 +228,7 @@ export class Partition implements Cursor {
       yield {
         from: offset,
         to: from = offset + 1,
-        open: open.attempts === 0 && offset < this.#claimed ? CLAIMED : open,
+        open: open.attempts === 0 && open.due === 0 && offset < this.#claimed ? CLAIMED : open,
       };
     }
     if (fetched > from) yield { from, to: fetched, open: undefined };

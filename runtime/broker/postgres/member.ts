@@ -170,6 +170,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       begin: interrupted ? () => tell({ attempt }).then((): void => void (counted = true)) : undefined,
       done: () => (message.key === undefined ? tell : settle)({}),
       retry: (delay) => settle({ attempt, delay }),
+      postpone: (delay) => settle({ attempt: attempt - 1, delay }),
       giveUp: (reason, attempts = attempt) =>
         settle({ attempt: attempts, reason: reason.replaceAll("\0", "\ufffd") }),
       release: ({ begun }) =>

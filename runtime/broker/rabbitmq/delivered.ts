@@ -78,9 +78,17 @@ export class Delivered implements Reserved {
   }
 
   retry(delay: number): Promise<void> {
+    return this.#deliverAfter(delay, this.attempt + 1);
+  }
+
+  postpone(delay: number): Promise<void> {
+    return this.#deliverAfter(delay, this.attempt);
+  }
+
+  #deliverAfter(delay: number, attempt: number): Promise<void> {
     const { site, feed, queue, retries } = this.#origin;
     return this.#replace(async () => {
-      const { body, properties } = this.#copy(this.attempt + 1);
+      const { body, properties } = this.#copy(attempt);
       const name = site.names.retries(feed.queue, STEPS.find((step) => step >= delay)!);
       const options = (queue === undefined ? exclusive : quorum)(feed.queue);
       retries.add(name);
@@ -91,7 +99,7 @@ export class Delivered implements Reserved {
     }).catch((error) => {
       if (!isDenied(error)) throw error;
       // Without the right to a retry queue, the message waits here, in the place of one that could be handled.
-      const again = (): void => void this.#requeue(this.attempt + 1);
+      const again = (): void => void this.#requeue(attempt);
       site.clock.after(delay, again, { background: true });
     });
   }

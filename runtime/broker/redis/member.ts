@@ -108,6 +108,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
         failed = true;
         return settle(store.retry(place, claim, { delay, uncounted: false }));
       },
+      postpone: (delay) => settle(store.retry(place, claim, { delay, uncounted: true })),
       release: ({ begun }) => settle(store.retry(place, claim, { delay: 0, uncounted: counted && !begun })),
       giveUp: (reason, attempt = claim.attempt) => settle(store.bury(place, { ...claim, attempt }, reason)),
     };

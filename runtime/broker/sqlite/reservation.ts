@@ -93,6 +93,13 @@ export class Reservation implements Reserved {
     );
   }
 
+  postpone(delay: number): Promise<void> {
+    return this.of.write(
+      (store, place, now) => store.again(place, this.claim.position, { due: now + delay, uncounted: true }),
+      true,
+    );
+  }
+
   giveUp(reason: string, attempt: number = this.claim.attempt): Promise<void> {
     return this.of.settle((store, place, now) =>
       store.bury(place, { ...this.claim, attempt }, { reason, now })

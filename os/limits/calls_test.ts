@@ -1,0 +1,121 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { Method, Service } from "../../mod.ts";
+import { statusOf } from "../../tests/support/auth_world.ts";
+import { LimitWorld } from "../../tests/support/limit_world.ts";
+import { away, never } from "../../tests/support/workflow_world.ts";
+import { limit } from "../mod.ts";
+
+const FULL = "resource_exhausted";
+
+/** Starts a node. Its `client` calls only this node. */
+async function start(world, limits, { name = "sms", work = () => {} } = {}) {
+  const create = () => limit({ shared: true, by: (_, input) => input[0], ...limits });
+  const interceptors = [create()];
+  @Service(name)
+  class Sms {
+    @Method({ input: z.string(), interceptors })
+    send() {
+      return work();
+    }
+    @Method({ interceptors })
+    async *follow() {
+      yield 1;
+      await work();
+    }
+    @Method({ interceptors: [create()] })
+    apart() {}
+  }
+  const node = await world.node((service) => service.handle(Sms));
+  const here = { name: "here", keep: (candidate) => candidate.node.address === node.service.address };
+  return Object.assign(node, { client: node.service.client(name, { filters: [here], retries: 0 }) });
+}
+
+test("three nodes admit one burst together, and a refusal costs neither a turn nor a commit", async () => {
+  await using world = new LimitWorld();
+  const nodes = [];
+  for (let n = 0; n < 3; n++) nodes.push(await start(world, { rate: 4 }));
+  const statuses = await Promise.all(
+    Array.from({ length: 30 }, (_, n) => statusOf(nodes[n % 3].client.send("a"))),
+  );
+  assert.deepEqual(statuses.sort(), [...Array(4).fill("ok"), ...Array(26).fill(FULL)]);
+  const { client } = nodes[0];
+  const { commits } = world;
+  await assert.rejects(client.send("a"), {
+    detail: "more than 4 requests a second",
+    details: [{ type: "google.rpc.RetryInfo", value: { retryDelay: "0.250s" } }],
+  });
+  assert.equal(world.commits, commits);
+  await client.send("b");
+  await world.clock.advance(250);
+  assert.deepEqual([await statusOf(client.send("a")), await statusOf(client.send("a"))], ["ok", FULL]);
+});
+
+test("methods share a limit by its object, and services by its name", async () => {
+  for (const [name, expected] of [[undefined, "ok"], ["provider", FULL]]) {
+    await using world = new LimitWorld();
+    const { client } = await start(world, { rate: 1, name });
+    const other = await start(world, { rate: 1, name }, { name: "mail" });
+    await client.send("a");
+    assert.equal(await statusOf(Array.fromAsync(client.follow("a"))), FULL);
+    assert.equal(await statusOf(client.apart("a")), expected);
+    assert.equal(await statusOf(other.client.send("a")), expected);
+  }
+});
+
+test("a stream keeps its lease until it ends, and a failure ends a lease", async () => {
+  await using world = new LimitWorld();
+  const end = Promise.withResolvers();
+  const { client } = await start(world, { concurrency: 1 }, { work: () => end.promise });
+  const stream = client.follow("a")[Symbol.asyncIterator]();
+  await stream.next();
+  await assert.rejects(client.send("a"), { status: FULL, detail: "more than 1 requests at a time" });
+  end.resolve();
+  await stream.next();
+  assert.equal(await statusOf(client.send(["a"])), "invalid_argument");
+  await client.send("a");
+});
+
+test("calls fail while the store is away, but a result does not wait for a silent store", async () => {
+  await using world = new LimitWorld();
+  const node = await start(world, { concurrency: 1 }, { work: () => void (node.around = never) });
+  const status = statusOf(node.client.send("a", { timeout: 1_000 }));
+  await world.clock.advance(6_000);
+  assert.equal(await status, "ok");
+  node.around = away;
+  await assert.rejects(node.client.send("b"), { status: "unavailable", id: "muon.limit" });
+});
+
+test("if by fails, an invalid input is the caller's fault, and a valid input does not pass", async () => {
+  for (const shared of [true, false]) {
+    await using world = new LimitWorld();
+    const { client } = await start(world, {
+      rate: 9,
+      shared,
+      by: (_, input) => Promise.resolve(input.length),
+    });
+    assert.equal(await statusOf(client.send(null)), "invalid_argument");
+    assert.equal(await statusOf(client.send([])), "invalid_argument");
+    await assert.rejects(client.send("a"));
+    assert.equal(world.logged(/by must return a text/).length, 1);
+  }
+});
+
+test("a shared limit refuses wrong options", () => {
+  for (
+    const wrong of [
+      { shared: 1 },
+      { name: "" },
+      { rate: undefined },
+      ...[0, 1.5, 1_001].map((concurrency) => ({ concurrency })),
+    ]
+  ) {
+    assert.throws(
+      () => limit({ rate: 1, shared: true, ...wrong }),
+      new RegExp(`${Object.keys(wrong)[0]} must`),
+    );
+  }
+  assert.throws(() => limit({ shared: true, concurrency: 1, burst: 2 }), /rate must/);
+  assert.throws(() => limit({ rate: 1, concurrency: 1 }), /need shared: true/);
+});

@@ -1,0 +1,54 @@
+/**
+ * Finds the key under which a limit counts a call or an event.
+ *
+ * @module
+ */
+
+import type { Context } from "../../runtime/model/context.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Invocation } from "../../runtime/model/interceptor.ts";
+import { validate } from "../../runtime/model/schema.ts";
+import type { ServerCall } from "../../runtime/server/server_call.ts";
+import { isPromise, isStream } from "../../runtime/util/async.ts";
+
+/** The option `by` of a limit. */
+export type KeyFunction = (ctx: Context, input: never) => unknown;
+
+/**
+ * Returns the key of a call or an event. It fails if `by` throws or returns no text, unless the input is to blame.
+ *
+ * @throws {TypeError} If the limit runs on a client.
+ */
+export function keyOf(call: Invocation, by: KeyFunction | undefined): string | Promise<string> {
+  if (call.context === undefined) {
+    throw new TypeError("limit belongs into interceptors, not callInterceptors");
+  }
+  try {
+    const key = by?.(call.context, call.input as never);
+    return isPromise(key) ? key.then(checked).catch((error) => keyAfterFailure(call, error)) : checked(key);
+  } catch (error) {
+    return keyAfterFailure(call, error);
+  }
+}
+
+function checked(key: unknown): string {
+  if (key === undefined || key === null) return "";
+  if (typeof key === "string") return key;
+  throw new TypeError(`limit: by must return a text: it returned a value of type ${typeof key}`);
+}
+
+/**
+ * `by` sees the input before the schema does. An input that does not fit goes on, to be refused with the schema's own error.
+ * It is still counted, because an inner interceptor may repair it.
+ */
+async function keyAfterFailure(call: Invocation, error: unknown): Promise<string> {
+  const { definition, subscription } = call.context as ServerCall;
+  const schema = (definition ?? subscription)?.input;
+  if (schema === undefined || error instanceof MuonError || isStream(call.input)) throw error;
+  try {
+    await validate(schema, call.input, "input");
+  } catch {
+    return "";
+  }
+  throw error;
+}

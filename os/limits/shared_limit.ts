@@ -1,0 +1,123 @@
+/**
+ * The interceptor of `limit({ shared: true })`. Calls beyond the limit fail, and events are postponed.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
+import type { InterceptorNeeds } from "../../runtime/server/interceptor_needs.ts";
+import type { ServerCall } from "../../runtime/server/server_call.ts";
+import { uuid } from "../../runtime/system/entropy.ts";
+import { retryInfo } from "../../runtime/util/rate_limit.ts";
+import { digest } from "../responses/digest.ts";
+import { admit, type Arrival, type GateLimits, type Refusal } from "./admission.ts";
+import { gateStore } from "./gate_store.ts";
+import { type KeyFunction, keyOf } from "./key.ts";
+import { type LeaseAddress, runLeased } from "./lease.ts";
+import { checkOwnQueues, placeOf } from "./placement.ts";
+
+/** The checked options of a shared limit. */
+export interface SharedLimit extends GateLimits {
+  readonly by: KeyFunction | undefined;
+  readonly name: string | undefined;
+}
+
+/** A call or an event, and its gate. */
+interface Passage extends LeaseAddress {
+  readonly call: Invocation;
+  readonly limits: GateLimits;
+}
+
+/** The id of the errors of limits. */
+export const ERROR_ID = "muon.limit";
+/** How long an event waits while the store fails, in ms: as long as the outage has lasted, within these bounds. */
+const OUTAGE_PAUSE = { least: 1_000, most: 30_000 } as const;
+
+/** Creates the interceptor. */
+export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
+  /** Where the limit stands, by service. */
+  const places = new Map<string, string>();
+  const interceptor: Interceptor = (next) => async (call) => {
+    const key = await keyOf(call, by);
+    const gates = call.use(gateStore);
+    // The start does not see a limit that another interceptor wraps.
+    const scope = name ?? [call.service, places.get(call.service) ?? [call.endpoint, limits]];
+    const passage = { call, limits, gates, name: nameOf(scope, key), id: uuid(gates.system.entropy) };
+    return await (call.kind === "event" ? passEvent(passage, next) : passCall(passage, next));
+  };
+  const needs: InterceptorNeeds = {
+    postponesEvents: true,
+    prepareFor(definition, process) {
+      checkOwnQueues(interceptor, { definition, process });
+      places.set(definition.name, placeOf(interceptor, { definition, process }));
+      return [gateStore];
+    },
+  };
+  return Object.assign(interceptor, needs);
+}
+
+async function passCall(passage: Passage, next: Handler): Promise<unknown> {
+  const { gates, limits: { pace, concurrency } } = passage;
+  const refusal = await ask(passage, { waits: false }).catch((cause) => {
+    gates.failed(cause);
+    const detail = "The limit of this call cannot be checked, because its store fails";
+    throw new MuonError("unavailable", detail, { id: ERROR_ID, notProcessed: true, cause });
+  });
+  if (refusal === undefined) return await run(passage, next);
+  const most = refusal.by === "rate"
+    ? `${Number(pace!.rate.toPrecision(6))} requests a second`
+    : `${concurrency} requests at a time`;
+  throw new MuonError("resource_exhausted", `more than ${most}`, {
+    id: ERROR_ID,
+    details: [retryInfo(Math.max(1, refusal.until - gates.system.clock.wall()))],
+  });
+}
+
+async function passEvent(passage: Passage, next: Handler): Promise<unknown> {
+  const { gates } = passage;
+  const { clock } = gates.system;
+  const until = await turnOfEvent(passage).catch((error) => {
+    gates.failed(error);
+    return clock.wall() + Math.min(OUTAGE_PAUSE.most, Math.max(OUTAGE_PAUSE.least, gates.outage));
+  });
+  if (until === undefined) return await run(passage, next);
+  return { retry: Math.ceil(until - clock.wall()), counted: false };
+}
+
+/** Returns when an event should come again; `undefined` if it has passed. */
+async function turnOfEvent(passage: Passage): Promise<number | undefined> {
+  const { call, gates, name, limits } = passage;
+  const context = call.context as ServerCall;
+  const { uniqueEventId, subscription } = context;
+  if (limits.pace === undefined || uniqueEventId === undefined) {
+    // An event without an id cannot be recognized. If it always counted as new, it would never reach its turn.
+    return (await ask(passage, { waits: true, booked: 0 }))?.until;
+  }
+  const booking = `${name}/${
+    nameOf(call.service, subscription?.queue ?? subscription?.member, uniqueEventId)
+  }`;
+  const booked = await gates.booked(booking);
+  if (booked !== undefined && booked > gates.system.clock.wall()) return booked;
+  const refusal = await ask(passage, { waits: true, booked });
+  if (refusal !== undefined) await gates.book(booking, refusal.until);
+  else if (booked !== undefined) context.waitUntil(gates.unbook(booking));
+  return refusal?.until;
+}
+
+function ask(
+  { gates, name, id, limits }: Passage,
+  arrival: Omit<Arrival, "id">,
+): Promise<Refusal | undefined> {
+  return gates.change(name, (gate, now) => admit(gate, { ...arrival, id }, { ...limits, now }));
+}
+
+function run(passage: Passage, next: Handler): unknown {
+  const { call, limits } = passage;
+  return limits.concurrency === undefined ? next(call) : runLeased(call, next, passage);
+}
+
+/** Keys may be long or secret, so the store gets only their hash. */
+function nameOf(...parts: readonly unknown[]): string {
+  return digest(...parts).slice(0, 32);
+}

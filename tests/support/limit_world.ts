@@ -1,0 +1,67 @@
+/**
+ * Nodes with shared limits on one virtual clock and one store.
+ *
+ * @module
+ */
+
+import { limit } from "../../os/mod.ts";
+import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
+import { definePlugin } from "../../plugin.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import { AuthWorld } from "./auth_world.ts";
+
+/** See the module. */
+export class LimitWorld extends AuthWorld {
+  readonly memory = new KvMemory(this);
+  /** The events that have reached their method, each with the time in ms. */
+  readonly began: string[] = [];
+  deliveries = 0;
+  commits = 0;
+  readonly #zero = this.clock.now();
+
+  /** Starts a node. Its `around` may disturb each use of the store: `(perform) => perform()`. */
+  async node(add, options = {}) {
+    const node = { around: (perform) => perform() };
+    const create = ({ system }) => {
+      const kv = new MemoryKv(system, this.memory);
+      return {
+        name: "played",
+        can: kv.can,
+        get: (key) => node.around(() => kv.get(key)),
+        commit: (steps) => {
+          this.commits++;
+          return node.around(() => kv.commit(steps));
+        },
+        list: (prefix, how) => kv.list(prefix, how),
+        watch: (prefix, how) => kv.watch(prefix, how),
+        [Symbol.asyncDispose]: () => kv[Symbol.asyncDispose](),
+      };
+    };
+    const plugins = [definePlugin({ kind: "kv", name: "played", create })];
+    const service = await this.serve(add, { plugins, settings: { kv: "played:" }, ...options });
+    return Object.assign(node, { service });
+  }
+
+  /** Starts a member of a queue whose events have one attempt. An event is a text, and its first letter is its key. */
+  subscriber(limits, { takes = 0, ...options } = {}) {
+    const counting = (next) => (call) => {
+      this.deliveries++;
+      return next(call);
+    };
+    const handle = async (event) => {
+      this.began.push(`${event} ${this.clock.now() - this.#zero}`);
+      if (takes > 0) await sleep(this.clock, takes);
+    };
+    const interceptors = [counting, limit({ shared: true, by: (_, event) => event[0], ...limits })];
+    const subscription = { queue: "hooks", retry: { attempts: 1 }, interceptors, ...options };
+    return this.node((service) => service.subscribe("hook", handle, subscription), { name: "hooks" });
+  }
+
+  /** Publishes events, one after another. */
+  async publish({ service }, ...events) {
+    for (const event of events) {
+      await service.publish("hook", event);
+      await this.clock.advance(0);
+    }
+  }
+}
