@@ -119,7 +119,7 @@ export class Operations {
         steps: [runs.appending(id, 1, [{ kind: "end", time: now }]), ...await gates.leaving(head)],
       };
     });
-    if (updated?.head.ended !== undefined) endings.ended(id, "canceled");
+    if (updated?.head.ended !== undefined) endings.ended(id, { state: "canceled" });
   }
 
   /** Makes a blocked run due now. */
@@ -133,14 +133,17 @@ export class Operations {
   /** Describes a run. A reason may quote any error of a step, which is not for callers outside of the mesh. */
   async status({ id }: RunRequest, call: Patience): Promise<RunStatus> {
     const stored = await this.#parts.runs.existing(id, call);
-    const open = this.#worker.slots?.openTasks(stored) ?? stored.head.open;
+    const open = this.#worker.slots?.executionOf(stored)?.openTasks() ?? stored.head.open;
     const reason = this.#parts.workflow.settings.expose.includes("status") ? undefined : stored.head.reason;
     return statusOf({ ...stored, head: { ...stored.head, open, reason } });
   }
 
   /** Waits a while for the end of a run. */
   result({ id }: RunRequest, ctx: Context): Promise<RunResult> {
-    return resultOf(this.#parts, id, ctx);
+    return resultOf(this.#parts, {
+      id,
+      isHere: (stored) => this.#worker.slots?.executionOf(stored) !== undefined,
+    }, ctx);
   }
 
   /** For operators: deletes a run that has ended, or a blocked run without undoing its steps. */

@@ -100,6 +100,21 @@ describe("result", () => {
     assert.deepEqual([status, Math.round(ms / MINUTE)], ["unavailable", 1]);
   });
 
+  test("reads the head once on the node that ends the run, and with growing pauses on another node", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const method = (_, flow) => flow.step("a", () => world.sleep(500));
+    const nodes = [await world.node(method), await world.node(method)];
+    const began = world.clock.now();
+    await nodes[0].run().start();
+    const times = await world.until(
+      Promise.all(nodes.map(({ run }) => run().result().then(() => world.clock.now() - began))),
+    );
+    const reads = nodes.map(({ operations }) =>
+      operations.filter(({ name, key }) => name === "get" && key.endsWith("/1")).length
+    );
+    assert.deepEqual([times, reads], [[500, 750], [1, 5]]);
+  });
+
   test("responds with the state before the deadline of a plain call", async () => {
     await using world = new WorkflowWorld();
     const { run, mesh } = await world.node((_, flow) => flow.sleep("s", DAY));

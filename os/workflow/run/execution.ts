@@ -208,7 +208,7 @@ export class Execution {
         this.#ownership.size,
       );
     }
-    if (head !== undefined && head.owner === undefined) this.#report(head);
+    if (head !== undefined && head.owner === undefined) this.#report(head, facts.at(-1));
   }
 
   async #dataOf({ digest }: UnreadSignal): Promise<Uint8Array | undefined> {
@@ -218,13 +218,13 @@ export class Execution {
     return entry && decode<StoredSignal>(entry.value).value;
   }
 
-  #report({ state, reason, ended }: Head): void {
+  #report({ state, reason, ended }: Head, last: Fact | undefined): void {
     const { outcome } = this.#replay;
     if (state === "blocked") {
       this.#log.error("run blocked", { reason, ...outcome?.as === "bug" && { error: outcome.error } });
     }
     if (state === "failed") this.#log.warn("run failed", { reason });
-    if (ended !== undefined) this.#options.parts.endings.ended(this.#id, state);
+    if (ended !== undefined) this.#options.parts.endings.ended(this.#id, { state, value: last?.value });
   }
 
   /** The results of these attempts are not recorded, so their steps run again with all their attempts. */

@@ -121,12 +121,10 @@ export class Slots {
     return this.#occupy(stored.id, (free) => this.#claim(free, stored));
   }
 
-  /** Returns the open tasks of a run that this node owns. Its head is not written for each step. */
-  openTasks({ id, head }: StoredHead): Head["open"] {
+  /** Returns the execution of a run, if its head names this node as the owner. */
+  executionOf({ id, head }: StoredHead): Execution | undefined {
     const execution = this.#taken.get(id)?.execution;
-    return head.owner !== undefined && execution?.head.owner === head.owner
-      ? execution.openTasks()
-      : undefined;
+    return head.owner !== undefined && execution?.head.owner === head.owner ? execution : undefined;
   }
 
   /** Resolves when the runs of this moment have been left. */
