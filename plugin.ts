@@ -125,7 +125,7 @@ export type { Description, EndpointDescription, Health, Stats } from "./runtime/
 export { type BreakingChange, breakingChanges } from "./runtime/model/breaking_changes.ts";
 
 // What all of them use.
-export { type Clock, sleep, type Timer } from "./runtime/system/clock.ts";
+export { type Clock, sleep, type Timer, type TimerOptions } from "./runtime/system/clock.ts";
 export { type ErrorDetail, MuonError, type MuonErrorOptions, type Status } from "./runtime/model/errors.ts";
 export type { LogFields, Logger } from "./runtime/system/log.ts";
 export { Metadata, type MetadataInit } from "./runtime/model/metadata.ts";

@@ -25,7 +25,8 @@ export interface InMemoryOptions {
 /**
  * Returns options with which a service or a mesh runs in memory: registry, transport, broker, and the stores of resources.
  * No flag, variable or config file changes that, and the user's own store, events, registry and key file are out of
- * reach. A server or a file is used only if an option after these names it.
+ * reach. A server or a file is used only if an option after these names it. The broker keeps events for `durable`,
+ * `from` and `read`.
  *
  * @throws {TypeError} If an option is unknown, or has the wrong type.
  *
@@ -58,7 +59,7 @@ export function inMemory(options: InMemoryOptions = {}): Pick<
 }
 
 function sharedSandbox(system: System): System {
-  return withOwnDirectory(system, sharedSandbox);
+  return { ...withOwnDirectory(system, sharedSandbox), sandboxed: true };
 }
 
 /** What is in memory belongs to a clock. So a test gets a clock of its own, which shows the same time. */
@@ -67,7 +68,7 @@ function isolatedSandbox(): (system: System) => System {
   return (system) => {
     const clock = clocks.get(system.clock) ?? overlay(system.clock, {});
     clocks.set(system.clock, clock);
-    return { ...withOwnDirectory(system, clocks), clock };
+    return { ...withOwnDirectory(system, clocks), clock, sandboxed: true };
   };
 }
 

@@ -10,16 +10,17 @@ export interface HeapTimer {
   readonly at: number;
   /** What it calls. */
   readonly callback: () => void;
+  /** Whether it only repeats a poll or a renewal. */
+  readonly routine: boolean;
   /** Orders timers that are due at the same time. */
   readonly order: number;
-  /** Its position in the heap; -1 after it was removed. */
+  /** Its position in the heap; -1 while it is not in there. */
   index: number;
 }
 
-/** Timers, sorted by time and then by the order in which they were added. */
+/** Timers, sorted by time and then by their `order`. */
 export class TimerHeap {
   readonly #timers: HeapTimer[] = [];
-  #order = 0;
 
   /** Number of timers. */
   get size(): number {
@@ -32,10 +33,8 @@ export class TimerHeap {
   }
 
   /** Adds a timer. */
-  add(at: number, callback: () => void): HeapTimer {
-    const timer = { at, callback, order: this.#order++, index: -1 };
+  add(timer: HeapTimer): void {
     this.#place(timer, this.#timers.push(timer) - 1);
-    return timer;
   }
 
   /** Removes a timer, if it is still there. */

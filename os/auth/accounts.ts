@@ -10,6 +10,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type Entropy, uuid } from "../../runtime/system/entropy.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
+import { sha256 } from "../../runtime/util/sha256.ts";
 import { type AuthorOptions, Changes } from "../changes.ts";
 import { Documents } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";
@@ -116,7 +117,7 @@ export class Accounts {
     { author }: AuthorOptions = {},
   ): Promise<ServiceAccount> {
     const secret = this.#newSecret();
-    const account = { id, scopes, hash: await sha256(secret), session: uuid(this.#entropy) };
+    const account = { id, scopes, hash: hashOf(secret), session: uuid(this.#entropy) };
     const step = this.#accounts.step(id, account, { revision: 0 });
     if (await this.#changes.commit(step, { action: "account.created", id, author, after: { scopes } })) {
       return { id, scopes, secret };
@@ -143,7 +144,7 @@ export class Accounts {
       const account = {
         id,
         scopes,
-        hash: secret === undefined ? old.hash : await sha256(secret),
+        hash: secret === undefined ? old.hash : hashOf(secret),
         session: uuid(this.#entropy),
       };
       // First, so that no old token survives if this process dies between the two writes.
@@ -174,7 +175,7 @@ export class Accounts {
 
   /** @throws {MuonError} `unauthenticated`, with the same message for a wrong id and a wrong secret. */
   async authenticate({ client_id: id = "", client_secret: secret = "" }: ClientRequest): Promise<Grant> {
-    const hash = await sha256(secret);
+    const hash = hashOf(secret);
     const account = ID.test(id) ? (await this.#accounts.get(id))?.value : undefined;
     // The time of this comparison can reveal a part of the hash, but nothing of the secret.
     if (account?.hash !== hash) throw oauthError("invalid_client", "The account's id or secret is wrong");
@@ -211,7 +212,7 @@ export class Accounts {
     } as const;
     if (!offline) return response;
     const next = this.#newSecret();
-    await this.#grants.write(await sha256(next), grant, { ttl: REFRESH_TTL });
+    await this.#grants.write(hashOf(next), grant, { ttl: REFRESH_TTL });
     return { ...response, refresh_token: next };
   }
 
@@ -225,7 +226,7 @@ export class Accounts {
     token: string,
     { of, author = of }: AuthorOptions & { readonly of?: string } = {},
   ): Promise<void> {
-    const hash = await sha256(token);
+    const hash = hashOf(token);
     const grant = (await this.#grants.get(hash))?.value;
     const holder = grant ?? (await this.signer.inspect(token))?.account.claims;
     if (holder === undefined) return;
@@ -245,7 +246,7 @@ export class Accounts {
     token: string,
     { account, asked }: { readonly account: Grant; readonly asked: ReadonlySet<string> },
   ): Promise<Grant> {
-    const hash = await sha256(token);
+    const hash = hashOf(token);
     const found = await this.#grants.get(hash);
     if (found?.value.session === account.session) {
       narrow(found.value, asked);
@@ -276,9 +277,8 @@ function narrow(grant: Grant, asked: ReadonlySet<string>): readonly string[] {
   return asked.size === 0 ? grant.scopes : [...asked];
 }
 
-async function sha256(secret: string): Promise<string> {
-  // deno-lint-ignore muon/globals -- a hash, no random numbers
-  return toHex(new Uint8Array(await crypto.subtle.digest("SHA-256", new Uint8Array(utf8(secret)))));
+function hashOf(secret: string): string {
+  return toHex(sha256(utf8(secret)));
 }
 
 /** The accounts. It rejects with `unimplemented` if another provider than `store:` issues the tokens. */

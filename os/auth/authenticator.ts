@@ -4,6 +4,7 @@
  * @module
  */
 
+import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { ServiceRecord } from "../../runtime/model/record.ts";
@@ -181,7 +182,10 @@ export class Authenticator implements Auth, Disposable {
     if (here === undefined) return "this node has no address";
     const key = `${service} ${proof}`;
     if (system.clock.now() < (this.#proofs.get(key) ?? -Infinity)) return undefined;
-    const { subjectOf, UserKey } = await import("../../runtime/system/user_key.ts");
+    const { subjectOf, UserKey } = await outsideOfTime(
+      system.clock,
+      import("../../runtime/system/user_key.ts"),
+    );
     const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, here))
       .catch((error) => this.unavailable(error).detail);
     if (problem === undefined) remember(this.#proofs, key, system.clock.now() + PROOF_CACHE);

@@ -7,7 +7,7 @@
  */
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import { type Clock, outsideOfTime } from "../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
 import { invalidToken } from "./auth.ts";
 
@@ -48,26 +48,28 @@ export interface Jwk {
  * Verifies the signature and the times of a token, and returns its claims.
  *
  * @param keysFor Returns the issuer's public keys. It gets the id of the key that the token names.
- * @param clock `undefined`: the times are not checked.
+ * @param options `atAnyTime`: the times are not checked.
  * @throws {MuonError} `unauthenticated` if the token is not valid; `unavailable` if `keysFor` fails.
  */
 export async function verifyJwt(
   token: string,
   keysFor: (kid: string | undefined) => Promise<readonly Jwk[]>,
-  clock: Clock | undefined,
+  { clock, atAnyTime }: { readonly clock: Clock; readonly atAnyTime: boolean },
 ): Promise<JwtClaims> {
   const { createLocalJWKSet, errors, jwtVerify } = await load();
   try {
-    const { payload } = await jwtVerify(token, async (header) => {
+    const verifying: Promise<{ readonly payload: JwtClaims }> = jwtVerify(token, async (header) => {
       const keys = await keysFor(typeof header.kid === "string" ? header.kid : undefined);
+      // Only from here on, because `keysFor` may wait for a virtual clock.
+      void clock.outside?.(verifying.catch(() => {}));
       return await createLocalJWKSet({ keys: [...keys] })(header);
     }, {
       algorithms: ALGORITHMS,
-      clockTolerance: clock === undefined ? Number.MAX_SAFE_INTEGER : CLOCK_TOLERANCE,
+      clockTolerance: atAnyTime ? Number.MAX_SAFE_INTEGER : CLOCK_TOLERANCE,
       requiredClaims: ["exp"],
-      currentDate: new Date(clock?.wall() ?? 0),
+      currentDate: new Date(atAnyTime ? 0 : clock.wall()),
     });
-    return payload;
+    return (await verifying).payload;
   } catch (cause) {
     const isOfToken = [
       errors.JWTInvalid,
@@ -121,8 +123,8 @@ export async function signJwt(claims: JwtClaims, key: Jwk): Promise<string> {
 let jose: typeof import("jose") | undefined;
 
 /** @throws {PackageError} If `jose` is not installed. */
-export async function checkJose(): Promise<void> {
-  await loadJose();
+export async function checkJose(clock: Clock): Promise<void> {
+  if (jose === undefined) await outsideOfTime(clock, loadJose());
 }
 
 // Not exported: the declarations would need the package.

@@ -7,7 +7,6 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
 import { fetcher, secureUrl } from "../fetch.ts";
 import {
   type Account,
@@ -53,19 +52,19 @@ export class OidcAuth implements AuthProvider {
   }
 
   async ready(): Promise<void> {
-    await checkJose();
+    await checkJose(this.#options.system.clock);
     await Promise.all(this.#issuers.map((issuer) => issuer.known ?? issuer.refresh()));
   }
 
   verify(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, this.#options.system.clock);
+    return this.#verify(token, { atAnyTime: false });
   }
 
   verifyExpired(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, undefined);
+    return this.#verify(token, { atAnyTime: true });
   }
 
-  async #verify(token: string, clock: Clock | undefined): Promise<VerifiedToken> {
+  async #verify(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
     const issuer = await this.#issuerOf(token);
     // What is no JWT is refused without the provider.
     if (issuer.known === undefined) await unverifiedClaims(token);
@@ -77,7 +76,7 @@ export class OidcAuth implements AuthProvider {
         published = await issuer.refresh();
       }
       return published.keys;
-    }, clock);
+    }, { clock: this.#options.system.clock, atAnyTime });
     const { metadata, keys } = published;
     // A token that names no key may have been signed with any of them.
     const signers = keys.filter((key) => keyId === undefined || key.kid === keyId);

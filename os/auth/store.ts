@@ -6,7 +6,7 @@
 
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { type AuthorOptions, Changes } from "../changes.ts";
 import { secureUrl } from "../fetch.ts";
@@ -70,19 +70,19 @@ export class StoreAuth implements AuthProvider {
   }
 
   async ready(): Promise<void> {
-    await checkJose();
+    await checkJose(this.#context.system.clock);
     await Promise.all([this.#keys.load(), this.#revoked.load()]);
   }
 
   verify(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, this.#context.system.clock);
+    return this.#verify(token, { atAnyTime: false });
   }
 
   verifyExpired(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, undefined);
+    return this.#verify(token, { atAnyTime: true });
   }
 
-  async #verify(token: string, clock: Clock | undefined): Promise<VerifiedToken> {
+  async #verify(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
     await this.ready();
     let keyId = "";
     const claims = await verifyJwt(token, async (kid = "") => {
@@ -90,7 +90,7 @@ export class StoreAuth implements AuthProvider {
       // The watch may not have reported a new key yet.
       const key = this.#keys.entries.get(kid) ?? (await this.#publicKeys.get(kid))?.value;
       return key === undefined ? [] : [key];
-    }, clock);
+    }, { clock: this.#context.system.clock, atAnyTime });
     const account = this.accountOf(claims);
     const isRevoked = () =>
       [claims.jti, claims.sid].some((id) => typeof id === "string" && this.#revoked.entries.has(id));
@@ -143,7 +143,7 @@ export class StoreAuth implements AuthProvider {
       exp: iat + Math.ceil(ttl / 1_000),
       jti: uuid(entropy),
     };
-    return await signJwt({ iss: this.issuer ?? "muon", ...claims, ...own }, key);
+    return await outsideOfTime(clock, signJwt({ iss: this.issuer ?? "muon", ...claims, ...own }, key));
   }
 
   /** Like {@link StoreAuth.verify}, but returns `undefined` for a token that is not valid. */
@@ -217,7 +217,7 @@ export class StoreAuth implements AuthProvider {
     revision: number,
     rotation?: AuthorOptions & { readonly grace: number },
   ): Promise<boolean> {
-    const key = await generateKey();
+    const key = await outsideOfTime(this.#context.system.clock, generateKey());
     const { d: _private, ...publicKey } = key;
     await this.#publicKeys.write(key.kid!, publicKey);
     const written = rotation === undefined

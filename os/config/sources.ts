@@ -91,7 +91,10 @@ function fileSource(file: ConfigFile, context: ResourceContext, { name, signal }
     },
     async watch(check) {
       const pause = () =>
-        sleep(system.clock, INTERVAL[file.kind], { signal, background: true }).then(() => true, () => false);
+        sleep(system.clock, INTERVAL[file.kind], { signal, background: true, routine: true }).then(
+          () => true,
+          () => false,
+        );
       while (await pause()) await check();
     },
   };

@@ -13,7 +13,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { isNewerFormat } from "../../runtime/model/stored_format.ts";
 import { decodeEvent, metadataOf } from "../../runtime/events/event_codec.ts";
 import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../runtime/events/event_credentials.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { sleepUntilPoll } from "../../runtime/system/clock.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import { FailingTopics } from "./failing_topics.ts";
 import { Leases } from "./leases.ts";
@@ -108,7 +108,9 @@ export class Relay implements AsyncDisposable {
     while (clock.now() <= this.#end) {
       const closing = signal.aborted;
       this.#woken = false;
-      const round = await this.#round().catch((error): Round => ({ state: "failed", error }));
+      const reading = this.#round();
+      clock.track?.(reading);
+      const round = await reading.catch((error): Round => ({ state: "failed", error }));
       if (round.state === "failed" && signal.aborted) {
         log.warn("the outbox closes after a failure; events that are left wait for the next process", {
           error: round.error,
@@ -117,14 +119,16 @@ export class Relay implements AsyncDisposable {
       }
       if (round.state !== "more") {
         // Another process may reach the broker, or have written an event just now.
-        await this.#leases.hold([]);
+        const releasing = this.#leases.hold([]);
+        clock.track?.(releasing);
+        await releasing;
         if (closing) return;
       }
       if (round.state === "failed") {
         if (retry === RETRY.first) {
           log.warn("events wait in the outbox until they can be published", { error: round.error });
         }
-        await this.#pause(retry, { unlessWoken: false });
+        await this.#pause({ poll: Infinity, due: retry }, { unlessWoken: false });
         retry = Math.min(2 * retry, RETRY.longest);
         this.#failing.retry({ now: true });
         continue;
@@ -136,9 +140,8 @@ export class Relay implements AsyncDisposable {
       if (round.state !== "more") {
         const untilNext = Math.ceil(round.next - clock.wall());
         const isBusy = round.state === "busy" || untilNext <= 0;
-        await this.#pause(Math.min(isBusy ? busy : POLL, untilNext > 0 ? untilNext : POLL), {
-          unlessWoken: true,
-        });
+        const due = Math.min(isBusy ? busy : Infinity, untilNext > 0 ? untilNext : Infinity);
+        await this.#pause({ poll: POLL, due }, { unlessWoken: true });
         busy = isBusy ? Math.min(POLL, 2 * busy) : BUSY;
       }
       this.#failing.retry();
@@ -222,12 +225,15 @@ export class Relay implements AsyncDisposable {
   }
 
   /** Waits, but not once the outbox closes. */
-  async #pause(ms: number, { unlessWoken }: { readonly unlessWoken: boolean }): Promise<void> {
+  async #pause(
+    times: { readonly poll: number; readonly due: number },
+    { unlessWoken }: { readonly unlessWoken: boolean },
+  ): Promise<void> {
     const over = new AbortController();
     const { signal } = this.#ending;
     if (signal.aborted || (unlessWoken && this.#woken)) return;
     if (unlessWoken) this.#wake = () => over.abort();
-    await sleep(this.#context.system.clock, ms, {
+    await sleepUntilPoll(this.#context.system.clock, times, {
       signal: AbortSignal.any([over.signal, signal]),
       background: true,
     }).catch(() => {});

@@ -101,7 +101,7 @@ export class StoreOutbox implements AsyncDisposable {
       }
       // The process that serves the store keeps looking.
       if (kv.name === "muon") return;
-      await sleep(clock, ORPHANS, { signal, background: true }).catch(() => {});
+      await sleep(clock, ORPHANS, { signal, background: true, routine: true }).catch(() => {});
     }
   }
 

@@ -260,7 +260,8 @@ class Marker {
     const signal = AbortSignal.any([closing]);
     while (!signal.aborted) {
       // While the store is away, the last result counts.
-      await sleep(clock, INTERVAL, { signal, background: true }).then(() => this.#read()).catch(() => {});
+      await sleep(clock, INTERVAL, { signal, background: true, routine: true }).then(() => this.#read())
+        .catch(() => {});
     }
   }
 }

@@ -90,7 +90,7 @@ export class OriginCheck {
     const { clock, closing: signal } = this.#options;
     while (!signal.aborted) {
       await this.refresh();
-      await sleep(clock, INTERVAL, { signal, background: true }).catch(() => {});
+      await sleep(clock, INTERVAL, { signal, background: true, routine: true }).catch(() => {});
     }
   }
 }

@@ -66,22 +66,31 @@ export class RenewedLease implements Lease {
     return this.release();
   }
 
-  /** Counts from the request, not from its response, which may have been delayed. */
-  #schedule(asked: number): void {
+  /**
+   * Counts from the request, not from its response, which may have been delayed.
+   *
+   * @param slack How much longer than its time to live the lock was renewed for, in ms.
+   */
+  #schedule(asked: number, slack = 0): void {
     const { clock } = this.#options;
     const delay = (share: number) => Math.max(0, asked + share * this.#ttl - clock.now());
     this.#expiry?.cancel();
-    this.#expiry = clock.after(delay(SHARE.giveUp), () => this.#lose("it could not be renewed in time"));
-    this.#renewal = clock.after(delay(SHARE.renew), () => void this.#renew());
+    this.#expiry = clock.after(
+      delay(SHARE.giveUp) + slack,
+      () => this.#lose("it could not be renewed in time"),
+    );
+    this.#renewal = clock.after(delay(SHARE.renew), () => void this.#renew(), { routine: slack > 0 });
   }
 
   async #renew(): Promise<void> {
     const { locks, clock, log } = this.#options;
     const asked = clock.now();
+    // Other stores may count by a clock of their own.
+    const slack = locks.store.url.startsWith("memory:") ? clock.slack?.() ?? 0 : 0;
     try {
-      const held = await locks.renew(this, this.#ttl);
+      const held = await locks.renew(this, this.#ttl + slack);
       if (this.#releasing !== undefined) return;
-      if (held) this.#schedule(asked);
+      if (held) this.#schedule(asked, slack);
       else this.#lose("it has expired, or was removed from the store");
     } catch (error) {
       if (this.#releasing !== undefined) return;

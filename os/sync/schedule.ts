@@ -8,7 +8,7 @@
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import type { Job, Scheduler } from "../../runtime/model/job.ts";
 import type { ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
-import { sleep } from "../../runtime/system/clock.ts";
+import { type Clock, outsideOfTime, sleep, sleepUntilPoll } from "../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
@@ -102,7 +102,7 @@ export class Schedule implements Scheduler {
         const due = next(covered);
         this.#due.set(name, due);
         while (clock.wall() < due) {
-          await sleep(clock, Math.min(RECHECK, Math.ceil(due - clock.wall())), { signal });
+          await sleepUntilPoll(clock, { poll: RECHECK, due: Math.ceil(due - clock.wall()) }, { signal });
         }
         const began = await this.#attempt(job, due);
         failing = false;
@@ -140,7 +140,8 @@ export class Schedule implements Scheduler {
   }
 
   #parse(): Promise<Next> {
-    return this.#next ??= parse(this.#options, this.#context.system.clock.wall());
+    const { clock } = this.#context.system;
+    return this.#next ??= parse(this.#options, clock);
   }
 
   /** Runs the job unless another node did. Returns when that run began, or `undefined` if there is none yet. */
@@ -185,17 +186,17 @@ export class Schedule implements Scheduler {
       late.abort(new MuonError("deadline_exceeded", message, { id: "muon.sync" }));
     });
     const signal = AbortSignal.any([tick.lease.signal, late.signal]);
-    return await job.run(tick, { signal, deadline: timer && clock.now() + timeout }).finally(() =>
-      timer?.cancel()
-    );
+    const status = job.run(tick, { signal, deadline: timer && clock.now() + timeout });
+    clock.track?.(status);
+    return await status.finally(() => timer?.cancel());
   }
 }
 
-async function parse({ when, timezone = "UTC" }: ScheduleOptions, now: number): Promise<Next> {
+async function parse({ when, timezone = "UTC" }: ScheduleOptions, clock: Clock): Promise<Next> {
   if (typeof when === "number") return (after) => (Math.floor(after / when) + 1) * when;
   const { Cron } = await loadPackage<typeof import("croner")>("croner", {
     neededBy: "A cron expression",
-    load: () => import("croner").catch(rethrow),
+    load: () => outsideOfTime(clock, import("croner").catch(rethrow)),
   });
   try {
     const cron = new Cron(when, { timezone });
@@ -206,7 +207,7 @@ async function parse({ when, timezone = "UTC" }: ScheduleOptions, now: number): 
         if (time > after) return time;
       }
     };
-    if (next(now) === Infinity) throw new RangeError("it has no future time");
+    if (next(clock.wall()) === Infinity) throw new RangeError("it has no future time");
     return next;
   } catch (cause) {
     throw new TypeError(`@Every("${when}") in the time zone ${timezone} is invalid: ${messageOf(cause)}`, {

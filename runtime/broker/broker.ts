@@ -214,6 +214,8 @@ export interface BrokerAbilities {
   readonly uncounted?: boolean;
   /** The messages of a queue wait on the server, also while the queue has no member. @default {as `durable`} */
   readonly keepsQueues?: boolean;
+  /** For tests: accepts durable subscriptions, and keeps their messages until the process ends. @default {false} */
+  readonly simulatesDurable?: boolean;
 }
 
 /** A message that is not delivered again, and why. */

@@ -54,11 +54,15 @@ export class MemoryDeadLetters implements DeadLetters {
    *
    * @param letter The dead letter.
    * @param how `again`: delivers it once more, or throws if it cannot. `keepAll`: do not remove other letters, as when
-   * a service stops and leaves more than the limit.
+   * a service stops and leaves more than the limit. `isLogged`: the caller logs the letter.
    */
   add(
     letter: Omit<DeadLetter, "time">,
-    { again, keepAll = false }: { readonly again: () => void; readonly keepAll?: boolean },
+    { again, keepAll = false, isLogged = false }: {
+      readonly again: () => void;
+      readonly keepAll?: boolean;
+      readonly isLogged?: boolean;
+    },
   ): void {
     const { topic, queue, message, attempts, reason } = letter;
     this.#total++;
@@ -68,6 +72,7 @@ export class MemoryDeadLetters implements DeadLetters {
       !keepAll &&
       (this.#letters.size > this.#limit || (this.#bytes > this.#maxBytes && this.#letters.size > 1))
     ) this.remove(this.#letters.keys().next().value!);
+    if (isLogged) return;
     const trace = traceOfEvent(message);
     this.#options.log.error("event became a dead letter", {
       topic,

@@ -11,6 +11,7 @@ import type { Platform, System } from "../system/platform.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
 import type {
   Broker,
+  BrokerAbilities,
   Delivery,
   DeliveryResult,
   Message,
@@ -21,10 +22,13 @@ import type {
   SubscribeOptions,
   Subscription,
 } from "./broker.ts";
+import { createBroker } from "./create_broker.ts";
 import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf } from "./delivery_policy.ts";
 import { FairLoop } from "./fair_loop.ts";
 import { type Handed, type History, Inbox } from "./inbox.ts";
+import { keptDriver } from "./kept/driver.ts";
+import { KeptEvents } from "./kept/events.ts";
 import { MemorySchedule } from "./memory_schedule.ts";
 import { definePlugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
@@ -41,6 +45,9 @@ interface Member {
   readonly id: string;
   readonly inbox: Inbox;
 }
+
+/** What a bus keeps, from the moment when the broker of a test uses it. */
+const KEPT = new WeakMap<MemoryBus, KeptEvents>();
 
 /**
  * The bus of one or more memory brokers. Brokers that share a bus reach each other's subscribers, like processes that
@@ -105,18 +112,24 @@ export class MemoryBus {
    * @throws {MuonError} `resource_exhausted`, if there are groups and none has room.
    */
   publish(topic: string, message: Message): number {
-    const groups = this.#topics.get(topic);
-    if (groups === undefined) return 0;
+    const kept = KEPT.get(this)?.topic(topic);
+    let accepted = kept?.queues.size ?? 0;
     const full: Inbox[] = [];
-    for (const group of groups.values()) {
+    for (const group of this.#topics.get(topic)?.values() ?? []) {
+      // A durable member has joined this queue, which must get the message only once.
+      if (kept?.queue(group.queue) !== undefined) continue;
       const inbox = choose(group, { from: group.members, message });
       if (inbox === undefined) full.push(group.members[0]!.inbox);
-      else inbox.offer(message);
+      else {
+        inbox.offer(message);
+        accepted++;
+      }
     }
     // Throw only if nobody has the message. Otherwise a retry would send it twice to those who have it.
-    if (full.length > 0 && full.length === groups.size) throw full[0]!.full();
+    if (full.length > 0 && accepted === 0) throw full[0]!.full();
     for (const inbox of full) inbox.missed();
-    return groups.size - full.length;
+    kept?.append(message);
+    return accepted;
   }
 
   /** Offers a message that one member of a queue could not handle to the members that have not received it. */
@@ -165,8 +178,11 @@ function choose(
 export interface MemoryBrokerOptions {
   /**
    * Clock, and random numbers for jitter. With `platform`, a loop that publishes still lets timers and other calls run.
+   * If it is `sandboxed`, the broker keeps events for `durable`, `from` and `read`.
    */
-  readonly system: Pick<System, "clock" | "random"> & { readonly platform?: Pick<Platform, "endOfTurn"> };
+  readonly system: Pick<System, "clock" | "random" | "sandboxed"> & {
+    readonly platform?: Pick<Platform, "endOfTurn">;
+  };
   /** The bus to publish to. Other brokers can share it. @default {a new bus} */
   readonly bus?: MemoryBus;
   /** Logs each dead letter. @default {SILENT} */
@@ -202,13 +218,18 @@ export function createMemoryBroker(options: MemoryBrokerOptions): MemoryBroker {
 
 class Memory implements MemoryBroker {
   readonly name = "memory";
-  readonly can = BROKER_ABILITIES.memory!;
+  readonly can: BrokerAbilities = BROKER_ABILITIES.memory!;
+  declare readonly read?: NonNullable<Broker["read"]>;
   readonly deadLetters: MemoryDeadLetters;
   readonly #options: MemoryBrokerOptions;
   readonly #policy: DeliveryPolicy;
   readonly #bus: MemoryBus;
   readonly #subscriptions = new Set<Subscription>();
   readonly #loop: FairLoop;
+  /** In a test: has the subscriptions that need kept events. */
+  readonly #keeper: Broker | undefined;
+  /** The latest pause of the loop. Later messages wait for it, too, so that they keep their order. */
+  #pause: Promise<void> | undefined;
   #open = true;
   #warned = false;
 
@@ -218,6 +239,23 @@ class Memory implements MemoryBroker {
     this.#policy = deliveryPolicyOf(options.policy);
     this.#bus = options.bus ?? new MemoryBus();
     this.deadLetters = new MemoryDeadLetters({ clock: options.system.clock, log: options.log ?? SILENT });
+    if (!options.system.sandboxed) return;
+    const { system, log } = options;
+    const events = KEPT.get(this.#bus) ?? new KeptEvents(system.clock);
+    KEPT.set(this.#bus, events);
+    const driver = keptDriver({
+      events,
+      publish: (topic, message) => this.#bus.publish(topic, message),
+      deadLetters: this.deadLetters,
+      clock: system.clock,
+    });
+    this.#keeper = createBroker(driver, { system, log });
+    this.can = { ...this.can, replay: true, simulatesDurable: true };
+    this.read = this.#keeper.read!;
+  }
+
+  #isKept(topic: string, queue: string | undefined): boolean {
+    return this.#keeper !== undefined && KEPT.get(this.#bus)!.topic(topic).queue(queue) !== undefined;
   }
 
   async publish(
@@ -234,7 +272,8 @@ class Memory implements MemoryBroker {
         topic,
       });
     }
-    await this.#loop.next();
+    this.#pause = this.#loop.next() ?? this.#pause;
+    await this.#pause;
     const { at } = options;
     const { clock } = this.#options.system;
     if (at === undefined || at <= clock.wall()) {
@@ -256,11 +295,12 @@ class Memory implements MemoryBroker {
   }
 
   queues(): Promise<readonly QueueState[]> {
-    return Promise.resolve(this.#bus.queues);
+    return Promise.resolve([...this.#bus.queues, ...KEPT.get(this.#bus)?.queues ?? []]);
   }
 
-  /** A queue ends with its last member. */
+  /** A queue ends with its last member, unless it is kept. */
   deleteQueue(topic: string, queue: string): Promise<boolean> {
+    if (this.#isKept(topic, queue)) return this.#keeper!.deleteQueue!(topic, queue);
     if (!this.#bus.queues.some((one) => one.topic === topic && one.queue === queue)) {
       return Promise.resolve(false);
     }
@@ -273,6 +313,10 @@ class Memory implements MemoryBroker {
     handle: (delivery: Delivery) => Promise<DeliveryResult> | DeliveryResult,
     options: SubscribeOptions = {},
   ): Promise<Subscription> {
+    const { queue, durable, from = "new" } = options;
+    if (this.#keeper !== undefined && (durable || from !== "new" || this.#isKept(topic, queue))) {
+      return await this.#keeper.subscribe(topic, handle, options);
+    }
     checkSubscribe(this, { ...options, topic });
     this.#mustBeOpen("subscribe");
     const at: Place = { id: this.#bus.nextId(), topic, queue: options.queue };
@@ -316,6 +360,7 @@ class Memory implements MemoryBroker {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#open = false;
     for (const subscription of [...this.#subscriptions]) await subscription[Symbol.asyncDispose]();
+    await this.#keeper?.[Symbol.asyncDispose]();
   }
 
   #mustBeOpen(doing: string): void {

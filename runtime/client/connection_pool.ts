@@ -251,7 +251,8 @@ export class ConnectionPool implements AsyncDisposable {
 
   #closeIdleLater(): void {
     const { run, clock } = this.#options;
-    this.#idleTimer = run(() => clock.after(CONNECTION_IDLE, () => this.#closeIdle()));
+    const routine = this.#all.values().every(({ connection }) => connection.inflight > 0);
+    this.#idleTimer = run(() => clock.after(CONNECTION_IDLE, () => this.#closeIdle(), { routine }));
   }
 
   #closeIdle(): void {

@@ -72,7 +72,7 @@ export class Outboxes implements Disposable {
       this.#warnOfOrphans().catch((error) =>
         this.#context.log.debug("the outboxes cannot be read", { error })
       );
-    });
+    }, { routine: true });
   }
 
   async #warnOfOrphans(): Promise<void> {

@@ -423,7 +423,7 @@ class RegistrySelector implements Selector {
         watch.nodes.shrink();
       }
       if (this.#watches.size > 0) this.#scheduleSweep();
-    });
+    }, { routine: true });
   }
 }
 

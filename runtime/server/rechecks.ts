@@ -48,7 +48,7 @@ export function repeatCheck(
       return fail("unavailable", "The caller's permission can no longer be checked");
     }
     // Set before the check, which may hang.
-    timer = clock.after(RECHECK_INTERVAL, run, { background: true });
+    timer = clock.after(RECHECK_INTERVAL, run, { background: true, routine: true });
     try {
       await check();
       undecided = 0;
@@ -59,7 +59,7 @@ export function repeatCheck(
       }
     }
   };
-  let timer = clock.after(RECHECK_INTERVAL, run, { background: true });
+  let timer = clock.after(RECHECK_INTERVAL, run, { background: true, routine: true });
   return { cancel };
 }
 

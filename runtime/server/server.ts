@@ -8,7 +8,7 @@ import { captureContext } from "../system/async_context.ts";
 import { CallStats } from "../model/call_stats.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Marshal } from "../codec/codec.ts";
-import type { Clock, Timer } from "../system/clock.ts";
+import { type Clock, outsideOfTime, type Timer } from "../system/clock.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { type Entropy, uuid } from "../system/entropy.ts";
@@ -113,7 +113,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   if (!(maxConcurrentCalls >= 1)) {
     throw new RangeError(`maxConcurrentCalls must be from 1: the current value is ${maxConcurrentCalls}`);
   }
-  const endpoints = new EndpointLookup(options, loadProtobuf);
+  const endpoints = new EndpointLookup(options, () => outsideOfTime(clock, loadProtobuf()));
   const { services } = endpoints;
   const unknown = new CallStats();
   const calls = new CallLog({ log, clock, entropy: options.entropy });

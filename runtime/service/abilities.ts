@@ -38,7 +38,7 @@ export function checkAbilities(
     if (isPattern(topic) && broker.can?.wildcard === false) {
       refuse(patternRefusal(topic, broker.name), "wildcard");
     }
-    if (durable === true && broker.can?.durable !== true) {
+    if (durable === true && broker.can?.durable !== true && !broker.can?.simulatesDurable) {
       refuse(
         `"${topic}" has durable: true, and the ${broker.name} broker does not keep events for subscribers that are not running. ` +
           "Choose a broker that does, or leave it out",

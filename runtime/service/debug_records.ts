@@ -4,6 +4,7 @@
  * @module
  */
 
+import { outsideOfTime } from "../system/clock.ts";
 import type { DeadLetters } from "../broker/broker.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
@@ -53,9 +54,9 @@ export class Records implements DebugRecords {
   async allow({ peer, metadata }: Pick<Context, "peer" | "metadata">, node: string): Promise<void> {
     if (peer.identity !== undefined) return;
     // Loaded when somebody asks: most services are never asked.
-    const { PROOF, subjectOf, UserKey } = await import("../system/user_key.ts");
-    const proof = metadata.get(PROOF);
     const { system, log, address } = this.#options;
+    const { PROOF, subjectOf, UserKey } = await outsideOfTime(system.clock, import("../system/user_key.ts"));
+    const proof = metadata.get(PROOF);
     const problem = proof === undefined
       ? "the call proves neither"
       : await new UserKey(system).problemOf(proof, subjectOf(node, address())).catch((error) => {
@@ -112,8 +113,8 @@ export class Records implements DebugRecords {
   }
 
   async resources(service: ServiceDefinition): Promise<readonly ResourceReport[]> {
-    const { reportResources } = await import("./resource_reports.ts");
     const { mesh, uses, system: { clock } } = this.#options;
+    const { reportResources } = await outsideOfTime(clock, import("./resource_reports.ts"));
     return await reportResources(mesh.resources, { listed: [...service.uses ?? [], ...uses], clock });
   }
 }

@@ -122,14 +122,18 @@ export class Readiness {
 
   async #runRound(): Promise<void> {
     const { system: { clock }, checked } = this.#options;
-    const failing = await runChecks(this.#checks, clock);
+    const checking = runChecks(this.#checks, clock);
+    clock.track?.(checking);
+    const failing = await checking;
     this.#round = undefined;
     if (this.#stopped) return;
-    if (Object.keys(failing).length > 0) this.#failed(failing);
+    const hasFailed = Object.keys(failing).length > 0;
+    if (hasFailed) this.#failed(failing);
     else this.#passed();
     const pause = this.#nextPause();
     this.#isIdle = pause > PAUSE.ready;
-    this.#timer = clock.after(pause, () => void this.check());
+    const isRecovering = !hasFailed && this.#failing !== undefined;
+    this.#timer = clock.after(pause, () => void this.check(), { routine: !isRecovering });
     checked();
   }
 

@@ -160,7 +160,8 @@ test("a check that hangs is started again only after 30 s, and its node recovers
 test("an idle node checks rarely, a call wakes it, and a stop ends the checks", async () => {
   await using nodes = new BillingNodes();
   const node = await nodes.start("a", working);
-  await nodes.world.clock.advance(3_600_000);
+  // In one long advance, the checks would rest.
+  for (let minute = 0; minute < 60; minute++) await nodes.world.clock.advance(60_000);
   const idle = node.checked;
   assert.ok(idle > 100 && idle < 200, `${idle} checks in an hour`);
   await nodes.called(await nodes.caller());

@@ -101,6 +101,8 @@ export class Registration {
   #written: readonly ServiceRecord[] | undefined;
   /** Ends the wait for the next renewal. */
   #waiting: AbortController | undefined;
+  /** How much longer than `ttl` the records were last registered for, in ms. */
+  #slack = 0;
 
   constructor(options: RegistrationOptions) {
     const complaint = complaintOfTimes(options);
@@ -199,7 +201,10 @@ export class Registration {
 
   /** Registers or renews all records. Rejects after an interval without a response, and when this is stopped. */
   async #register(): Promise<void> {
-    const { registry, ttl, interval } = this.#options;
+    const { registry, interval, clock } = this.#options;
+    // Other registries may count by a clock of their own.
+    this.#slack = registry.name === "memory" ? clock.slack?.() ?? 0 : 0;
+    const ttl = this.#options.ttl + this.#slack;
     const records = this.#records;
     const isRenewal = records === this.#written;
     const registering = Promise.all(
@@ -243,6 +248,7 @@ export class Registration {
         await sleep(clock, this.#awaySince === undefined ? wait : wait / 4, {
           signal: this.#waiting.signal,
           background: true,
+          routine: this.#slack > 0 && this.#awaySince === undefined,
         }).catch(() => {});
         if (this.#stopped.signal.aborted) return;
       }

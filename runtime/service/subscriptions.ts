@@ -205,7 +205,7 @@ export class Subscriptions {
     return this.#options.how.system.clock.after(LOOK, () => {
       this.#timer = this.#lookLater();
       this.#logProblems();
-    });
+    }, { routine: true });
   }
 
   #logProblems(): void {
@@ -224,6 +224,7 @@ export class Subscriptions {
   #handle(handling: Promise<DeliveryResult>): Promise<DeliveryResult> {
     const over = (): void => void this.#handling.delete(handling);
     this.#handling.add(handling);
+    this.#options.how.system.clock.track?.(handling);
     this.#options.readiness.noteWork();
     handling.then(over, over);
     return handling;

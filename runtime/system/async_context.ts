@@ -34,6 +34,7 @@ export function clockInContext(
 ): Clock {
   const run = captureContext(platform);
   return {
+    slack: clock.slack?.bind(clock),
     now: () => clock.now(),
     wall: () => clock.wall(),
     after: (ms, callback, options) => run(() => clock.after(ms, callback, options)),

@@ -10,6 +10,19 @@ export interface Timer {
   cancel(): void;
 }
 
+/** Options of {@link Clock.after}. */
+export interface TimerOptions {
+  /** Whether the process may end while only this timer is left. @default {true} */
+  readonly background?: boolean;
+  /**
+   * Whether the timer repeats a poll or a renewal, which finds nothing new while nothing else happens. A virtual clock
+   * may then put it off until another timer is due, by at most {@link Clock.slack}.
+   *
+   * @default {false}
+   */
+  readonly routine?: boolean;
+}
+
 /**
  * A source of time. The adapters provide the machine's clock. {@link VirtualClock} is a clock that a test controls.
  *
@@ -34,9 +47,15 @@ export interface Clock {
    *
    * @param ms Delay in milliseconds, from 0 to 2^31 - 1.
    * @param callback What to call; it must not throw.
-   * @param options `background`: the timer alone does not keep the process alive. @default {background: true}
    */
-  after(ms: number, callback: () => void, options?: { readonly background?: boolean }): Timer;
+  after(ms: number, callback: () => void, options?: TimerOptions): Timer;
+  /**
+   * For a virtual clock: returns how late a routine timer that is set now may fire, in whole ms. Add that to the life of
+   * whatever the timer renews.
+   *
+   * @default {0}
+   */
+  slack?(): number;
   /**
    * For a virtual clock: calls back when the wall clock has reached a time, also by a jump.
    *
@@ -51,6 +70,11 @@ export interface Clock {
   nextTurn?(): Promise<void>;
   /** For a virtual clock: stands still until real work has ended. Use {@link outsideOfTime}. @default {it goes on} */
   outside?<T>(work: Promise<T>): Promise<T>;
+  /**
+   * For a virtual clock: takes note of the user's code that runs in the background, such as a subscriber or a step. That
+   * code may wait for real I/O, or for this clock.
+   */
+  track?(work: Promise<unknown>): void;
 }
 
 /** Waits for work that takes real time, such as an `import()`. A virtual clock lets no timeout pass meanwhile. */
@@ -63,7 +87,7 @@ export function outsideOfTime<T>(clock: Clock, work: Promise<T>): Promise<T> {
  *
  * @param clock The clock to use.
  * @param ms Duration in milliseconds.
- * @param options `signal` ends the wait early; `background` as in {@link Clock.after}. @default {background: false}
+ * @param options `signal` ends the wait early; the others are those of {@link Clock.after}. @default {background: false}
  * @throws The signal's reason, if the signal is aborted.
  *
  * @example
@@ -74,19 +98,51 @@ export function outsideOfTime<T>(clock: Clock, work: Promise<T>): Promise<T> {
 export function sleep(
   clock: Clock,
   ms: number,
-  options: { readonly signal?: AbortSignal | undefined; readonly background?: boolean } = {},
+  options: TimerOptions & { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<void> {
-  const { signal } = options;
+  const { signal, background = false, routine } = options;
+  return untilTimer(
+    (done) => clock.after(ms, done, routine ? { background, routine } : { background }),
+    signal,
+  );
+}
+
+/**
+ * Waits for the next poll, or until something is due. A virtual clock may put off the poll, but not what is due.
+ *
+ * @param times `poll` and `due` in ms from now.
+ * @throws The signal's reason, if the signal is aborted.
+ */
+export function sleepUntilPoll(
+  clock: Clock,
+  { poll, due }: { readonly poll: number; readonly due: number },
+  { signal, background = false }: { readonly signal: AbortSignal; readonly background?: boolean },
+): Promise<void> {
+  return untilTimer((done) => {
+    const end = (): void => {
+      cancel();
+      done();
+    };
+    const cancel = (): void => timers.forEach((timer) => timer.cancel());
+    const timers = [clock.after(Math.min(poll, due), end, { background, routine: poll < due })];
+    if (poll < due && due <= (clock.slack?.() ?? 0)) {
+      timers.push(clock.after(Math.min(due, 2 ** 31 - 1), end));
+    }
+    return { cancel };
+  }, signal);
+}
+
+function untilTimer(setTimer: (done: () => void) => Timer, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason);
     const abort = () => {
       timer.cancel();
       reject(signal!.reason);
     };
-    const timer = clock.after(ms, () => {
+    const timer = setTimer(() => {
       signal?.removeEventListener("abort", abort);
       resolve();
-    }, { background: options.background ?? false });
+    });
     signal?.addEventListener("abort", abort, { once: true });
   });
 }

@@ -7,6 +7,7 @@
 
 import { messageOf, MuonError } from "../model/errors.ts";
 import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
+import { outsideOfTime } from "./clock.ts";
 import type { System } from "./platform.ts";
 import { checkFormat, markerIn } from "../model/stored_format.ts";
 
@@ -49,7 +50,9 @@ export class UserKey {
   async proofFor(node: string): Promise<string> {
     const time = String(Math.round(this.#system.clock.wall()));
     const key = await this.#read() ?? await this.#create();
-    const mac = await subtle().sign("HMAC", await imported(key), messageOfProof(this.#purpose, node, time));
+    const message = messageOfProof(this.#purpose, node, time);
+    const signing = imported(key).then((key) => subtle().sign("HMAC", key, message));
+    const mac = await outsideOfTime(this.#system.clock, signing);
     return `${time}.${toBase64(new Uint8Array(mac))}`;
   }
 
@@ -63,12 +66,9 @@ export class UserKey {
     if (time === undefined || mac === undefined) return "the proof is malformed";
     const key = await this.#read();
     if (key === undefined) return "the user who runs this node has no key file";
-    const valid = await subtle().verify(
-      "HMAC",
-      await imported(key),
-      bytesOf(mac),
-      messageOfProof(this.#purpose, node, time),
-    );
+    const message = messageOfProof(this.#purpose, node, time);
+    const verifying = imported(key).then((key) => subtle().verify("HMAC", key, bytesOf(mac), message));
+    const valid = await outsideOfTime(this.#system.clock, verifying);
     if (!valid) return "the proof was made with another key, or for another node";
     const apart = Math.abs(this.#system.clock.wall() - Number(time));
     return apart <= VALID

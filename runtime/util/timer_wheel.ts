@@ -114,6 +114,11 @@ export class TimerWheel {
     if (timer.slot === IDLE) return;
     if (timer.slot !== DUE) this.#unlink(timer);
     timer.slot = IDLE;
+    // The needless wake-up would end the rest of routine timers, whose work sets the next deadline.
+    if (this.#size === 0 && this.#clock.slack?.()) {
+      this.#timer?.cancel();
+      this.#wake = Infinity;
+    }
   }
 
   #unlink(timer: WheelTimer): void {
@@ -170,7 +175,7 @@ export class TimerWheel {
     if (next < this.#wake) this.#arm(next);
   }
 
-  /** Returns when the wheel must wake up again: at the next deadline of this rotation, or at its end. */
+  /** Returns when the wheel must wake up again: at the next deadline of this rotation, or else before all later deadlines. */
   #next(): number {
     if (this.#size === 0) return Infinity;
     const turn = this.#origin + (this.#cursor + this.#mask) * this.#tick;
@@ -185,6 +190,6 @@ export class TimerWheel {
       this.#earliest[slot] = next;
       if (next < end) return next;
     }
-    return turn;
+    return Math.max(turn, this.#earliest.reduce((first, at) => Math.min(first, at)));
   }
 }

@@ -122,6 +122,7 @@ export class Attempt implements Carrier {
         this.#ended.resolve,
         this.#ended.reject,
       );
+      clock.track?.(this.#ended.promise);
       const output = await this.#ended.promise;
       const value = type === "undo" ? undefined : encodeValue(output, `output of ${labelOf(this.#step)}`);
       return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };

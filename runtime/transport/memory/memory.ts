@@ -15,6 +15,8 @@ import { sharedBy } from "../../util/shared.ts";
 
 const SCHEME = "memory://";
 const PEER: Peer = { address: "memory" };
+/** A time between PINGs that no test reaches, in ms. */
+const NEVER = 2 ** 42;
 
 type Answer = (socket: MessageSocket) => void;
 
@@ -71,7 +73,11 @@ export interface MemoryOptions extends MuonOptions {
 export function createMemoryTransport(options: MemoryOptions): Transport {
   const { system, network = new MemoryNetwork() } = options;
   const schedule = options.schedule ?? ((deliver: () => void) => system.platform.endOfTurn(deliver));
-  const maker = new ConnectionFactory(options);
+  // Only a `schedule` can lose messages, and PINGs would make virtual days slow.
+  const needsPings = !system.clock.virtual || options.schedule !== undefined;
+  const maker = new ConnectionFactory(
+    needsPings ? options : { ...options, wire: { ping: NEVER, ...options.wire } },
+  );
   return {
     name: "memory",
     speaks: (node) => node.address.startsWith(SCHEME),
@@ -92,8 +98,9 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
       }
       const [near, far] = socketPair({ schedule });
       answer(far);
-      near.hold = holdBy(system.clock);
-      near.hold(true);
+      // A virtual timer keeps no process alive, and a socket with `hold` is checked 20 times a second during a call.
+      if (!system.clock.virtual) near.hold = holdBy(system.clock);
+      near.hold?.(true);
       return Promise.resolve(maker.dialled(near, { peer: { address: node.address }, accept }));
     },
     // deno-lint-ignore require-await -- a refused address is a rejection

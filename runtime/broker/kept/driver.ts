@@ -1,0 +1,126 @@
+/**
+ * The part of the `memory` broker that serves `durable`, `from` and `read` in a test. As a driver, it has the retries and
+ * the shutdown of the brokers that store events.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import { type Clock, sleep } from "../../system/clock.ts";
+import { BROKER_ABILITIES } from "../abilities.ts";
+import type { Message } from "../broker.ts";
+import type { MemoryDeadLetters } from "../dead_letters.ts";
+import type { JoinOptions, QueueDriver } from "../driver.ts";
+import type { Member, Reserved } from "../member.ts";
+import type { KeptEvents } from "./events.ts";
+import { type Entry, KeptQueue } from "./queue.ts";
+
+/** Options of {@link keptDriver}. */
+export interface KeptOptions {
+  /** What the brokers of a bus share. */
+  readonly events: KeptEvents;
+  /** Sends a message to all subscribers of the bus, and returns their number. */
+  readonly publish: (topic: string, message: Message) => number;
+  /** The dead letters of this broker. */
+  readonly deadLetters: MemoryDeadLetters;
+  /** Tells when retries are due. */
+  readonly clock: Clock;
+}
+
+/** Creates a driver for the events that a bus keeps. */
+export function keptDriver(options: KeptOptions): QueueDriver {
+  const { events, publish } = options;
+  return {
+    name: "memory",
+    can: { ...BROKER_ABILITIES.memory!, durable: true, replay: true, ordered: true, schedule: false },
+    publish: (topic, message) => Promise.resolve(publish(topic, message)),
+    join: (topic, how) => Promise.resolve(join(topic, how, options)),
+
+    async *read(name, { from = "first", follow = false, signal }) {
+      const topic = events.topic(name);
+      for (let position = topic.start(from); !signal.aborted;) {
+        const seen = topic.changes.count;
+        const found = topic.after(position);
+        if (found.length === 0 && !follow) return;
+        position += found.length;
+        yield* found;
+        if (follow) await topic.changes.after(seen, { signal });
+      }
+    },
+
+    queues: () => Promise.resolve(events.queues),
+    deleteQueue(name, queue) {
+      const topic = events.topic(name);
+      topic.queues.delete(topic.queue(queue)!);
+      return Promise.resolve();
+    },
+    [Symbol.asyncDispose]: () => Promise.resolve(),
+  };
+}
+
+function join(name: string, how: JoinOptions, { events, deadLetters, clock }: KeptOptions): Member {
+  const topic = events.topic(name);
+  const queue = topic.queue(how.queue) ?? new KeptQueue(how.queue, clock);
+  if (!topic.queues.has(queue)) {
+    for (const stored of topic.after(topic.start(how.from))) queue.add(stored);
+    topic.queues.add(queue);
+  }
+  queue.members++;
+  // From now on, a virtual clock lets a handler run to its end, however many microtasks that takes.
+  void clock.nextTurn?.();
+
+  function redrive(entry: Entry): void {
+    const current = topic.queue(queue.name) ?? queue;
+    if (topic.queues.has(current)) return current.add(entry);
+    throw new MuonError("failed_precondition", `the subscription to "${name}" has ended`, {
+      id: "muon.broker",
+    });
+  }
+
+  function reserve(entry: Entry): Reserved {
+    const { message } = entry;
+    const postpone = (delay: number): void => {
+      entry.attempts--;
+      queue.offer(entry, delay);
+    };
+    entry.attempts++;
+    return {
+      topic: name,
+      message,
+      attempt: entry.attempts,
+      done: () => queue.remove(entry),
+      retry: (delay) => queue.offer(entry, delay),
+      postpone,
+      release: ({ begun }) => begun ? queue.offer(entry, 0) : postpone(0),
+      giveUp(reason, attempts = entry.attempts) {
+        queue.remove(entry);
+        const letter = { topic: name, queue: queue.name, message, attempts, reason };
+        deadLetters.add(letter, { again: () => redrive(entry), isLogged: true });
+      },
+    };
+  }
+
+  return {
+    async take(count, signal) {
+      // Members take turns: one message at a time, and the member that had the last message looks last.
+      if (queue.lastTaker === this && queue.members > 1) await (clock.nextTurn?.() ?? sleep(clock, 0));
+      const taken = queue.take(queue.members > 1 ? 1 : count);
+      if (taken.length > 0) queue.lastTaker = this;
+      else if (topic.queues.has(queue)) {
+        await queue.changes.after(queue.changes.count, { within: queue.untilNext, signal });
+      }
+      return taken.map(reserve);
+    },
+    retire() {
+      topic.queues.delete(queue);
+      queue.changes.wake();
+      return Promise.resolve();
+    },
+    leave() {
+      queue.members--;
+      if (queue.name !== undefined) return;
+      topic.queues.delete(queue);
+      return queue.backlog.waiting;
+    },
+  };
+}

@@ -1,0 +1,112 @@
+/**
+ * The events that the `memory` broker keeps in a test.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import type { Clock } from "../../system/clock.ts";
+import type { Message, QueueState, ReadFrom, StoredMessage } from "../broker.ts";
+import { Changes } from "../changes.ts";
+import { checkSequence } from "../position.ts";
+import { type KeptQueue, LONGEST_WAIT } from "./queue.ts";
+
+/** Most bytes of a topic's history. Its queues keep their messages in any case. */
+const MAX_BYTES = 16 * 2 ** 20;
+/** What a message counts for besides its body, in bytes. */
+const OVERHEAD = 1_024;
+
+/** The latest messages of a topic, and its queues. Positions count the messages of the topic, from 1. */
+export class KeptTopic {
+  /** The queues that get each new message. */
+  readonly queues: Set<KeptQueue> = new Set();
+  /** Reports each new message. */
+  readonly changes: Changes;
+  readonly #name: string;
+  readonly #clock: Clock;
+  readonly #history: StoredMessage[] = [];
+  /** The latest message that has left the history. */
+  #dropped = { position: 0, time: -Infinity };
+  #bytes = 0;
+
+  constructor(name: string, clock: Clock) {
+    this.#name = name;
+    this.#clock = clock;
+    this.changes = new Changes(clock, LONGEST_WAIT);
+  }
+
+  /** Returns the queue of a name, if it exists. */
+  queue(name: string | undefined): KeptQueue | undefined {
+    return name === undefined ? undefined : this.queues.values().find((queue) => queue.name === name);
+  }
+
+  /** Adds a message to the history and to each queue. */
+  append(message: Message): void {
+    const stored = { position: String(this.start("new") + 1), time: this.#clock.wall(), message };
+    this.#history.push(stored);
+    this.#bytes += message.body.length + OVERHEAD;
+    while (this.#bytes > MAX_BYTES) {
+      const oldest = this.#history.shift()!;
+      this.#bytes -= oldest.message.body.length + OVERHEAD;
+      this.#dropped = { position: Number(oldest.position), time: oldest.time };
+    }
+    for (const queue of this.queues) queue.add(stored);
+    this.changes.wake();
+  }
+
+  /**
+   * Returns the position after which a reader begins.
+   *
+   * @throws {MuonError} `out_of_range`, if messages since the given time were dropped.
+   */
+  start(from: ReadFrom): number {
+    checkSequence(from, "memory");
+    if (from === "first") return this.#dropped.position;
+    if (from === "new") return this.#dropped.position + this.#history.length;
+    if ("after" in from) return Number(from.after);
+    const since = Number(from.time);
+    if (since <= this.#dropped.time) throw this.#gone();
+    return this.#dropped.position + this.#history.findLastIndex(({ time }) => time < since) + 1;
+  }
+
+  /**
+   * Returns the messages after a position.
+   *
+   * @throws {MuonError} `out_of_range`, if some of them were dropped.
+   */
+  after(position: number): StoredMessage[] {
+    if (position < this.#dropped.position) throw this.#gone();
+    return this.#history.slice(position - this.#dropped.position);
+  }
+
+  #gone(): MuonError {
+    const detail =
+      `These events of "${this.#name}" are gone: the memory broker keeps the last 16 MiB of a topic`;
+    return new MuonError("out_of_range", detail, { id: "muon.broker" });
+  }
+}
+
+/** The topics of a bus. */
+export class KeptEvents {
+  readonly #clock: Clock;
+  readonly #topics = new Map<string, KeptTopic>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** The queues that have names. */
+  get queues(): readonly QueueState[] {
+    return [...this.#topics].flatMap(([topic, { queues }]) =>
+      [...queues].flatMap(({ name, members, backlog }) =>
+        name === undefined ? [] : [{ topic, queue: name, members, ...backlog }]
+      )
+    );
+  }
+
+  /** Returns a topic. The first call creates it. */
+  topic(name: string): KeptTopic {
+    if (!this.#topics.has(name)) this.#topics.set(name, new KeptTopic(name, this.#clock));
+    return this.#topics.get(name)!;
+  }
+}

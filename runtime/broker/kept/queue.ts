@@ -1,0 +1,91 @@
+/**
+ * A queue in memory that keeps its messages while it has no member.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../system/clock.ts";
+import type { QueueState, StoredMessage } from "../broker.ts";
+import { Changes } from "../changes.ts";
+
+/** The longest delay that a timer takes, in ms. In memory, no notice of a change gets lost, so nobody polls. */
+export const LONGEST_WAIT: number = 2 ** 31 - 1;
+
+/** A message that its queue has not handled yet. */
+export interface Entry extends StoredMessage {
+  /** Number of its deliveries that count. */
+  attempts: number;
+}
+
+/** Hands out each message to one member at a time, and messages with the same key one after the other. */
+export class KeptQueue {
+  /** `undefined`: it belongs to one subscription, and ends with that subscription. */
+  readonly name: string | undefined;
+  /** Reports that a message may have become due. */
+  readonly changes: Changes;
+  /** Number of its subscriptions. */
+  members = 0;
+  /** The member that has taken the last message. */
+  lastTaker: object | undefined;
+  readonly #clock: Clock;
+  readonly #entries = new Set<Entry>();
+  /** The entries that no member has and no key holds back, with the steady time from which they are due. */
+  readonly #due = new Map<Entry, number>();
+  readonly #byKey = new Map<string, Entry[]>();
+
+  constructor(name: string | undefined, clock: Clock) {
+    this.name = name;
+    this.changes = new Changes(clock, LONGEST_WAIT);
+    this.#clock = clock;
+  }
+
+  /** The messages that are not handled yet. */
+  get backlog(): Pick<QueueState, "waiting" | "oldest"> {
+    const [oldest] = this.#entries;
+    return { waiting: this.#entries.size, oldest: oldest?.time };
+  }
+
+  /** Time until the next message is due, in ms. */
+  get untilNext(): number {
+    return this.#due.values().reduce((first, due) => Math.min(first, due), Infinity) - this.#clock.now();
+  }
+
+  /** Adds a message at the end. */
+  add(stored: StoredMessage): void {
+    const entry: Entry = { ...stored, attempts: 0 };
+    const { key } = entry.message;
+    this.#entries.add(entry);
+    if (key !== undefined) {
+      const earlier = this.#byKey.get(key);
+      if (earlier !== undefined) return void earlier.push(entry);
+      this.#byKey.set(key, [entry]);
+    }
+    this.offer(entry, 0);
+  }
+
+  /** Reserves up to `count` entries that are due. */
+  take(count: number): Entry[] {
+    const now = this.#clock.now();
+    const taken = this.#due.entries().filter(([, due]) => due <= now).take(count).map(([entry]) => entry)
+      .toArray();
+    for (const entry of taken) this.#due.delete(entry);
+    return taken;
+  }
+
+  /** Lets members take an entry after `delay` ms. */
+  offer(entry: Entry, delay: number): void {
+    this.#due.set(entry, this.#clock.now() + delay);
+    this.changes.wake();
+  }
+
+  /** Removes a reserved entry, and offers the next entry with its key. */
+  remove(entry: Entry): void {
+    const { key } = entry.message;
+    this.#entries.delete(entry);
+    if (key === undefined) return;
+    const sameKey = this.#byKey.get(key)!;
+    sameKey.shift();
+    if (sameKey.length === 0) this.#byKey.delete(key);
+    else this.offer(sameKey[0]!, 0);
+  }
+}
