@@ -7,7 +7,7 @@
  */
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import { type Clock, outsideOfTime } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
 import { invalidToken } from "./auth.ts";
 
@@ -123,8 +123,8 @@ export async function signJwt(claims: JwtClaims, key: Jwk): Promise<string> {
 let jose: typeof import("jose") | undefined;
 
 /** @throws {PackageError} If `jose` is not installed. */
-export async function checkJose(clock: Clock): Promise<void> {
-  if (jose === undefined) await outsideOfTime(clock, loadJose());
+export async function checkJose(clock?: Clock): Promise<void> {
+  if (jose === undefined) await (clock?.outside?.(loadJose()) ?? loadJose());
 }
 
 // Not exported: the declarations would need the package.

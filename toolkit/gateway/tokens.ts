@@ -44,7 +44,7 @@ export function authOf(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator
 
 /** Lets a command turn the token of an event that it publishes into an account, if `jose` is installed. */
 export async function verifyPublishers(mesh: Pick<Mesh, "use">): Promise<void> {
-  if (await checkJose(system.clock).then(() => true, () => false)) authOf(mesh);
+  if (await checkJose().then(() => true, () => false)) authOf(mesh);
 }
 
 /**
