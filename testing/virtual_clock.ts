@@ -165,7 +165,11 @@ export class VirtualClock implements Clock {
    */
   async advance(ms: number): Promise<void> {
     const end = this.#now + ms;
-    if (ms > LONGEST_EXACT) this.#restUntil = end;
+    if (ms > LONGEST_EXACT) {
+      this.#restUntil = end;
+      // The next timer may be days away, so no chain of microtasks may be left behind.
+      this.#turns++;
+    }
     this.#wakeRoutines();
     do {
       await this.#settle();

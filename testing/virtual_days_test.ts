@@ -22,6 +22,7 @@ import {
   Every,
   type Flow,
   kv,
+  limit,
   lock,
   outbox,
   Workflow,
@@ -197,6 +198,31 @@ describe("days on the virtual clock", () => {
     );
     await clock.advance(DAY);
     assert.equal(await failed, 0);
+  });
+
+  test("a long advance waits for any number of microtasks", async () => {
+    const clock = new VirtualClock({ start: 0 });
+    const times = Array.fromAsync({ length: 1_000 }, () => clock.now());
+    await clock.advance(DAY);
+    assert.equal((await times).at(-1), 0);
+  });
+
+  test("a durable subscriber waits for its rate, and puts an event off for days without using an attempt", async () => {
+    const { clock, memory, seen, note } = world();
+    const interceptors = [limit({ rate: 1_000 / DAY, by: (_, name: string) => name, shared: true })];
+    await using service = createService({ ...memory, name: "hooks" }).subscribe(noted, (name, ctx) => {
+      if (name === "bob" && clock.wall() < 20_005 * DAY) return { retry: 5 * DAY, counted: false };
+      note(`${name}, attempt ${ctx.eventAttempt}`);
+    }, { queue: "hooks", durable: true, interceptors });
+    await service.start();
+    for (const name of ["ada", "ada", "bob"]) await service.publish(noted, name);
+    await clock.advance(30 * DAY);
+    assert.deepEqual(seen, [
+      "ada, attempt 1 on day 0.000",
+      "ada, attempt 1 on day 1.000",
+      "bob, attempt 1 on day 5.000",
+    ]);
+    assert.ok(clock.fired < 300, `${clock.fired} timers`);
   });
 
   test("a routine timer rests only in a long advance, and fires around each other timer", async () => {
