@@ -1,0 +1,41 @@
+import { type Resource, topic } from "@muon/muon";
+import { config, outbox } from "@muon/muon/os";
+import { drizzle, type PostgresJsDatabase } from "drizzle-orm/postgres-js";
+import postgres from "postgres";
+import { z } from "zod";
+
+export const Change = z.object({
+  account: z.uuid(),
+  type: z.enum([
+    "trial_started",
+    "trial_will_end",
+    "paid",
+    "payment_failed",
+    "canceled",
+    "ended",
+  ]),
+  at: z.date(),
+});
+export type Change = z.infer<typeof Change>;
+export const changed = topic("subscription.changed", Change);
+
+export const settings = config(
+  "billing",
+  z.object({
+    /** The length of a day in ms. With BILLING_DAY=500, you can watch a year pass. */
+    day: z.int().positive().default(86_400_000),
+    /** The hosts that webhooks may go to. Without such a list, customers could reach your own network. */
+    hosts: z.array(z.string()).default([]),
+  }),
+);
+
+const sql: Resource<postgres.Sql> = {
+  name: "sql",
+  open: ({ setting }) => postgres(setting("sql")),
+  close: (sql) => sql.end(),
+};
+export const db: Resource<PostgresJsDatabase> = {
+  name: "db",
+  open: ({ use }) => drizzle({ client: use(sql) }),
+};
+export const events = outbox(db);
