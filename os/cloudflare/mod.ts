@@ -29,7 +29,7 @@ import { QueueConsumer } from "./consumer.ts";
 import { linkTo } from "./link.ts";
 import type { QueueMessage } from "./mailbox.ts";
 import { type MuonObjectClass, objectClass } from "./object.ts";
-import { LETTERS, manageLetters, refusalOf } from "./operator.ts";
+import { LETTERS, manageLetters, refusalOf, WORKFLOWS } from "./operator.ts";
 import { fetchOver, RECORDS, REGISTRY, type WorkerRecords } from "./registry.ts";
 import { STORES } from "./store.ts";
 
@@ -70,6 +70,7 @@ export function cloudflare(
       .definition
   );
   const jobs = definitions.flatMap(({ name, jobs = [] }) => jobs.map(({ member }) => `${name}/${member}`));
+  const hasWorkflows = definitions.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined));
   const consumer = new QueueConsumer(definitions);
   const hosted = (environment: EdgeEnvironment): HostedOptions => {
     const options = typeof settings === "function" ? settings(environment) : settings;
@@ -110,17 +111,22 @@ export function cloudflare(
     return { core, environment, waitUntil };
   };
   const answering = (trusted: boolean): Edge["fetch"] => async (request, beside, context) => {
-    const { core, environment } = await enter(beside, context);
+    const { core, environment, waitUntil } = await enter(beside, context);
     const url = request.url.includes("/.muon/") ? new URL(request.url) : undefined;
     if (trusted && url?.pathname === RECORDS) {
       const { namespace } = core.parts.options;
       return Response.json({ namespace, records: core.recordsAt(placeOf(url)) } satisfies WorkerRecords);
     }
-    if (url?.pathname !== LETTERS) {
+    const isForWorkflows = hasWorkflows && url?.pathname === WORKFLOWS;
+    if (url?.pathname !== LETTERS && !isForWorkflows) {
       return await (trusted ? app.internal! : app).fetch(request, beside, context);
     }
     const refusal = trusted ? undefined : await refusalOf(request, core);
     if (refusal !== undefined) return refusal;
+    if (isForWorkflows) {
+      const { manageWorkflows } = await import("./workflow_operator.ts");
+      return await manageWorkflows(request, definitions, core.visit(waitUntil));
+    }
     await using broker = consumer.open(core, environment).broker;
     return await manageLetters(request, broker.deadLetters!);
   };

@@ -1,5 +1,6 @@
 /**
- * The paths at which an operator lists dead letters, delivers them again, and deletes them.
+ * The paths at which an operator lists dead letters, delivers them again, and deletes them, and sees and steers the runs
+ * of workflows.
  *
  * @module
  */
@@ -11,6 +12,8 @@ import { EdgeKey } from "../../runtime/system/edge_key.ts";
 
 /** What the paths begin with. */
 export const LETTERS = "/.muon/dead-letters";
+/** The path for workflows. */
+export const WORKFLOWS = "/.muon/workflows";
 /** The shortest token. */
 const SHORTEST = 16;
 

@@ -52,6 +52,30 @@ test("runs survive a restart of workerd: in a step, in a sleep and in a wait", a
   assert.doesNotMatch(second.output(), /welcome| error | warn /);
 });
 
+test("an operator with the token sees, exports, cancels and deletes the runs of a Worker", async () => {
+  const token = "the token of the operator";
+  await using worker = await startWorkers([{ ...TRIALS, bindings: { MUON_OPERATOR_TOKEN: token } }]);
+  const ask = async (query, method = "GET") => {
+    const headers = { authorization: `Bearer ${token}` };
+    return await (await fetch(`${worker.url}/.muon/workflows${query}`, { method, headers })).json();
+  };
+  const trial = "?service=trials&workflow=trial";
+  await call(worker, "PUT /trials/ada", 0);
+  await worker.printed(/STEP ada welcome/);
+  assert.match(await call(worker, "GET /.muon/workflows"), /^403/);
+  assert.match(await call(worker, `POST /.muon/workflows${trial}&id=ada&action=cancel`), /^403/);
+  assert.deepEqual((await ask("")).map(({ workflow, blocked }) => [workflow, blocked]), [["trial", 0]]);
+  assert.equal((await ask(`${trial}&prefix=a&limit=1`)).runs[0].id, "ada");
+  assert.equal((await ask(`${trial}&id=ada&action=export`)).facts[0].kind, "start");
+  assert.match((await ask(`${trial}&id=ada&action=cancel`)).message, /needs POST/);
+  assert.match((await ask("?workflow=trial")).message, /Name a workflow/);
+  await ask(`${trial}&id=ada&action=cancel`, "POST");
+  assert.match(await call(worker, "GET /trials/ada"), /was canceled/);
+  assert.equal((await ask(`${trial}&id=ada`)).tasks.at(-1).type, "undo");
+  await ask(`${trial}&id=ada&action=delete`, "POST");
+  assert.equal((await ask(`${trial}&id=ada`)).code, "not_found");
+});
+
 describe("the first request of a service with a workflow fails", () => {
   const MUON = { idFromName() {}, get() {} };
   const first = (app, more) =>

@@ -18,6 +18,7 @@ import type { Context, Resource, ResourceContext } from "../../runtime/model/con
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { Scheduler } from "../../runtime/model/job.ts";
+import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
 import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { methodsOf } from "./endpoints.ts";
@@ -112,6 +113,7 @@ function partsOf(member: string, settings: WorkflowSettings): WorkflowParts {
       version,
       input,
       signals,
+      inspect: (process, service) => process.use(scheduler).inspectorOf(service),
       replay: async (journal, how) =>
         (await import("./replay/exported.ts")).check(journal, { ...how, settings }),
     },
@@ -150,6 +152,12 @@ export class WorkflowScheduler implements Scheduler, Disposable {
       this.#engines.set(service, engine);
     }
     return engine;
+  }
+
+  /** Returns what operators and metrics use. Its code is loaded when somebody asks. */
+  async inspectorOf(service: string): Promise<WorkflowInspector> {
+    const { inspectorOf } = await outsideOfTime(this.#context.system.clock, import("./inspect/operator.ts"));
+    return inspectorOf(await this.engineOf(service));
   }
 
   async schedule(job: HostedJob): Promise<void> {

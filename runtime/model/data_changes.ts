@@ -1,6 +1,7 @@
 /**
  * Compares two versions of a service for the data that outlives a deploy: events that wait in a queue or for later, and
- * values in buckets and tables. Such data fits the old schema, and the new version parses it as an input.
+ * values in buckets and tables. Such data fits the old schema, and the new version parses it as an input. The values
+ * in the journals of workflows are not parsed again.
  *
  * @module
  */
@@ -8,6 +9,7 @@
 import { isDescribed } from "./breaking_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
 import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
+import type { WorkflowDescription } from "./workflow.ts";
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
 export interface DescribedData {
@@ -19,13 +21,15 @@ export interface DescribedData {
   }[];
   /** Its buckets and tables. @default {they are unknown} */
   readonly buckets?: readonly BucketDescription[] | undefined;
+  /** Its workflows. @default {none} */
+  readonly workflows?: readonly WorkflowDescription[] | undefined;
 }
 
 /** A change after which the new version cannot read stored data, or no longer looks for it. */
 export interface DataChange {
   /** What holds the data. */
-  readonly kind: "topic" | "bucket" | "table";
-  /** Name of the topic, bucket or table. */
+  readonly kind: "topic" | "bucket" | "table" | "workflow";
+  /** Name of the topic, bucket, table or workflow. */
   readonly name: string;
   /** `unreadable`: the data may not fit the new schema. `abandoned`: the new version no longer reads its queue or name. */
   readonly effect: "unreadable" | "abandoned";
@@ -44,7 +48,7 @@ export interface DataChanges {
 type Subscriptions = DescribedData["subscriptions"];
 
 /**
- * Returns what a new version does to waiting events and stored values. It compares descriptions, and reads no data.
+ * Returns what a new version does to waiting events, stored values and runs. It compares descriptions, and reads no data.
  *
  * @example
  * ```ts
@@ -67,6 +71,9 @@ export function dataChanges(old: DescribedData, now: DescribedData): DataChanges
         `${subject} not compared: the muon of the ${side} version does not describe stored values`,
       );
     }
+  }
+  for (const before of old.workflows ?? []) {
+    compareWorkflow(before, now.workflows?.find(({ name }) => name === before.name), changes);
   }
   return { breaking: withoutRepeats(changes.breaking), warnings: withoutRepeats(changes.warnings) };
 }
@@ -142,6 +149,40 @@ function compareBuckets(
       );
     }
   }
+}
+
+function compareWorkflow(
+  before: WorkflowDescription,
+  after: WorkflowDescription | undefined,
+  changes: DataChanges,
+): void {
+  const subject = { kind: "workflow", name: before.name } as const;
+  const abandons = (reason: string): void =>
+    void changes.breaking.push({ ...subject, effect: "abandoned", reason });
+  const compare = (root: string, from: JsonSchemaObject, to: JsonSchemaObject): void => {
+    if (isDescribed(from) && isDescribed(to)) report(subject, misfits(root, from, unparsed(to)), changes);
+    else {changes.warnings.push(
+        `workflow ${before.name}: ${root} is not compared: its result has no JSON Schema`,
+      );}
+  };
+  if (after === undefined) return abandons("is gone or renamed, so no node continues its runs");
+  if (after.version < before.version) {
+    abandons(`has version ${after.version} now, so no node continues the runs of version ${before.version}`);
+  }
+  if (after.input !== null) compare("input", before.input ?? {}, after.input);
+  for (const [signal, schema] of Object.entries(before.signals)) {
+    if (Object.hasOwn(after.signals, signal)) compare(`signals.${signal}`, schema, after.signals[signal]!);
+    else abandons(`the signal ${signal} is gone, but runs may wait for it or have taken it`);
+  }
+}
+
+/** Returns a schema for values that are not parsed: further fields do no harm, and nothing is converted. */
+function unparsed(schema: JsonSchemaObject): JsonSchemaObject {
+  return JSON.parse(
+    JSON.stringify(schema),
+    (key, value) =>
+      (key === "additionalProperties" && value === false) || key === "x-coerce" ? undefined : value,
+  );
 }
 
 function queuesOf(subscriptions: Subscriptions): readonly string[] {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Context } from "./context.ts";
 import type { AnySchema } from "./schema.ts";
 
 /** In the metadata of an endpoint: the name of the workflow that it belongs to. */
@@ -36,6 +37,36 @@ export interface ExportedJournal {
   }[];
 }
 
+/** A workflow in the response of `Debug.Describe`. Its schemas describe what a journal keeps: the schemas' outputs. */
+export interface WorkflowDescription {
+  /** Name of its method. */
+  readonly name: string;
+  /** The version that new runs get. */
+  readonly version: number;
+  /** JSON Schema of a stored input; `null`: the workflow has no schema. */
+  readonly input: Record<string, unknown> | null;
+  /** JSON Schemas of the stored data of its signals, by name. */
+  readonly signals: Readonly<Record<string, Record<string, unknown>>>;
+}
+
+/** The runs in the store that do not get on. */
+export interface WorkflowBacklog {
+  /** Number of blocked runs, up to 1,000. */
+  readonly blocked: number;
+  /** For how long the oldest due run has waited for a node, in ms. */
+  readonly overdue: number;
+}
+
+/** What operators and metrics can ask of a workflow on one node. It checks no permission. */
+export interface WorkflowInspector {
+  /** Number of runs that this node has ended, by their last state. */
+  readonly ended: ReadonlyMap<string, number>;
+  /** Reads the store. */
+  backlog(): Promise<WorkflowBacklog>;
+  /** Yields the messages of the response to an operator's request. */
+  respond(request: unknown): AsyncIterable<unknown>;
+}
+
 /** What a job has if its method is a workflow. */
 export interface WorkflowDefinition {
   /** The version that new runs get. */
@@ -44,6 +75,8 @@ export interface WorkflowDefinition {
   readonly input: AnySchema | undefined;
   /** Schemas of the signals, by name. */
   readonly signals: Readonly<Record<string, AnySchema>>;
+  /** Returns the inspector of the workflow in a service of a process. */
+  inspect(process: Pick<Context, "use">, service: string): Promise<WorkflowInspector>;
   /** Replays a journal without running a step. Returns the names that are open, and rejects if the run would be blocked. */
   replay(
     journal: ExportedJournal,

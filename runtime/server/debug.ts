@@ -1,7 +1,7 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
  * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog`,
- * `Debug.Reassign` and `Debug.Work`.
+ * `Debug.Reassign`, `Debug.Work` and `Debug.Workflows`.
  *
  * @module
  */
@@ -13,9 +13,11 @@ import type { Context } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
 import type { LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
+import { jsonSchema } from "../model/schema.ts";
 import { storedSchema } from "../model/stored_schema.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
+import type { WorkflowDescription } from "../model/workflow.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
 import { ignoresToken } from "./guards.ts";
@@ -190,7 +192,12 @@ export interface Description {
   readonly uses?: readonly string[];
   /** The buckets and tables that its process had declared at the start. Missing if an earlier release responds. */
   readonly buckets?: readonly BucketDescription[];
+  /** Its workflows. @default {none} */
+  readonly workflows?: readonly WorkflowDescription[];
 }
+
+/** The endpoints that respond with a stream. */
+const STREAMS: readonly string[] = ["Recent", "Workflows"];
 
 /**
  * Creates the `Debug` endpoints of a service. They are not in its record, and interceptors do not run for them.
@@ -235,11 +242,19 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       const records = await recordsFor(context, { service, info });
       return { resources: await records.resources(service.definition) };
     },
+    Workflows: async (input, context) => {
+      await recordsFor(context, { service, info });
+      const { name, jobs } = service.definition;
+      const { workflow: wanted, ...request } = Object(input);
+      const workflow = jobs?.find(({ member }) => member === wanted)?.workflow;
+      if (workflow === undefined) throw new MuonError("not_found", `${name} has no such workflow`);
+      return (await workflow.inspect(context, name)).respond(request);
+    },
   };
   for (const [member, respond] of Object.entries(responses)) {
     const name = `${RESERVED_HANDLER}.${member}`;
     yield [name, {
-      definition: { name, member, kind: member === "Recent" ? "server" : "unary", idempotent: true },
+      definition: { name, member, kind: STREAMS.includes(member) ? "server" : "unary", idempotent: true },
       service: service.definition,
       handle: ({ input, context }) => respond(input, context!),
       stats: new EndpointStats(),
@@ -342,6 +357,7 @@ export function describeService(
   definition: ServiceDefinition,
   buckets: readonly DeclaredBucket[] = declaredBuckets(definition.uses),
 ): Omit<Description, "node"> {
+  const workflows = describeWorkflows(definition);
   return {
     name: definition.name,
     version: definition.version,
@@ -360,5 +376,19 @@ export function describeService(
       name,
       value: storedSchema(schema),
     })),
+    ...workflows.length > 0 && { workflows },
   };
+}
+
+function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescription[] {
+  return jobs.flatMap(({ member, workflow }) =>
+    workflow === undefined ? [] : {
+      name: member,
+      version: workflow.version,
+      input: workflow.input === undefined ? null : jsonSchema(workflow.input, "output").schema,
+      signals: Object.fromEntries(
+        Object.entries(workflow.signals).map(([name, schema]) => [name, jsonSchema(schema, "output").schema]),
+      ),
+    }
+  );
 }

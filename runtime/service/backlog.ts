@@ -21,7 +21,7 @@ const FRESH = { least: 1_000, times: 20, most: 600_000 };
 const ABANDONED = 60_000;
 
 /** A count that may be expensive, or never end. However often it is asked for, it takes a small share of the time. */
-class Count<T> {
+export class Count<T> {
   readonly #clock: Clock;
   readonly #read: () => Promise<T>;
   #last: T | undefined;

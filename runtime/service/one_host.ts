@@ -21,7 +21,7 @@ export const UNSTORED_QUEUES =
 
 /** The warning for {@link withSeparateStores}. */
 export const SEPARATE_STORES =
-  "nodes of a service keep their data in separate files, so each runs every job, and has its own locks, buckets and " +
+  "nodes of a service keep their data in separate files, so each runs every job, and has its own workflow runs, locks, buckets and " +
   "settings; start all with the same --kv, such as --kv redis://HOST";
 
 /** Returns the metadata of a node that says which of these defaults it has. */

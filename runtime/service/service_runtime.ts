@@ -4,6 +4,7 @@
  * @module
  */
 
+import { outsideOfTime } from "../system/clock.ts";
 import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
 import { withUnready } from "../model/readiness.ts";
@@ -74,6 +75,7 @@ export class ServiceRuntime {
   readonly #storedQueues: StoredQueues;
   readonly #backlog: Backlog;
   readonly #jobStats: JobStats[] = [];
+  #workflowMetrics: (() => Promise<string>) | undefined;
   #records: readonly ServiceRecord[] = [];
   /** The failing checks with which the registered records are marked. */
   #markedUnready: string | undefined;
@@ -428,8 +430,18 @@ export class ServiceRuntime {
             labels: stats.labels,
             value: Number(subscriptions.receives(stats)),
           })),
-        ) + jobMetrics(this.#jobStats) + mesh.counted + await this.#backlog.metrics(),
+        ) + jobMetrics(this.#jobStats) + mesh.counted +
+        (await Promise.all([this.#backlog.metrics(), this.#metricsOfWorkflows()])).join(""),
     };
+  }
+
+  async #metricsOfWorkflows(): Promise<string> {
+    const services = this.server.services.map(({ definition }) => definition);
+    if (!services.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined))) return "";
+    const { clock } = this.#how.system;
+    const { workflowMetrics } = await outsideOfTime(clock, import("./workflow_metrics.ts"));
+    this.#workflowMetrics ??= await workflowMetrics(services, this.mesh, clock);
+    return await this.#workflowMetrics();
   }
 
   async #register(signal: AbortSignal): Promise<void> {

@@ -89,7 +89,7 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   /** What it opens. */
   readonly needs: "nothing" | "registry" | "mesh";
   /** Whether it changes something, so that guests need `--allow_changes`. @default {false} */
-  readonly changes?: boolean | ((flags: OwnFlagValues<F>) => boolean);
+  readonly changes?: boolean | ((flags: OwnFlagValues<F>, words: readonly string[]) => boolean);
   /**
    * Runs it.
    *

@@ -64,6 +64,13 @@ export const COMMANDS: readonly CommandEntry[] = [
     load: () => import("./commands/subscribe.ts"),
   },
   { name: "events", group: "Use", aliases: [], remote: true, load: () => import("./commands/events.ts") },
+  {
+    name: "workflows",
+    group: "Use",
+    aliases: [],
+    remote: true,
+    load: () => import("./commands/workflows.ts"),
+  },
   { name: "config", group: "Use", aliases: [], load: () => import("./commands/config.ts") },
   { name: "store", group: "Use", aliases: [], load: () => import("./commands/store.ts") },
   { name: "token", group: "Use", aliases: [], load: () => import("./commands/token.ts") },

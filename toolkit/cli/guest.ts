@@ -88,7 +88,9 @@ export async function runAsGuest(args: readonly string[], given: Io, guest: Gues
     const flags: CommandLine["flags"] = line.flags;
     checkCommonFlags(flags);
     const { changes = false } = command;
-    if (typeof changes === "function" ? changes(flags) : changes) allowChange(guest, `muon ${entry.name}`);
+    if (typeof changes === "function" ? changes(flags, line.words) : changes) {
+      allowChange(guest, `muon ${entry.name}`);
+    }
     const forged = Object.keys(flags.metadata ?? {}).find((key) => INTERNAL.test(key));
     if (forged !== undefined) throw wrongUse(`Only muon sets the metadata ${forged}`, "leave it out");
     return await command.run(io, line);

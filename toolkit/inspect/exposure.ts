@@ -29,6 +29,7 @@ const PATTERN = /^!?[\w.*-]+$/;
  * - Of a workflow, only `start` and the operations that it exposes itself can be exposed.
  *
  * @param patterns Separated by commas. `undefined`: only methods that declare `http`.
+ * @param callers `areInMesh`: whether they count as a part of the mesh, so that all operations of a workflow can be exposed.
  * @throws {CommandError} If a pattern has other characters.
  *
  * @example
@@ -36,7 +37,10 @@ const PATTERN = /^!?[\w.*-]+$/;
  * exposureOf("shop.*,!shop.payments").allows({ name: "shop.orders" }, endpoint); // true
  * ```
  */
-export function exposureOf(patterns: string | undefined): Exposure {
+export function exposureOf(
+  patterns: string | undefined,
+  { areInMesh = false }: { readonly areInMesh?: boolean } = {},
+): Exposure {
   const decide = methodPatterns(patterns ?? "", "--expose");
   return {
     allows(service, endpoint) {
@@ -44,7 +48,7 @@ export function exposureOf(patterns: string | undefined): Exposure {
       if (INTERNAL.test(service.name) || name.startsWith("Debug.") || metadata.subscriber === "true") {
         return false;
       }
-      if (metadata[MESH_ONLY] === "true") return false;
+      if (metadata[MESH_ONLY] === "true" && !areInMesh) return false;
       return decide(service, endpoint) ?? metadata.http !== undefined;
     },
   };

@@ -32,7 +32,7 @@ export function runInConsole(line: CommandLine, request: Request, asked: unknown
   const { body, headers } = streamCommand(request, client, (io, send) =>
     new Bot({
       line,
-      exposure: exposureOf("*"),
+      exposure: exposureOf("*", { areInMesh: true }),
       changes: confirmed === true,
       callsAreChanges: true,
       confirm: (what) => send({ confirm: what, code: 1 }),

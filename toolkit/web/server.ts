@@ -7,6 +7,7 @@
 import { BROKER_SERVICE, type CommandLine, readJson } from "../process/command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
 import { recordsOf } from "../../os/nodes/places.ts";
+import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
 import { looseText, readBody } from "../serving/rest.ts";
 import { CommandError } from "../cli/command.ts";
 import { toNode } from "../cli/nodes.ts";
@@ -15,6 +16,7 @@ import { jsonLine } from "../cli/view/json.ts";
 import { redriveDeadLetters } from "../inspect/dead_letters.ts";
 import { redactedError } from "../serving/outside_error.ts";
 import { readUsage } from "../inspect/resources.ts";
+import { WorkflowNodes } from "../inspect/workflows.ts";
 import { tokenFor, tryCall } from "./call.ts";
 import { runInConsole } from "./console.ts";
 import type { Monitor } from "./monitor.ts";
@@ -45,6 +47,8 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
+ * | `GET /-/workflows` | the workflows, each with its summary |
+ * | `POST /-/runs` | lists, shows or changes runs: `service`, and the input of `Debug.Workflows` |
  * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
  */
 export function webServer({ line, monitor }: WebServerOptions): (request: Request) => Promise<Response> {
@@ -79,6 +83,9 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
       if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);
       return json({ again });
     },
+    "GET /-/workflows": async ({ signal }) =>
+      json(await new WorkflowNodes(line, signal).overview(await recordsOf(await line.registry()))),
+    "POST /-/runs": async (request) => await askAboutRuns(line, await bodyOf(request), request.signal),
     "GET /-/registry": async (_, url) => await listRegistry(line, url.searchParams.get("service")),
     "POST /-/rpc": async (request) => await rpc(line, await bodyOf(request), request.signal),
   };
@@ -132,6 +139,17 @@ function live(monitor: Monitor, left: AbortSignal): Response {
   return new Response(body, {
     headers: { "content-type": "text/event-stream", "cache-control": "no-store" },
   });
+}
+
+/** Passes a request on to a node of the workflow, which checks its fields. */
+async function askAboutRuns(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
+  const { service, workflow, ...request } = fields(body);
+  const nodes = new WorkflowNodes(line, signal);
+  const known = await nodes.named(
+    await findService(await line.registry(), String(service), signal),
+    String(workflow),
+  );
+  return json(await nodes.ask(known, request as unknown as OperatorRequest));
 }
 
 /** Go Micro's `/registry`: the names of all services, or the records of one. */

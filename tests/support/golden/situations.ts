@@ -19,6 +19,7 @@ import { eventually } from "../command.ts";
 import { EVENT_SITUATIONS } from "./event_situations.ts";
 import { FILES } from "./files.ts";
 import type { Run } from "./run.ts";
+import { WORKFLOW_SITUATIONS } from "./workflow_situations.ts";
 
 @Service("shop.cart", { version: "1.0.0", uses: [kv("carts", z.string())] })
 class Cart {
@@ -164,6 +165,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
 
   // Events
   ...EVENT_SITUATIONS,
+  ...WORKFLOW_SITUATIONS,
   "news is published": (run) =>
     run.meanwhile = () =>
       eventually(async () => {

@@ -42,7 +42,7 @@ export default defineCommand({
   words: ["service"],
   examples: ["check orders.ts", "check shop.orders", "check orders.ts --accept order.placed"],
   flags: {
-    accept: { type: "string", help: "Topics, buckets and tables whose changes are intended, with commas" },
+    accept: { type: "string", help: "Topics, buckets, tables, workflows changed on purpose, with commas" },
   },
   details:
     "A file is compared with the versions of its services that are running: it is started with --describe, which\n" +
@@ -156,6 +156,11 @@ function warningsOf(pair: Pair, accepted: readonly string[]): readonly string[] 
 function adviceFor({ data }: Finding): string {
   if (data === undefined) {
     return "keep what callers use, or run both versions until they have moved: docs/guides/versions.md";
+  }
+  if (data.kind === "workflow") {
+    return data.effect === "unreadable"
+      ? "old runs get their stored values without a new default: keep the old form in the type, as optional or a union"
+      : "keep the workflow, its version and its signals until muon workflows shows no run that needs them";
   }
   if (data.effect === "unreadable") {
     const stored = data.kind === "topic"

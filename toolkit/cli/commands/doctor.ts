@@ -4,6 +4,7 @@ import type { ServiceRecord } from "../../../plugin.ts";
 import { checkDefaults, checkKeptEvents, checkSubscriptions, type Finding } from "../check_events.ts";
 import { checkRules } from "../check_rules.ts";
 import { checkSigningKeys } from "../check_signing_keys.ts";
+import { checkWorkflows } from "../check_workflows.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { failureOf } from "../errors.ts";
 import { failingText } from "../../inspect/failing_checks.ts";
@@ -100,7 +101,7 @@ export default defineCommand({
     findings.push(...idle.map((finding): Finding => ({ ok: "warn", ...finding })));
     const asking = { records: responding, signal: io.signal, timeout: line.flags.timeout };
     findings.push(...checkDefaults(records), ...checkSubscriptions(health));
-    findings.push(...await checkSigningKeys(line, asking));
+    findings.push(...await checkSigningKeys(line, asking), ...await checkWorkflows(line, asking));
     try {
       findings.push(...await checkKeptEvents(line, asking));
     } catch (error) {

@@ -98,7 +98,7 @@ export default defineCommand({
     await checkListening(line, listening);
     const local = isLoopback(parseAddress(address).hostname);
     const trusted = local && token === undefined && auth === undefined && tls?.clientCa === undefined;
-    const exposure = exposureOf(flags.expose ?? (trusted ? "*" : undefined));
+    const exposure = exposureOf(flags.expose ?? (trusted ? "*" : undefined), { areInMesh: trusted });
     const settings = await readProgramSettings(line);
 
     // --server_address and --server_advertise are the program's.

@@ -13,9 +13,13 @@ import {
   type OpenStore,
   refusal,
   storeSource,
-  transfer,
   type TransferContext,
 } from "../../store/transfer.ts";
+import {
+  type TargetStore,
+  transferWithWorkflows,
+  type WorkflowTransferOptions,
+} from "../../store/workflows.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
@@ -64,6 +68,7 @@ export default defineCommand({
       type: "string",
       help: "Namespace that copy reads, if it is not --namespace; empty: none",
     },
+    workflows: { type: "string", help: "only or skip: restore or copy only workflows, or all but them" },
     dry_run: { type: "boolean", help: "Only show what migrate would do" },
   },
   needs: "mesh",
@@ -78,6 +83,7 @@ export default defineCommand({
     }
     const { flags, system } = line;
     if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP);
+    const workflows = partOf(action, flags);
     const { namespace = "" } = line.options;
     const { from_namespace: source = namespace } = flags;
     if (flags.from_namespace !== undefined && action !== "copy") {
@@ -124,13 +130,14 @@ export default defineCommand({
     if (from === to) {
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
     }
-    const result = await transfer(
+    const result = await transferWithWorkflows(
       from === undefined ? backupSource(words[0]!) : await sourceOf(from),
       to,
       {
         ...context,
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
         allowLowerTokens: flags.allow_lower_tokens === true,
+        workflows,
         progress,
       },
     );
@@ -138,6 +145,17 @@ export default defineCommand({
     return print(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
   },
 });
+
+/** Reads `--workflows`. `--replace` would delete the part of the target that the flag leaves out. */
+function partOf(
+  action: string,
+  { workflows, replace }: { readonly workflows?: string; readonly replace?: boolean },
+): WorkflowTransferOptions["workflows"] {
+  if (workflows === undefined) return undefined;
+  const writes = action === "restore" || action === "copy";
+  if (writes && !replace && (workflows === "only" || workflows === "skip")) return workflows;
+  throw wrongUse("--workflows is only or skip, for restore and copy without --replace", HELP);
+}
 
 /** A store that is named wrongly is created, and so looks empty. */
 const EMPTY = "has no entries: check its address and namespace";
@@ -147,14 +165,14 @@ const IN_USE =
 /** The stores that the command has opened. It publishes none of their events: it may have another broker than the services. */
 class OpenedStores implements AsyncDisposable {
   readonly #mesh: Mesh;
-  readonly #opened = new Map<string, OpenStore>();
+  readonly #opened = new Map<string, TargetStore>();
   readonly #closers: (() => Promise<void>)[] = [];
 
   constructor(mesh: Mesh) {
     this.#mesh = mesh;
   }
 
-  async open(given: string, namespace: string): Promise<OpenStore> {
+  async open(given: string, namespace: string): Promise<TargetStore> {
     const url = storeUrl(given);
     const key = `${namespace} ${url}`;
     if (!this.#opened.has(key)) {
@@ -173,7 +191,7 @@ class OpenedStores implements AsyncDisposable {
           { id: "muon.kv" },
         );
       }
-      this.#opened.set(key, { kv, url: shown });
+      this.#opened.set(key, { kv, url: shown, store });
     }
     return this.#opened.get(key)!;
   }

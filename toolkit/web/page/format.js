@@ -48,6 +48,25 @@ export function clock(time) {
 }
 
 /**
+ * The day and the time of day.
+ *
+ * @param {number} time In ms since the epoch.
+ */
+export function date(time) {
+  return new Date(time).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+}
+
+/**
+ * A duration that may be days, given in ms.
+ *
+ * @param {number} ms
+ */
+export function period(ms) {
+  if (ms < 3_600_000) return duration(Math.max(0, ms));
+  return ms < 86_400_000 ? `${number(ms / 3_600_000)} h` : `${number(ms / 86_400_000)} d`;
+}
+
+/**
  * A share as a percentage.
  *
  * @param {number} share From 0 to 1.

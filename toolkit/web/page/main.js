@@ -15,6 +15,7 @@ import { html, render, useEffect, useState } from "./preact.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
 import { connect, merge, nodesOf } from "./state.js";
+import { Workflows } from "./workflows.js";
 
 /** @import { State } from "./state.js" */
 
@@ -24,6 +25,7 @@ const PAGES = [
   ["services", "Services", "M2 3h12v4H2zM2 9h12v4H2zM4.5 5h.01M4.5 11h.01"],
   ["calls", "Calls", "M2 4h8M4 8h8M7 12h7"],
   ["events", "Events", "M8 6.2a1.8 1.8 0 1 0 0 3.6 1.8 1.8 0 0 0 0-3.6M8 2v4M8 10v4M2 8h4M10 8h4"],
+  ["workflows", "Workflows", "M2 2h5v4H2zM9 10h5v4H9zM4.5 6v6H9"],
   ["logs", "Logs", "M2 3h12M2 6.5h9M2 10h12M2 13.5h7"],
   ["console", "Console", "M2.5 4l4 4-4 4M8.5 12.5h5"],
 ];
@@ -96,6 +98,8 @@ function App() {
           ? html`<${Calls} state=${state} id=${name} />`
           : page === "events"
           ? html`<${Events} state=${state} />`
+          : page === "workflows"
+          ? html`<${Workflows} route=${route.slice(1)} />`
           : page === "logs"
           ? html`<${Logs} state=${state} />`
           : page === "console"

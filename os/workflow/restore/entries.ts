@@ -1,0 +1,51 @@
+/**
+ * Reads and writes the entries of a workflow after a restore, while no node runs.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { KvEntry, KvStep } from "../../store/kv.ts";
+import { ERROR_ID } from "../replay/facts.ts";
+import type { RunStore } from "../store/run_store.ts";
+
+const PAGE = 64;
+
+/** The entries of one workflow. */
+export class RestoredEntries {
+  readonly runs: RunStore;
+  /** Number of commits so far. */
+  repairs = 0;
+  readonly #signal: AbortSignal;
+
+  constructor(runs: RunStore, signal: AbortSignal) {
+    this.runs = runs;
+    this.#signal = signal;
+  }
+
+  /** Yields the entries under a prefix, some at a time. */
+  async *pages(prefix: string): AsyncIterable<readonly KvEntry[]> {
+    let after: string | undefined;
+    for (;;) {
+      this.#signal.throwIfAborted();
+      const page = await this.runs.list(prefix, { after, limit: PAGE });
+      yield page;
+      if (page.length < PAGE) return;
+      after = page.at(-1)!.key;
+    }
+  }
+
+  /** Returns the entries under a prefix. */
+  async all(prefix: string): Promise<KvEntry[]> {
+    return (await Array.fromAsync(this.pages(prefix))).flat();
+  }
+
+  /** @throws {MuonError} `aborted`, if an entry has changed since it was read. */
+  async commit(...steps: readonly KvStep[]): Promise<void> {
+    this.repairs++;
+    if (await this.runs.commit(steps) !== undefined) return;
+    throw new MuonError("aborted", "A node works on the restored runs: stop the services first", {
+      id: ERROR_ID,
+    });
+  }
+}

@@ -1,0 +1,122 @@
+/**
+ * Checks the runs of a workflow after a restore or a copy. Afterwards each run continues or is visibly blocked, even if the
+ * entries were read while runs moved, or were written over other entries.
+ *
+ * @module
+ */
+
+import { decode } from "../replay/facts.ts";
+import type { Head, StoredHead, StoredSignal } from "../store/head.ts";
+import { idOf } from "../store/keys.ts";
+import type { RunStore } from "../store/run_store.ts";
+import { RestoredEntries } from "./entries.ts";
+import { Places } from "./places.ts";
+import { reconcile } from "./reconcile.ts";
+
+/** Options of {@link mendRuns}. */
+export interface MendOptions {
+  /** The present time, in ms since the epoch. */
+  readonly now: number;
+  readonly signal: AbortSignal;
+  /** Told what a run has lost. */
+  readonly onLoss: (id: string, what: string) => void;
+}
+
+/** Mends the runs of a workflow. Returns the number of repairs. */
+export async function mendRuns(runs: RunStore, options: MendOptions): Promise<number> {
+  const entries = new RestoredEntries(runs, options.signal);
+  const places = new Places(entries);
+  await places.read();
+  const ids = new Set<string>();
+  for await (const page of entries.pages(runs.keys.of("run"))) {
+    await Promise.all(page.map(async ({ key, value, revision }) => {
+      const id = idOf(key);
+      const stored: StoredHead = { id, head: decode(value), revision };
+      await addIndexKeys(entries, stored);
+      const head = await mendRun(entries, stored, options);
+      if (head === undefined) return;
+      ids.add(id);
+      places.add({ id, head });
+    }));
+  }
+  await places.mend(options.now);
+  await removeOrphans(entries, ids);
+  await removeStaleBlocks(entries);
+  return entries.repairs;
+}
+
+/** Nodes remove a due key that is left over, but cannot notice that a key is missing. */
+async function addIndexKeys(entries: RestoredEntries, stored: StoredHead): Promise<void> {
+  const { runs } = entries;
+  const [, ...indexing] = runs.replacing({ id: stored.id, revision: 0 }, stored.head);
+  for (const step of indexing) {
+    if (await runs.get(step.key) === undefined) await entries.commit(runs.unchanged(stored), step);
+  }
+}
+
+/** Returns the head that the run has afterwards; `undefined` if the run is removed. */
+async function mendRun(
+  entries: RestoredEntries,
+  stored: StoredHead,
+  { now, onLoss }: MendOptions,
+): Promise<Head | undefined> {
+  const { runs } = entries;
+  const { id, head } = stored;
+  if (head.ended !== undefined) {
+    const hasResult = !head.deleting && head.state !== "canceled";
+    if (hasResult && await runs.get(runs.keys.log(id, head.lastEntry!)) === undefined) {
+      onLoss(id, "It has ended, but the backup lacks its result");
+    }
+    return head;
+  }
+  const journal = await runs.journal(id);
+  const rest = journal.damage === undefined
+    ? []
+    : (await entries.all(runs.keys.under("log", id))).slice(journal.entries);
+  // An entry that cannot be read is no fault of the backup. A node blocks such a run, and its entries are kept.
+  if (rest[0]?.key === runs.keys.log(id, journal.entries)) return head;
+  if (journal.facts[0]?.time !== head.started) {
+    await entries.commit(...runs.replacing(stored, undefined));
+    onLoss(id, "It is left out, because the backup lacks its input: start it again");
+    return undefined;
+  }
+  const signals = new Map(
+    (await entries.all(runs.keys.under("in", id))).map((
+      { key, value },
+    ) => [idOf(key), decode<StoredSignal>(value).value]),
+  );
+  const mended = reconcile({ head, facts: journal.facts, hasGap: rest.length > 0, signals }, now);
+  const strays = mended.strays.map((digest) => runs.keys.under("in", id) + digest);
+  for (const key of [...rest.map(({ key }) => key), ...strays]) {
+    await entries.commit(runs.unchanged(stored), { key, value: null });
+  }
+  if (mended.head !== head) await entries.commit(...runs.replacing(stored, mended.head));
+  if (mended.loss !== undefined) {
+    onLoss(id, mended.loss + (mended.head.state === "blocked" ? ". It is blocked until you resume it" : ""));
+  }
+  return mended.head;
+}
+
+/** A journal without a head would keep its id from ever being started. */
+async function removeOrphans(entries: RestoredEntries, ids: ReadonlySet<string>): Promise<void> {
+  const { runs } = entries;
+  for (const area of ["log", "in"] as const) {
+    for await (const page of entries.pages(runs.keys.of(area))) {
+      for (const { key } of page) {
+        const id = idOf(key.slice(0, key.lastIndexOf("/")));
+        if (!ids.has(id)) await entries.commit(runs.unchanged({ id, revision: 0 }), { key, value: null });
+      }
+    }
+  }
+}
+
+async function removeStaleBlocks(entries: RestoredEntries): Promise<void> {
+  const { runs } = entries;
+  for (const { key } of await entries.all(runs.keys.of("blocked"))) {
+    const id = idOf(key);
+    const stored = await runs.head(id);
+    if (stored?.head.state !== "blocked") {
+      await entries.commit(runs.unchanged(stored ?? { id, revision: 0 }), { key, value: null });
+    }
+  }
+}

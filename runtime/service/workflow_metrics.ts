@@ -1,0 +1,66 @@
+/**
+ * The metrics of workflows. Only a process with a workflow loads this module.
+ *
+ * @module
+ */
+
+import type { MeshCore } from "../mesh/mesh_core.ts";
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { WorkflowBacklog, WorkflowInspector } from "../model/workflow.ts";
+import type { Clock } from "../system/clock.ts";
+import { counter, gauge, type Labels } from "../util/metrics_text.ts";
+import { Count } from "./backlog.ts";
+
+/** What is known of one workflow. */
+interface Row {
+  readonly labels: Labels;
+  readonly ended: WorkflowInspector["ended"];
+  readonly backlog: WorkflowBacklog | undefined;
+}
+
+/** Returns a function that returns the metrics within a second, also if a store is away. */
+export async function workflowMetrics(
+  services: readonly ServiceDefinition[],
+  mesh: MeshCore,
+  clock: Clock,
+): Promise<() => Promise<string>> {
+  const workflows = await Promise.all(
+    services.flatMap(({ name: service, jobs = [] }) =>
+      jobs.filter(({ workflow }) => workflow !== undefined).map(async ({ member, workflow }) => {
+        const { ended, backlog } = await workflow!.inspect(mesh, service);
+        return { labels: { service, workflow: member }, ended, count: new Count(clock, backlog) };
+      })
+    ),
+  );
+  return async () =>
+    textOf(
+      await Promise.all(workflows.map(async ({ count, ...row }) => ({ ...row, backlog: await count.get() }))),
+    );
+}
+
+function textOf(rows: readonly Row[]): string {
+  const counted = rows.flatMap(({ labels, backlog }) => backlog === undefined ? [] : { labels, ...backlog });
+  return [
+    counter(
+      { name: "muon_workflow_runs_total", help: "Runs that this node has ended, by result." },
+      rows.flatMap(({ labels, ended }) =>
+        [...ended].map(([result, value]) => ({ labels: { ...labels, result }, value }))
+      ),
+    ),
+    gauge(
+      { name: "muon_workflow_blocked_runs", help: "Blocked runs in the store, up to 1000." },
+      counted.map(({ labels, blocked }) => ({ labels, value: blocked })),
+    ),
+    gauge(
+      {
+        name: "muon_workflow_oldest_due_run_age_seconds",
+        help: "For how long the oldest due run has waited for a node.",
+      },
+      counted.map(({ labels, overdue }) => ({ labels, value: overdue / 1_000 })),
+    ),
+    gauge(
+      { name: "muon_workflow_store_readable", help: "1 if the runs in the store could be counted." },
+      rows.map(({ labels, backlog }) => ({ labels, value: Number(backlog !== undefined) })),
+    ),
+  ].join("");
+}

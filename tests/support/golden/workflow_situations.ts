@@ -1,0 +1,24 @@
+/**
+ * The situations of golden files that have workflows.
+ *
+ * @module
+ */
+
+import { SILENT } from "../../../mod.ts";
+import { Parcels, startParcels } from "../parcels.ts";
+import type { Run } from "./run.ts";
+
+/** Each prepares a run, which has a shop of its own. */
+export const WORKFLOW_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
+  async "parcels are shipped"({ shop }) {
+    const service = await shop.start((one) => one.handle(Parcels), { id: "parcels", log: SILENT });
+    await startParcels(service, async (ms) => {
+      for (let passed = 0; passed < ms; passed += ms / 16) {
+        await shop.clock.advance(1_000);
+        await shop.clock.jump(ms / 16 - 1_000);
+      }
+      // The records have expired in the jumps, and are renewed.
+      await shop.clock.advance(30_000);
+    });
+  },
+};

@@ -1,0 +1,161 @@
+/** What the commands do with workflows. `golden/workflows.txt` has the texts of `muon workflows`. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { definitionOf, SILENT } from "../../../mod.ts";
+import { workflows } from "../../../os/mod.ts";
+import { describeService } from "../../../runtime/server/debug.ts";
+import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
+import { VirtualCluster } from "../../../tests/support/virtual_cluster.ts";
+import { MINUTE, shopWith } from "../../../tests/support/workflow_world.ts";
+import { COMMAND_PATH } from "../proxy.ts";
+
+async function order(_, flow) {
+  await flow.step("charge", () => {}, { undo() {} });
+  await flow.sleep("pause", MINUTE);
+  await flow.step("ship", () => {});
+}
+
+async function startShop(cluster, options = {}, version = "1.0.0") {
+  const Shop = shopWith(order, options, { version });
+  const service = await cluster.start((one) => one.handle(Shop), { log: SILENT });
+  return { Shop, service, run: workflows(service, "shop").order };
+}
+
+const json = async (cluster, line) => JSON.parse((await cluster.muon(`${line} --json`)).out);
+
+test("a run is exported, canceled and deleted, past a node that is dead, and not by another user", async () => {
+  await using cluster = new VirtualCluster();
+  const { Shop, run, service: { registry } } = await startShop(cluster);
+  const [record] = await registry.getService("shop");
+  for (const version of ["0.1.0", "9.0.0"]) {
+    await registry.register({
+      ...record,
+      version,
+      nodes: [{ ...record.nodes[0], id: version, address: "127.0.0.1:1" }],
+    }, { ttl: MINUTE });
+  }
+  await run("1").start();
+  await cluster.clock.advance(1);
+  assert.deepEqual(await replay(Shop, await json(cluster, "workflows export shop order 1")), ["pause"]);
+  const stranger = { machine: { files: new VirtualFiles(cluster.clock) } };
+  assert.match((await cluster.muon("workflows cancel shop order 1", stranger)).err, /Only the user/);
+  assert.equal((await cluster.muon("workflows", stranger)).code, 1);
+  assert.match((await cluster.muon("doctor", stranger)).out, /the runs of shop order cannot be read/);
+  assert.match((await cluster.muon("workflows delete shop order 1")).err, /cancel it first/);
+  assert.equal((await cluster.muon("workflows cancel shop order 1")).out, "Canceled the run 1\n");
+  await assert.rejects(run("1").result(), { status: "canceled" });
+  await cluster.muon("workflows delete shop order 1");
+  assert.deepEqual(await json(cluster, "workflows shop order"), { runs: [] });
+});
+
+test("a list goes on over several requests, and quotes the id with which it continues", async () => {
+  await using cluster = new VirtualCluster();
+  const { run } = await startShop(cluster, { limit: { by: () => "all", runs: 1 } });
+  for (let n = 100; n < 602; n++) await run(`it's ${n}`).start();
+  const { out } = await cluster.muon("workflows shop order --first 501");
+  assert.equal(out.match(/^it's/gm).length, 501);
+  assert.ok(out.endsWith("--after='it'\\''s 600'\n"));
+});
+
+test("the steps of a run are spans of its trace, also on another node after a park", async () => {
+  await using cluster = new VirtualCluster();
+  const first = await startShop(cluster);
+  const id = "ab".repeat(16);
+  await first.run("1").start(undefined, { metadata: { traceparent: `00-${id}-${"cd".repeat(8)}-01` } });
+  await cluster.clock.advance(1);
+  assert.equal((await json(cluster, "workflows shop order 1")).trace, id);
+  assert.match((await cluster.muon(`trace ${id}`)).out, /OrderStart[^]*order\/charge/);
+  await cluster.stop(first.service);
+  await startShop(cluster);
+  await cluster.clock.advance(MINUTE);
+  assert.match((await cluster.muon(`trace ${id}`)).out, /order\/ship/);
+});
+
+test("muon doctor reports the runs of a higher version once no node has that version", async () => {
+  await using cluster = new VirtualCluster();
+  const newer = await startShop(cluster, { version: 2 }, "2.0.0");
+  await newer.run("1").start();
+  await startShop(cluster);
+  assert.doesNotMatch((await cluster.muon("doctor")).out, /shop order/);
+  await cluster.stop(newer.service);
+  await cluster.clock.advance(3 * MINUTE);
+  assert.match(
+    (await cluster.muon("doctor")).out,
+    /1 run that waits for a version above 1[^]*been due for 2m/,
+  );
+});
+
+for (const [flags, isTrusted] of [["", true], [" --sidecar_token 0123456789abcdefgh --expose shop", false]]) {
+  test(`a sidecar's ${isTrusted ? "own program steers" : "guest cannot steer"} runs`, async () => {
+    await using cluster = new VirtualCluster();
+    const { run } = await startShop(cluster);
+    await run("1").start();
+    const stop = new AbortController();
+    const ready = Promise.withResolvers();
+    const ended = cluster.muon(`sidecar${flags}`, { signal: stop.signal, printed: ready.resolve });
+    const [url] = /http:\S+/.exec(await ready.promise);
+    const command = async (line) => {
+      const headers = { "content-type": "application/json", authorization: "Bearer 0123456789abcdefgh" };
+      const body = JSON.stringify({ args: line.split(" ") });
+      return await (await cluster.network.fetch(
+        new Request(url + COMMAND_PATH, { method: "POST", headers, body }),
+      )).text();
+    };
+    try {
+      assert.match(await command("workflows shop order 1"), /step charge/);
+      assert.match(await command("call shop orderStatus id=1"), isTrusted ? /started/ : /not exposed/);
+      assert.match(
+        await command("workflows --timeout 9s cancel shop order 1"),
+        isTrusted ? /Canceled/ : /not allowed here/,
+      );
+    } finally {
+      stop.abort();
+      await cluster.stop({ [Symbol.asyncDispose]: () => ended });
+    }
+  });
+}
+
+test("muon check fails for a lower version, unless the workflow is accepted", async () => {
+  await using cluster = new VirtualCluster();
+  await startShop(cluster, { version: 2 });
+  await startShop(cluster, {}, "1.1.0");
+  const { out, err } = await cluster.muon("check shop");
+  assert.match(out + err, /✗[^]*workflow order: has version 1 now[^]*keep the workflow/);
+  assert.equal((await cluster.muon("check shop --accept order")).code, 0);
+});
+
+test("stored inputs and signals are compared as the outputs of their schemas", () => {
+  const described = (options) => describeService(definitionOf(shopWith(order, options)));
+  const changes = (old, now) => {
+    const { breaking, warnings } = dataChanges(described(old), described(now));
+    return [...breaking.map(({ reason }) => reason), ...warnings].join("; ");
+  };
+  const input = z.object({ id: z.string() });
+  const withDefault = input.extend({ currency: z.string().default("EUR") });
+  assert.equal(changes({ input }, { input: withDefault }), "input.currency is a new required field");
+  assert.equal(changes({ input: withDefault }, { input: input.extend({ currency: z.string() }) }), "");
+  assert.equal(changes({ input: withDefault }, { input, version: 2, signals: { go: input } }), "");
+  assert.equal(
+    changes({ signals: { go: z.string() } }, { signals: { go: z.coerce.number() } }),
+    "signals.go is number now, not string",
+  );
+  assert.match(changes({ signals: { go: input } }, {}), /the signal go is gone/);
+  assert.match(changes({ input }, { input: input.transform(({ id }) => id) }), /input is not compared/);
+  assert.match(dataChanges(described({}), { subscriptions: [] }).breaking[0].reason, /gone or renamed/);
+});
+
+test("get, call, types and openapi treat the operations of a workflow as methods", async () => {
+  await using cluster = new VirtualCluster();
+  await startShop(cluster, { input: z.object({ cents: z.int() }), signals: { a: z.int(), b: z.string() } });
+  for (const command of ["get", "types"]) {
+    assert.match(
+      (await cluster.muon(`${command} shop`)).out,
+      /orderStart\(.*cents[^]*orderSend\([^]*"a"[^]*orderStatus/,
+    );
+  }
+  assert.deepEqual(Object.keys((await json(cluster, "openapi shop")).paths), ["/shop/orderStart"]);
+  assert.equal((await cluster.muon('call shop orderStart id=1 input={"cents":5}')).err, "");
+  assert.equal((await cluster.muon("call shop orderSend id=1 signal=a data:=5")).err, "");
+  assert.deepEqual((await json(cluster, "call shop orderStatus id=1")).unread, ["a"]);
+});

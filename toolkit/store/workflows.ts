@@ -1,0 +1,80 @@
+/**
+ * What a restore or a copy does for workflows: it checks that the target can keep them, and mends their runs.
+ *
+ * @module
+ */
+
+import type { Store } from "../../os/kv/stores.ts";
+import { mendRuns } from "../../os/workflow/restore/mend.ts";
+import { idOf, Keys } from "../../os/workflow/store/keys.ts";
+import { checkAbilities, RunStore } from "../../os/workflow/store/run_store.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import {
+  type OpenStore,
+  refusal,
+  type Source,
+  transfer,
+  type TransferOptions,
+  type Transferred,
+} from "./transfer.ts";
+
+/** A store that can take workflows. */
+export interface TargetStore extends OpenStore {
+  /** The same store, as a workflow uses it. */
+  readonly store: Store;
+}
+
+/** Options of {@link transferWithWorkflows}. */
+export interface WorkflowTransferOptions extends TransferOptions {
+  /** Takes only the entries of workflows, or only the others. @default {all entries} */
+  readonly workflows?: "only" | "skip" | undefined;
+}
+
+/** As `transfer`, and leaves no run stuck. */
+export async function transferWithWorkflows(
+  source: Source,
+  target: TargetStore,
+  options: WorkflowTransferOptions,
+): Promise<Transferred> {
+  const { system: { clock }, signal, note, workflows } = options;
+  const found = new Map<string, Keys>();
+  const chosen: Source = {
+    revision: () => source.revision(),
+    async *entries() {
+      for await (const entry of source.entries()) {
+        const [, service, member] = /^muon\.flow\/\w+\/([^/]+)\/([^/]+)\//.exec(entry.key) ?? [];
+        if (workflows === (service === undefined ? "only" : "skip")) continue;
+        if (service !== undefined && !found.has(`${service} ${member}`)) {
+          checkTarget(target);
+          found.set(`${service} ${member}`, new Keys(service, idOf(member!)));
+        }
+        yield entry;
+      }
+    },
+  };
+  const result = await transfer(chosen, target, options);
+  for (const [name, keys] of found) {
+    const repairs = await mendRuns(new RunStore(target.store, keys), {
+      now: Math.floor(clock.wall()),
+      signal,
+      onLoss: (id, what) => note(`${name} ${id}: ${what}`),
+    }).catch((error) => {
+      note(`The runs of ${name} are not checked, so some may be stuck: repeat the command with --force`);
+      throw error;
+    });
+    if (repairs > 0) note(`The entries of ${name} were from different moments, and have been mended`);
+  }
+  return result;
+}
+
+function checkTarget({ kv }: OpenStore): void {
+  try {
+    checkAbilities(kv);
+  } catch (error) {
+    throw refusal(
+      `${
+        MuonError.from(error).detail
+      }. Write them there with --workflows only, and the rest here with --workflows skip`,
+    );
+  }
+}

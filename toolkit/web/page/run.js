@@ -1,0 +1,136 @@
+/**
+ * One run of a workflow: its state, what an operator can do with it, and its time line.
+ *
+ * @module
+ */
+
+import { ask, useAsked } from "./asked.js";
+import { date, period } from "./format.js";
+import { html, useState } from "./preact.js";
+
+/** @import { OpenTask } from "../../../os/workflow/flow.ts" */
+/** @import { RunDetails, TimedTask } from "../../../os/workflow/inspect/messages.ts" */
+
+/** @param {string} state */
+export function stateTag(state) {
+  return html`<span class="tag" data-state=${state}>${state}</span>`;
+}
+
+/** Says what an open task waits for. @param {OpenTask} task */
+export function awaited({ signals, until }) {
+  if (!signals && !until) return "open";
+  return `waits${signals ? ` for ${signals.join(" or ")}` : ""}${until ? ` until ${date(until)}` : ""}`;
+}
+
+/** @param {{ names: { service: string, workflow: string, id: string } }} props */
+export function Run({ names }) {
+  /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
+  const { value: run, error, refresh } = useAsked("/-/runs", { ...names, action: "show" });
+  const [isAsking, setAsking] = useState(false);
+  const [refusal, setRefusal] = useState("");
+  const act = (/** @type {string} */ action) => async () => {
+    setAsking(false);
+    setRefusal((await ask("/-/runs", { ...names, action })).error ?? "");
+    refresh();
+  };
+  const canCancel = run !== undefined && run.ended === undefined && !run.canceled;
+  const problem = error ?? refusal;
+  return html`
+    <section class="panel run">
+      <header>
+        <h2>${names.id} ${run && stateTag(run.state)}</h2>
+        <div class="actions">
+          ${run?.state === "blocked" &&
+            html`<button type="button" class="main" onClick=${act("resume")}>Resume</button>`}
+          ${canCancel && html`<button type="button" onClick=${() => setAsking(true)}>Cancel run</button>`}
+        </div>
+      </header>
+      ${canCancel && isAsking && html`
+        <div class="question" role="alert">
+          <p>A canceled run undoes its steps, and cannot be continued.</p>
+          <div class="actions">
+            <button type="button" class="main" onClick=${act("cancel")}>Cancel and undo</button>
+            <button type="button" onClick=${() => setAsking(false)}>Keep it</button>
+          </div>
+        </div>
+      `}
+      ${problem && html`<p class="empty broken" role="alert">${problem}</p>`}
+      ${run && factsOf(run)}
+    </section>
+    ${run && run.tasks.length > 0 && timeLineOf(run)}
+  `;
+}
+
+/** @param {RunDetails} run */
+function factsOf({ state, reason, started, version, ended, canceled, due, tasks, unread, trace }) {
+  const facts = Object.entries({
+    Reason: reason,
+    Started: `${date(started)}, with version ${version}`,
+    Ended: ended && `${date(ended)}, after ${period(ended - started)}`,
+    Canceled: canceled && !ended && "It ends when its steps are undone",
+    "Kept until": ended && due && date(due),
+    "Next try": state === "blocked" && (due ? date(due) : "When it is resumed"),
+    Begins: state === "waiting" && tasks.length === 0 && due && date(due),
+    "Unread signals": unread.join(", "),
+    Trace: trace && html`<a href=${`#/calls/${trace}`}><code>${trace}</code></a>`,
+  }).map(([name, value]) =>
+    value && html`
+      <dt>${name}</dt>
+      <dd>${value}</dd>
+    `
+  );
+  return html`<dl>${facts}</dl>`;
+}
+
+/** @param {RunDetails} run */
+function timeLineOf({ tasks, omitted, ended, now }) {
+  const first = Math.min(...tasks.map(({ began }) => began));
+  const last = Math.max(first + 1, ended ?? now, ...tasks.map((task) => task.ended ?? task.until ?? 0));
+  const share = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (last - first)}%`;
+  const mark = (/** @type {string} */ kind, /** @type {number} */ from, to = from) => {
+    const style = { left: share(from - first), width: share(to - from) };
+    return html`<i class=${kind} style=${style} />`;
+  };
+  const rows = tasks.map((task) => {
+    const { type, name, outcome, began, ended: end = now, until = 0, failedAt, failures, reason } = task;
+    const isPause = type === "sleep" || type === "wait";
+    return html`
+      <li>
+        <p>
+          <span>${type}</span> <b>${name}</b>
+          <small>${resultOf(task)}</small>
+          ${failures > 0 && html`<small class="broken">attempt ${failures}: ${reason}</small>`}
+        </p>
+        <div class="track" title=${`From ${date(began)}`}>
+          ${until > now && mark("ahead", now, until)}
+          ${mark(outcome === "failed" ? "failed" : isPause ? "pause" : "work", began, end)}
+          ${failedAt.map((time) => mark("failed", time))}
+          ${ended === undefined && mark("now", now)}
+        </div>
+        <span class="number">${period(end - began)}</span>
+      </li>
+    `;
+  });
+  return html`
+    <section class="panel time-line">
+      <header>
+        <h2>Time line</h2>
+        <small>
+          ${omitted > 0 && `The latest ${tasks.length} of ${tasks.length + omitted}. `}
+          ${ended === undefined && "The dashed line is now."}
+        </small>
+      </header>
+      <div class="scale">
+        <p><small>${date(first)}</small><small>${date(last)}</small></p>
+      </div>
+      <ol>${rows}</ol>
+    </section>
+  `;
+}
+
+/** @param {TimedTask} task */
+function resultOf(task) {
+  if (task.outcome === "open") return awaited(task);
+  if (task.signal !== undefined) return `got ${task.signal}`;
+  return task.outcome === "ok" ? "" : task.outcome;
+}
