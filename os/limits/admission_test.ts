@@ -48,4 +48,6 @@ test("events that wait for a lease return by how long handlers take, which one s
   assert.equal(wait(), 240);
   release(gate, "other", 300_000);
   assert.equal(wait(), 310);
+  gate.leases.second = START + 1;
+  assert.equal(admit(gate, { id: "3", waits: false }, { concurrency: 2, now: START }).until, START + 35);
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { Method, Service } from "../../mod.ts";
+import { Method, MuonError, Service } from "../../mod.ts";
 import { statusOf } from "../../tests/support/auth_world.ts";
 import { LimitWorld } from "../../tests/support/limit_world.ts";
 import { away, never } from "../../tests/support/workflow_world.ts";
@@ -83,8 +83,10 @@ test("calls fail while the store is away, but a result does not wait for a silen
   const status = statusOf(node.client.send("a", { timeout: 1_000 }));
   await world.clock.advance(6_000);
   assert.equal(await status, "ok");
-  node.around = away;
-  await assert.rejects(node.client.send("b"), { status: "unavailable", id: "muon.limit" });
+  const other = await start(world, { rate: 1 });
+  other.around = away;
+  await assert.rejects(other.client.send("b"), { status: "unavailable", id: "muon.limit" });
+  assert.equal(world.logged(/cannot be counted/).length, 2);
 });
 
 test("if by fails, an invalid input is the caller's fault, and a valid input does not pass", async () => {
@@ -118,4 +120,19 @@ test("a shared limit refuses wrong options", () => {
   }
   assert.throws(() => limit({ shared: true, concurrency: 1, burst: 2 }), /rate must/);
   assert.throws(() => limit({ rate: 1, concurrency: 1 }), /need shared: true/);
+});
+
+test("a gate is stored for as long as it holds calls back", async () => {
+  await using world = new LimitWorld();
+  const { client } = await start(world, { rate: 1 / 60 });
+  await client.send("a");
+  await world.clock.advance(59_000);
+  assert.equal(await statusOf(client.send("a")), FULL);
+});
+
+test("by can refuse a call itself, whatever its input is", async () => {
+  await using world = new LimitWorld();
+  const by = () => Promise.reject(new MuonError("unauthenticated", "Log in first"));
+  const { client } = await start(world, { rate: 1, by });
+  assert.equal(await statusOf(client.send(null)), "unauthenticated");
 });

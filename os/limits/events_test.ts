@@ -16,10 +16,23 @@ test("events wait for their turn on all nodes, use up no attempt, and delay no o
   await world.publish(node, "a6");
   await world.clock.advance(1_100);
   assert.deepEqual(world.began, ["a1 0", "a2 0", "b1 0", "a3 500", "a4 1000", "a5 1500", "a6 2000"]);
-  assert.deepEqual([world.deliveries, world.commits], [3 + 4 * 2, 3 + 4 * 4]);
+  assert.deepEqual([world.deliveries, world.commits], [3 + 4 * 2, 3 + 4 * 2]);
   assert.deepEqual(world.logged(/"(warn|error)"/), []);
   await world.clock.advance(12_000);
   assert.deepEqual(world.memory.list("muon.limits/"), []);
+});
+
+test("events that arrive together share commits, also if their bookings do not fit into one", async () => {
+  await using world = new LimitWorld();
+  const node = await world.subscriber({ rate: 1 });
+  const arrived = Promise.withResolvers();
+  node.around = (perform) => arrived.promise.then(perform);
+  await world.publish(node, ..."a".repeat(12));
+  arrived.resolve();
+  await world.clock.advance(0);
+  assert.equal(world.commits, 3);
+  await world.clock.advance(11_000);
+  assert.deepEqual([world.began.length, world.deliveries], [12, 23]);
 });
 
 test("an event that another member gets early keeps its turn", async () => {
@@ -131,4 +144,23 @@ test("the start says where a limit cannot work", async () => {
   await assert.rejects(world.node((service) => subscribe(service, shared), { name, broker }), refusal);
   await assert.rejects(world.node(subscribe, { name, broker, ...shared }), refusal);
   await assert.rejects(broker.subscribe("hook", () => {}, { postpones: true }), refusal);
+});
+
+test("the limits of two subscriptions count apart, also inside another interceptor", async () => {
+  for (const wrap of [(inner) => inner, (inner) => (next) => inner(next)]) {
+    await using world = new LimitWorld();
+    const got = [];
+    const { service } = await world.node((service) => {
+      for (const topic of ["mail", "sms"]) {
+        service.subscribe(topic, () => void got.push(topic), {
+          interceptors: [wrap(limit({ rate: 1, shared: true }))],
+        });
+      }
+    }, { name: "hooks" });
+    for (const topic of ["mail", "mail", "sms"]) await service.publish(topic, 1);
+    await world.clock.advance(999);
+    const early = got.toSorted();
+    await world.clock.advance(1);
+    assert.deepEqual([early, got.length], [["mail", "sms"], 3]);
+  }
 });

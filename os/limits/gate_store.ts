@@ -22,8 +22,11 @@ const BUCKET = "muon.limits";
 /** How long entries outlast their times, in ms. Events come late, and the clocks of nodes differ. */
 const KEPT = { gate: 10_000, booking: 600_000 } as const;
 
+/** The bookings to write with a gate: the time of each turn by its name, or `undefined` to delete it. */
+type Bookings = Map<string, number | undefined>;
+
 /** Changes a gate in place. It runs again if another node has written first. */
-type Change<T> = (gate: Gate, now: number) => T;
+type Change<T> = (gate: Gate, now: number, bookings: Bookings) => T;
 
 /** Changes of one gate that share a read and a commit. */
 interface Batch {
@@ -64,32 +67,26 @@ export class GateStore {
     return entry && Number(text(entry.value));
   }
 
-  /** Stores the time of a booked turn. */
-  async book(name: string, at: number): Promise<void> {
-    await this.#commit(name, { value: utf8(`${at}`), ttl: this.#ttlUntil(at, KEPT.booking) });
-  }
-
-  /** Deletes a booking. If that fails, the booking expires. */
-  async unbook(name: string): Promise<void> {
-    await this.#commit(name, { value: null }).catch(() => {});
-  }
-
   #begin(name: string): Batch {
     const changes: Change<unknown>[] = [];
     const close = (): void => {
       if (this.#batches.get(name)?.changes === changes) this.#batches.delete(name);
     };
-    const results = this.store.turns.run(`${BUCKET}/${name}`, async () => {
+    const results = this.store.turns.run(keyOf(name), async () => {
       const entry = await this.#get(name).finally(close);
       const before = entry && text(entry.value);
       const gate: Gate = before === undefined ? newGate() : JSON.parse(before);
       const now = Math.floor(this.system.clock.wall());
-      const outcomes = changes.map((change) => change(gate, now));
+      const bookings: Bookings = new Map();
+      const outcomes = changes.map((change) => change(gate, now, bookings));
       const after = JSON.stringify(gate);
-      if (after === before) return outcomes;
+      if (after === before && bookings.size === 0) return outcomes;
       const ttl = this.#ttlUntil(idleAt(gate), KEPT.gate);
-      const revision = await this.#commit(name, { value: utf8(after), revision: entry?.revision ?? 0, ttl });
-      return revision === undefined ? CONFLICT : outcomes;
+      const steps = [
+        { key: keyOf(name), value: utf8(after), revision: entry?.revision ?? 0, ttl },
+        ...Array.from(bookings, ([booking, at]) => this.#bookingStep(booking, at)),
+      ];
+      return await this.#commit(steps) ? outcomes : CONFLICT;
     });
     const batch = { changes, results };
     this.#batches.set(name, batch);
@@ -101,15 +98,25 @@ export class GateStore {
   }
 
   #get(name: string): Promise<KvEntry | undefined> {
-    return this.store.use((kv, options) => kv.get(`${BUCKET}/${name}`, options), undefined, `get ${BUCKET}`);
+    return this.store.use((kv, options) => kv.get(keyOf(name), options), undefined, `get ${BUCKET}`);
   }
 
-  async #commit(name: string, step: Omit<KvStep, "key">): Promise<number | undefined> {
-    const steps = [{ ...step, key: `${BUCKET}/${name}` }];
-    const revision = await this.store.use((kv, options) => kv.commit(steps, options));
+  #bookingStep(name: string, at: number | undefined): KvStep {
+    if (at === undefined) return { key: keyOf(name), value: null };
+    return { key: keyOf(name), value: utf8(`${at}`), ttl: this.#ttlUntil(at, KEPT.booking) };
+  }
+
+  /** Bookings that do not fit into the commit of their gate follow it. If one is lost, its event only books again. */
+  async #commit(steps: KvStep[]): Promise<boolean> {
+    while (steps.length > 0) {
+      const revision = await this.store.use((kv, options) =>
+        kv.commit(steps.splice(0, kv.can.steps), options)
+      );
+      if (revision === undefined) return false;
+    }
     if (this.#failingSince !== undefined) this.#log.info("shared limits are counted again");
     this.#failingSince = undefined;
-    return revision;
+    return true;
   }
 
   /** Notes that an operation has failed. Only the first failure of an outage is logged. */
@@ -118,6 +125,10 @@ export class GateStore {
     this.#failingSince = this.system.clock.now();
     this.#log.error("shared limits cannot be counted: their calls fail, and their events wait", { error });
   }
+}
+
+function keyOf(name: string): string {
+  return `${BUCKET}/${name}`;
 }
 
 /** The entries of shared limits, as a resource. */

@@ -87,9 +87,8 @@ async function passEvent(passage: Passage, next: Handler): Promise<unknown> {
 
 /** Returns when an event should come again; `undefined` if it has passed. */
 async function turnOfEvent(passage: Passage): Promise<number | undefined> {
-  const { call, gates, name, limits } = passage;
-  const context = call.context as ServerCall;
-  const { uniqueEventId, subscription } = context;
+  const { call, gates, name, id, limits } = passage;
+  const { uniqueEventId, subscription } = call.context as ServerCall;
   if (limits.pace === undefined || uniqueEventId === undefined) {
     // An event without an id cannot be recognized. If it always counted as new, it would never reach its turn.
     return (await ask(passage, { waits: true, booked: 0 }))?.until;
@@ -99,10 +98,11 @@ async function turnOfEvent(passage: Passage): Promise<number | undefined> {
   }`;
   const booked = await gates.booked(booking);
   if (booked !== undefined && booked > gates.system.clock.wall()) return booked;
-  const refusal = await ask(passage, { waits: true, booked });
-  if (refusal !== undefined) await gates.book(booking, refusal.until);
-  else if (booked !== undefined) context.waitUntil(gates.unbook(booking));
-  return refusal?.until;
+  return await gates.change(name, (gate, now, bookings) => {
+    const until = admit(gate, { id, waits: true, booked }, { ...limits, now })?.until;
+    if (until !== booked) bookings.set(booking, until);
+    return until;
+  });
 }
 
 function ask(

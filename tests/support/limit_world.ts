@@ -4,6 +4,7 @@
  * @module
  */
 
+import assert from "node:assert/strict";
 import { limit } from "../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
 import { definePlugin } from "../../plugin.ts";
@@ -26,9 +27,10 @@ export class LimitWorld extends AuthWorld {
       const kv = new MemoryKv(system, this.memory);
       return {
         name: "played",
-        can: kv.can,
+        can: { ...kv.can, steps: 4 },
         get: (key) => node.around(() => kv.get(key)),
         commit: (steps) => {
+          assert.ok(steps.length <= 4);
           this.commits++;
           return node.around(() => kv.commit(steps));
         },
