@@ -52,6 +52,7 @@ export {
 export { mergeRecords } from "./runtime/model/record_set.ts";
 
 // Brokers.
+export type { ScheduledMessage, ScheduledMessages, ScheduledQuery } from "./runtime/broker/scheduled.ts";
 export {
   type Broker,
   type BrokerAbilities,

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { edge, leanEdge, Method, Service, Subscribe, withEvents } from "../edge.ts";
 import { SILENT } from "../mod.ts";
-import { traces } from "../os/mod.ts";
+import { limit, traces } from "../os/mod.ts";
 import { announce, PUSH, verified } from "../runtime/edge/push_wire.ts";
 import { EDGE_PROOF, EdgeKey } from "../runtime/system/edge_key.ts";
 import { edgeSystem, SECRET, until } from "./support/edge_system.ts";
@@ -59,6 +59,19 @@ describe("@Subscribe on the edge", () => {
     await until(() => seen.includes("fine"));
     assert.deepEqual(seen, ["late", "late", "wrong", "broken", "broken", "broken", "fine"]);
     assert.deepEqual((await letters(w)).map(({ reason }) => reason), ["no such user", "the server said no"]);
+  });
+
+  test("events wait for a shared limit in the broker, and use up no attempt", async () => {
+    await using w = await edgeSystem();
+    const seen = [];
+    const interceptors = [limit({ rate: 2, burst: 1, shared: true })];
+    const handle = (_, ctx) => void seen.push(ctx.eventAttempt);
+    await w.deploy(mailer("due", { queue: "mail", retry: { attempts: 1 }, interceptors }, handle));
+    await joined(w, "due");
+    const began = Date.now();
+    for (const event of [1, 2, 3]) await w.os.publish("due", event);
+    await until(() => seen.length === 3);
+    assert.deepEqual([seen, Date.now() - began >= 990], [[1, 1, 1], true]);
   });
 
   test("events wait with their attempts while it is down, also over a restart of muon os and its registry", async () => {

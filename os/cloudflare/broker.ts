@@ -81,7 +81,7 @@ export class QueuesDriver implements QueueDriver {
         linkTo(objectsOf(environment, "An event for later"), nameIn(namespace, "events")),
         system.clock,
       );
-    this.schedule = new LaterEvents(kv, namespace);
+    this.schedule = new LaterEvents(kv, namespace, system.clock);
     this.letters = new Letters(kv, system, async (parcel) => {
       const slot = mailbox.find(parcel.topic, parcel.to ?? "");
       if (slot !== undefined) await this.#post(slot, parcel);

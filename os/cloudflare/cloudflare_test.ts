@@ -96,6 +96,15 @@ describe("a Worker on workerd", () => {
     assert.deepEqual([linesOf(/audit bad/g).length, linesOf(/mail bad/g).length], [1, 1]);
   });
 
+  test("shows events for later only to an operator", async () => {
+    const later = (query, method, token = TOKEN) =>
+      fetch(`${workers.url}/.muon/later${query}`, { method, headers: { authorization: `Bearer ${token}` } });
+    assert.equal((await later("", "GET", "u".repeat(32))).status, 403);
+    assert.deepEqual(await (await later("?id=none", "GET")).json(), { events: [], problems: [] });
+    assert.deepEqual(await (await later("?topic=a&id=none", "POST")).json(), { delivered: false });
+    assert.equal((await later("?id=none", "POST")).status, 400);
+  });
+
   test("refuses what is beyond Cloudflare's limits", async () => {
     await call("Publish", { id: "x".repeat(127_000) });
     await workers.printed(/Cloudflare Queues take at most 126000/);

@@ -11,8 +11,10 @@
  */
 
 import type { DeadLetter, Message, ScheduledState } from "../../runtime/broker/broker.ts";
+import { matches, type ScheduledMessage, type ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import type { ScheduleStore } from "../../runtime/broker/scheduler.ts";
 import type { LetterStore, StoredLetter } from "../../runtime/broker/stored_letters.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
@@ -20,7 +22,7 @@ import type { Kv, KvStep } from "../store/kv.ts";
 import type { QueueBinding } from "./bindings.ts";
 import { decode, encode } from "./link.ts";
 import type { ObjectSql } from "./object_sql.ts";
-import { packNew, type Parcel, send } from "./parcel.ts";
+import { packNew, type Parcel, send, unpack } from "./parcel.ts";
 
 /** The prefix of the events for later. The time follows. */
 export const DUE = "muon.events.due/";
@@ -37,8 +39,10 @@ const BATCH = 100;
 export class LaterEvents implements ScheduleStore {
   readonly #kv: () => Kv;
   readonly #namespace: string | undefined;
+  readonly #clock: Clock;
 
-  constructor(kv: () => Kv, namespace: string | undefined) {
+  constructor(kv: () => Kv, namespace: string | undefined, clock: Clock) {
+    this.#clock = clock;
     this.#kv = kv;
     this.#namespace = namespace;
   }
@@ -54,6 +58,35 @@ export class LaterEvents implements ScheduleStore {
 
   cancel(topic: string, id: string): Promise<boolean> {
     return this.#replace(nameOf(topic, id), undefined);
+  }
+
+  async findScheduled({ topic, id, limit }: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
+    const found: ScheduledMessage[] = [];
+    for await (const { key, value } of this.#kv().list(DUE)) {
+      const parcel = unpack(value);
+      if (parcel === undefined || !matches(parcel, { topic, id })) continue;
+      const at = Number(key.slice(DUE.length, DUE.length + DIGITS));
+      if (found.push({ topic: parcel.topic, message: parcel.message, at }) === limit) break;
+    }
+    return found;
+  }
+
+  async deliverNow(topic: string, id: string): Promise<boolean> {
+    const kv = this.#kv();
+    const name = nameOf(topic, id);
+    for (;;) {
+      const later = await kv.get(LATER + name);
+      const due = later && await kv.get(`${DUE}${text(later.value)}/${name}`);
+      if (later === undefined || due === undefined) return false;
+      const now = Math.floor(this.#clock.wall());
+      if (Number(text(later.value)) <= now) return true;
+      const steps: KvStep[] = [
+        { key: later.key, value: utf8(timeText(now)), revision: later.revision },
+        { key: due.key, value: null },
+        { key: `${DUE}${timeText(now)}/${name}`, value: due.value },
+      ];
+      if (await kv.commit(steps) !== undefined) return true;
+    }
   }
 
   release(): Promise<number> {

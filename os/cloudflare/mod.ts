@@ -29,7 +29,7 @@ import { QueueConsumer } from "./consumer.ts";
 import { linkTo } from "./link.ts";
 import type { QueueMessage } from "./mailbox.ts";
 import { type MuonObjectClass, objectClass } from "./object.ts";
-import { LETTERS, manageLetters, refusalOf, WORKFLOWS } from "./operator.ts";
+import { LATER, LETTERS, manageLater, manageLetters, refusalOf, WORKFLOWS } from "./operator.ts";
 import { fetchOver, RECORDS, REGISTRY, type WorkerRecords } from "./registry.ts";
 import { STORES } from "./store.ts";
 
@@ -118,7 +118,7 @@ export function cloudflare(
       return Response.json({ namespace, records: core.recordsAt(placeOf(url)) } satisfies WorkerRecords);
     }
     const isForWorkflows = hasWorkflows && url?.pathname === WORKFLOWS;
-    if (url?.pathname !== LETTERS && !isForWorkflows) {
+    if (url?.pathname !== LETTERS && url?.pathname !== LATER && !isForWorkflows) {
       return await (trusted ? app.internal! : app).fetch(request, beside, context);
     }
     const refusal = trusted ? undefined : await refusalOf(request, core);
@@ -128,6 +128,7 @@ export function cloudflare(
       return await manageWorkflows(request, definitions, core.visit(waitUntil));
     }
     await using broker = consumer.open(core, environment).broker;
+    if (url.pathname === LATER) return await manageLater(request, broker);
     return await manageLetters(request, broker.deadLetters!);
   };
   return {

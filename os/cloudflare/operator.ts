@@ -1,17 +1,21 @@
 /**
- * The paths at which an operator lists dead letters, delivers them again, and deletes them, and sees and steers the runs
- * of workflows.
+ * The paths at which an operator sees and steers dead letters, events for later, and the runs of workflows.
  *
  * @module
  */
 
-import type { DeadLetters } from "../../runtime/broker/broker.ts";
+import type { Broker, DeadLetters } from "../../runtime/broker/broker.ts";
 import type { EdgeCore } from "../../runtime/edge/core.ts";
 import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
+import { deliverNow, listLater, scheduledQueryOf } from "../../runtime/events/later_events.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import { EdgeKey } from "../../runtime/system/edge_key.ts";
+import { httpStatusOf } from "../../runtime/transport/http/errors.ts";
 
 /** What the paths begin with. */
 export const LETTERS = "/.muon/dead-letters";
+/** The path for events for later. */
+export const LATER = "/.muon/later";
 /** The path for workflows. */
 export const WORKFLOWS = "/.muon/workflows";
 /** The shortest token. */
@@ -30,6 +34,25 @@ export async function refusalOf(
   const message =
     `Send the secret MUON_OPERATOR_TOKEN, of at least ${SHORTEST} characters, as a bearer token`;
   return Response.json({ code: "permission_denied", message }, { status: 403 });
+}
+
+/** Responds to `GET`, which lists events for later, and to `POST`, which delivers one now. */
+export async function manageLater({ method, url }: Request, broker: Broker): Promise<Response> {
+  const { topic, id } = Object.fromEntries(new URL(url).searchParams);
+  const keepers = [{ name: "broker", messages: broker }];
+  try {
+    if (method === "GET") {
+      return Response.json(await listLater(keepers, scheduledQueryOf({ topic, id, limit: 100 })));
+    }
+    if (method === "POST") return Response.json({ delivered: await deliverNow(keepers, { topic, id }) });
+    throw new MuonError(
+      "invalid_argument",
+      "GET lists events for later. POST delivers one now, with ?topic=TOPIC&id=EVENT",
+    );
+  } catch (thrown) {
+    const error = MuonError.from(thrown);
+    return Response.json({ code: error.status, message: error.detail }, { status: httpStatusOf(error) });
+  }
 }
 
 /** Responds to `GET`, and to `POST` or `DELETE` with `?id=`. */

@@ -4,6 +4,12 @@
  * @module
  */
 
+import {
+  matches,
+  type ScheduledMessage,
+  type ScheduledQuery,
+  soonestOf,
+} from "../../runtime/broker/scheduled.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { EMPTY, text, utf8 } from "../../runtime/util/bytes.ts";
@@ -159,7 +165,45 @@ export class KvOutbox implements OutboxStore {
   }
 
   /** Deletes an event for a broker that is not due yet. Returns whether there was one. */
-  async cancel(broker: string, name: EventName): Promise<boolean> {
+  cancel(broker: string, name: EventName): Promise<boolean> {
+    return this.#endTimer(broker, name, { publishes: false });
+  }
+
+  findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
+    return soonestOf(this.#timers(), query);
+  }
+
+  async deliverNow(topic: string, id: string): Promise<boolean> {
+    let found = false;
+    for await (const timer of this.#timers()) {
+      if (!matches(timer, { topic, id })) continue;
+      if (await this.#endTimer(timer.broker, { topic, id }, { publishes: true })) found = true;
+    }
+    return found;
+  }
+
+  /** Returns the events for later of all brokers. */
+  async *#timers(): AsyncGenerator<ScheduledMessage & { readonly broker: string }, void> {
+    const kv = await this.#open();
+    // An event that the relay has not seen yet replaces the event under its second key.
+    const replaced = new Set<string>();
+    for (const prefix of [OUTBOX.lanes, OUTBOX.later]) {
+      for await (const { key, value } of kv.list(prefix, { signal: this.#ending.signal })) {
+        const event = eventOf(value);
+        if (event?.at === undefined || replaced.has(key)) continue;
+        const broker = brokerIn(key);
+        if (prefix === OUTBOX.lanes) replaced.add(keysOf(broker, event).later);
+        yield { topic: event.topic, at: event.at, message: event, broker };
+      }
+    }
+  }
+
+  /** Deletes an event for later. `publishes`: the same commit adds the event to its lane. */
+  async #endTimer(
+    broker: string,
+    name: EventName,
+    { publishes }: { readonly publishes: boolean },
+  ): Promise<boolean> {
     const kv = await this.#open();
     const { unseen, later, due } = keysOf(broker, name);
     for (;;) {
@@ -167,10 +211,12 @@ export class KvOutbox implements OutboxStore {
       const [first, second] = [await kv.get(unseen), await kv.get(later)];
       if (first === undefined && second === undefined) return false;
       const at = second && eventOf(second.value)?.at;
+      const event = publishes ? eventOf((first ?? second)!.value) : undefined;
       const steps = [
         { key: unseen, value: null, revision: first?.revision ?? 0 },
         { key: later, value: null, revision: second?.revision ?? 0 },
         ...at === undefined ? [] : [{ key: due(at), value: null }],
+        ...event === undefined ? [] : [stepOf({ ...event, broker, at: undefined, time: this.#clock.wall() })],
       ];
       if (await commit(kv, steps)) return true;
     }

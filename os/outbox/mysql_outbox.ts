@@ -115,6 +115,13 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return lock && String(lock.time);
   }
 
+  protected async noteChangeOf(timer: EventName): Promise<void> {
+    await this.write([
+      "UPDATE muon_outbox_locks SET time = time + 1 WHERE name = SHA2($1, 256)",
+      lockNameOf(timer),
+    ]);
+  }
+
   /** One that ends too far in the future is of a clock that was set back. */
   async lease(lane: string): Promise<boolean> {
     const [values, until] = [[JSON.stringify(["lane", lane]), this.#owner], `${NOW} + ${LEASE * 1_000}`];

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import type { MysqlPool, PostgresLayer } from "./layer_types.ts";
 import { clientOf, hasMethods, layerOfPool } from "./layers.ts";
@@ -114,6 +115,14 @@ class DeferredOutbox implements TransactionalOutbox {
 
   async backlog(): Promise<Backlog> {
     return await (await this.#outbox()).backlog();
+  }
+
+  async findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
+    return await (await this.#outbox()).findScheduled(query);
+  }
+
+  async deliverNow(topic: string, id: string): Promise<boolean> {
+    return await (await this.#outbox()).deliverNow(topic, id);
   }
 
   async reassign(from: string, to: string): Promise<number> {

@@ -157,6 +157,8 @@ function openEvents(
   const listed = context.use(outboxes).add({
     name: resource.name,
     backlog: () => store.backlog(),
+    findScheduled: (query) => store.findScheduled(query),
+    deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relay.wake()),
     reassign: (from, to) => store.reassign(from, to).finally(() => relay.wake()),
   });
   return new Events({ store, relay, listed, codecs, context });

@@ -7,6 +7,7 @@
  * @module
  */
 
+import type { ScheduledMessages } from "../../runtime/broker/scheduled.ts";
 import type { LaneState, OutboxState } from "../../runtime/model/event.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 
@@ -36,7 +37,7 @@ export interface Relayed {
 }
 
 /** The part of an outbox that keeps the events. */
-export interface OutboxStore extends AsyncDisposable {
+export interface OutboxStore extends AsyncDisposable, ScheduledMessages {
   /** Creates the tables. Does nothing if they exist. */
   prepare(): Promise<void>;
   /**

@@ -152,6 +152,14 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return row && String(row.time);
   }
 
+  protected async noteChangeOf({ topic, id }: EventName): Promise<void> {
+    if (!this.tables?.mayLockRows) return;
+    await this.#pool.change([
+      "INSERT INTO muon_handled (event, handler) VALUES ($1, $2) ON CONFLICT (event, handler) DO UPDATE SET time = clock_timestamp()",
+      ...[id, timersOf(topic, this.namespace)],
+    ]);
+  }
+
   async lease(lane: string): Promise<boolean> {
     return (await this.write([TAKE, lane, this.#owner])).length > 0;
   }

@@ -17,6 +17,7 @@
  * @module
  */
 
+import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
@@ -68,6 +69,9 @@ const INSPECTION = 5_000;
 const IS_UNMARKED = "refused IS NULL";
 /** Whether a row was written in a namespace. In the header, only the time follows the mark. */
 const HAS_NAMESPACE = `header LIKE '%"${MARK_HEADER}":"%#%'`;
+
+/** The time at the end of the mark of an event for later, as text. */
+const DUE_TEXT = "substr(refused, length(refused) - 23)";
 
 const MARK = /^waits for (\S+)(?: until (\S+))?$/;
 
@@ -183,6 +187,8 @@ export abstract class SqlOutbox implements OutboxStore, Samples {
   abstract release(lane: string): Promise<void>;
   abstract watch(changed: () => void): void;
   abstract forget(before: number): Promise<void>;
+  /** Changes what `lastChangeOf` returns, so that no relay takes the timer for lost. */
+  protected abstract noteChangeOf(timer: EventName): Promise<void>;
   /** Checks the format of the tables, creates those that are missing, and repairs what a restore may leave behind. */
   protected abstract repair(): Promise<void>;
   /** Runs a query outside of the program's transactions. */
@@ -332,6 +338,49 @@ export abstract class SqlOutbox implements OutboxStore, Samples {
       if (rows.length < PAGE) return tally.backlog;
       after = String(rows.at(-1)!.position);
     }
+  }
+
+  async findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
+    return (await this.#timers(query)).flatMap((row): ScheduledMessage | [] => {
+      const event = eventOf(row);
+      return event === undefined ? [] : { topic: event.topic, at: dueOf(row.refused), message: event };
+    });
+  }
+
+  async deliverNow(topic: string, id: string): Promise<boolean> {
+    const [row] = await this.#timers({ topic, id, limit: 1 });
+    if (row === undefined) return false;
+    const old = String(row.refused);
+    const now = Math.floor(this.#clock.wall());
+    if (dueOf(old) <= now) return true;
+    await this.noteChangeOf({ topic, id });
+    const timeHeader = (time: number): string => `"${TIME_HEADER}":"${time}"`;
+    const changed = await this.updatePage({
+      set: "refused = $1, header = replace(replace(header, $2, $1), $3, $4)",
+      where: `${this.#mark} = $2 AND position = CAST($5 AS bigint)`,
+      values: [
+        markOf(MARK.exec(old)![1]!, now),
+        old,
+        timeHeader(dueOf(old)),
+        timeHeader(now),
+        String(row.position),
+      ],
+    });
+    return changed > 0;
+  }
+
+  async #timers({ topic, id, limit }: ScheduledQuery): Promise<readonly Row[]> {
+    await this.prepare();
+    const filters = Object.entries({ topic, id }).filter(([, value]) => value !== undefined);
+    const conditions = [
+      isTimerOf(this.namespace),
+      ...filters.map(([column], at) => `${column} = $${at + 1}`),
+    ];
+    return await this.read([
+      `SELECT position, id, topic, muon_outbox.key, header, ${this.#sql.body} AS body, refused FROM muon_outbox
+        WHERE ${conditions.join(" AND ")} ORDER BY ${DUE_TEXT}, position LIMIT ${Number(limit)}`,
+      ...filters.map(([, value]) => value),
+    ]);
   }
 
   async reassign(from: string, to: string): Promise<number> {

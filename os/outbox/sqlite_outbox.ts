@@ -123,10 +123,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
       isTimerOf(this.namespace)
     } RETURNING position`;
     if (this.#runInTransaction([remove, id, topic]).length === 0) return false;
-    this.#runInTransaction([
-      "INSERT INTO muon_handled VALUES ($1, $2, $3) ON CONFLICT (event, handler) DO UPDATE SET time = max(time + 1, $3)",
-      ...[id, timersOf(topic, this.namespace), this.#clock.wall()],
-    ]);
+    this.#runInTransaction(this.#noteOf({ topic, id }));
     return true;
   }
 
@@ -159,6 +156,17 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
     const [row] = await this.read([HANDLED_TIME, id, timersOf(topic, this.namespace)]);
     return row && String(row.time);
+  }
+
+  protected async noteChangeOf(timer: EventName): Promise<void> {
+    await this.write(this.#noteOf(timer));
+  }
+
+  #noteOf({ topic, id }: EventName): Statement {
+    return [
+      "INSERT INTO muon_handled VALUES ($1, $2, $3) ON CONFLICT (event, handler) DO UPDATE SET time = max(time + 1, $3)",
+      ...[id, timersOf(topic, this.namespace), this.#clock.wall()],
+    ];
   }
 
   async lease(lane: string): Promise<boolean> {

@@ -118,6 +118,8 @@ export class StoreOutbox implements AsyncDisposable {
         name: "kv",
         store: this.#url,
         backlog: () => this.#events.backlog(),
+        findScheduled: (query) => this.#events.findScheduled(query),
+        deliverNow: (topic, id) => this.#events.deliverNow(topic, id).finally(() => this.committed()),
         reassign: (from, to) => this.#events.reassign(from, to).finally(() => this.committed()),
       })
     );

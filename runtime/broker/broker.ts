@@ -9,6 +9,7 @@ import { MuonError, textOf } from "../model/errors.ts";
 import type { ReadFrom, ReadOptions } from "../model/event.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Protocol } from "../system/host.ts";
+import type { ScheduledMessages } from "./scheduled.ts";
 
 export type { Receipt } from "../model/call.ts";
 export type { ReadFrom, ReadOptions } from "../model/event.ts";
@@ -266,7 +267,7 @@ export interface StoredMessage {
 }
 
 /** Brings events from publishers to subscribers. Brokers carry bytes and do not use codecs. */
-export interface Broker extends AsyncDisposable {
+export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
   /** Name of the implementation, as in `--broker`. */
   readonly name: string;
   /** The namespace that it keeps to. muon sets it on what a plugin creates. @default {none} */

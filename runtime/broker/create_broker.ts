@@ -93,6 +93,8 @@ class DriverBroker implements Broker {
   declare readonly read?: NonNullable<Broker["read"]>;
   declare readonly cancel?: NonNullable<Broker["cancel"]>;
   declare readonly scheduled?: () => Promise<readonly ScheduledState[]>;
+  declare readonly findScheduled?: NonNullable<Broker["findScheduled"]>;
+  declare readonly deliverNow?: NonNullable<Broker["deliverNow"]>;
   declare readonly queues?: () => Promise<readonly QueueState[]>;
   declare readonly deleteQueue?: NonNullable<Broker["deleteQueue"]>;
   readonly #driver: BrokerDriver;
@@ -127,6 +129,12 @@ class DriverBroker implements Broker {
     if (schedule === undefined) return;
     this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closed.signal });
     this.scheduled = () => this.#use("scheduled", () => schedule.list());
+    if (schedule.findScheduled !== undefined) {
+      this.findScheduled = (query) => this.#use("findScheduled", () => schedule.findScheduled!(query));
+    }
+    if (schedule.deliverNow !== undefined) {
+      this.deliverNow = (topic, id) => this.#use("deliverNow", () => schedule.deliverNow!(topic, id));
+    }
     this.cancel = async (topic, id) => {
       this.#check("cancel", topic);
       return await schedule.cancel(topic, id);

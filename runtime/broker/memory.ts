@@ -30,6 +30,7 @@ import { type Handed, type History, Inbox } from "./inbox.ts";
 import { keptDriver } from "./kept/driver.ts";
 import { KeptEvents } from "./kept/events.ts";
 import { MemorySchedule } from "./memory_schedule.ts";
+import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "./scheduled.ts";
 import { definePlugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
 import { nameIn } from "../system/namespace.ts";
@@ -292,6 +293,14 @@ class Memory implements MemoryBroker {
 
   scheduled(): Promise<readonly ScheduledState[]> {
     return Promise.resolve(scheduleOf(this.#bus).states);
+  }
+
+  findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
+    return soonestOf(scheduleOf(this.#bus).messages(), query);
+  }
+
+  deliverNow(topic: string, id: string): Promise<boolean> {
+    return Promise.resolve(scheduleOf(this.#bus).deliverNow(topic, id, this.#options.system.clock));
   }
 
   queues(): Promise<readonly QueueState[]> {

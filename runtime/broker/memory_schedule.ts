@@ -6,17 +6,22 @@
 
 import type { Clock, Timer } from "../system/clock.ts";
 import type { Message, ScheduledState } from "./broker.ts";
+import type { ScheduledMessage } from "./scheduled.ts";
 
 /** Longest delay of a timer, in ms. */
 const MAX_DELAY = 2 ** 31 - 1;
 /** Pause while no subscriber has room for a message that is due, in ms. */
 const FULL = 100;
 
+interface Kept extends ScheduledMessage {
+  timer?: Timer;
+}
+
 /** Publishes messages at their times. Its timers do not keep the process alive. */
 export class MemorySchedule {
   readonly #publish: (topic: string, message: Message) => void;
   /** By topic and id. */
-  readonly #topics = new Map<string, Map<string, { readonly at: number; timer?: Timer }>>();
+  readonly #topics = new Map<string, Map<string, Kept>>();
 
   /** @param publish Throws if no subscriber has room. */
   constructor(publish: (topic: string, message: Message) => void) {
@@ -26,7 +31,7 @@ export class MemorySchedule {
   /** Keeps a message until `at`, instead of one with the same id. */
   add(topic: string, message: Message, { at, clock }: { readonly at: number; readonly clock: Clock }): void {
     this.cancel(topic, message.id);
-    const kept: { readonly at: number; timer?: Timer } = { at };
+    const kept: Kept = { topic, message, at };
     this.#topics.set(topic, (this.#topics.get(topic) ?? new Map()).set(message.id, kept));
     const wait = (ms: number): void => void (kept.timer = clock.after(Math.min(MAX_DELAY, ms), due));
     const due = (): void => {
@@ -48,6 +53,20 @@ export class MemorySchedule {
     const existed = messages?.delete(id) ?? false;
     if (messages?.size === 0) this.#topics.delete(topic);
     return existed;
+  }
+
+  /** Makes a message due now. Returns whether there was one. */
+  deliverNow(topic: string, id: string, clock: Clock): boolean {
+    const kept = this.#topics.get(topic)?.get(id);
+    if (kept !== undefined) this.add(topic, kept.message, { at: clock.wall(), clock });
+    return kept !== undefined;
+  }
+
+  /** Returns the messages of all topics. */
+  *messages(): Generator<ScheduledMessage, void> {
+    for (const messages of this.#topics.values()) {
+      for (const { topic, message, at } of messages.values()) yield { topic, message, at };
+    }
   }
 
   /** The topics that have messages. */

@@ -8,6 +8,7 @@ import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { Message, ScheduledState } from "./broker.ts";
 import { Changes } from "./changes.ts";
+import type { ScheduledMessages } from "./scheduled.ts";
 
 /** Pause after a failure, in ms. */
 const PAUSE = 2_000;
@@ -17,7 +18,7 @@ const WARNINGS = 60_000;
 const LONGEST = 60_000;
 
 /** Where a driver keeps messages for later: apart from their topics, so that retention and subscribers do not see them. */
-export interface ScheduleStore {
+export interface ScheduleStore extends Partial<ScheduledMessages> {
   /**
    * Stores a message until `at`, in ms since the epoch. It replaces one of the topic with the same id. If there is a
    * `delay` in ms, a store that judges by its server's clock uses that instead.

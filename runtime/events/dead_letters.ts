@@ -37,7 +37,7 @@ export async function listLetters(deadLetters: DeadLetters | undefined, most = 1
       reason: shortened(reason),
       attempts,
       time,
-      event: textOf(body),
+      event: excerptOf(body),
     });
     if (latest.length > most) latest.shift();
   }
@@ -89,7 +89,8 @@ async function chosen(deadLetters: DeadLetters | undefined, id: string): Promise
   return letters;
 }
 
-function textOf(body: Uint8Array): string {
+/** Returns the beginning of an event as text without its secrets, or its size. */
+export function excerptOf(body: Uint8Array): string {
   try {
     return shortened(text(body));
   } catch {

@@ -4,16 +4,18 @@
  * @module
  */
 
+import type { ScheduledMessages } from "../broker/scheduled.ts";
 import { MuonError } from "../model/errors.ts";
 import { ANY_BROKER, type OutboxState, stuckSince } from "../model/event.ts";
 import type { Resource, ResourceContext } from "../model/resource.ts";
 import type { Timer } from "../system/clock.ts";
+import type { Keeper } from "./later_events.ts";
 
 /** When to look for events that no process publishes, in ms: after the first outbox was opened, and from then on. */
 const ORPHANS = { first: 10_000, every: 300_000 };
 
 /** An open outbox. */
-export interface OpenOutbox extends Pick<OutboxState, "name" | "store"> {
+export interface OpenOutbox extends Pick<OutboxState, "name" | "store">, ScheduledMessages {
   /** Counts its events. */
   backlog(): Promise<Pick<OutboxState, "lanes" | "refused">>;
   /** Moves the events of one broker to another, and returns their number. */
@@ -35,6 +37,11 @@ export class Outboxes implements Disposable {
     this.#open.add(outbox);
     this.#timer ??= this.#lookIn(ORPHANS.first);
     return { [Symbol.dispose]: () => void this.#open.delete(outbox) };
+  }
+
+  /** The outboxes, as the places of events for later. */
+  get keepers(): readonly Keeper[] {
+    return Array.from(this.#open, (outbox) => ({ name: `outbox ${outbox.name}`, messages: outbox }));
   }
 
   /** Counts the events of each. One that cannot be read has a `problem`. */

@@ -93,6 +93,32 @@ export interface LetterList {
   readonly topics: readonly { readonly topic: string; readonly count: number }[];
 }
 
+/** Chooses among the events for later. */
+export interface ScheduledQuery {
+  /** Only events of this topic. @default {all topics} */
+  readonly topic?: string | undefined;
+  /** Only events that were published with this id. @default {any id} */
+  readonly id?: string | undefined;
+  /** The most events to return. Those that are due first are chosen. */
+  readonly limit: number;
+}
+
+/** An event for later, as tools show it. */
+export interface ListedLater extends Pick<ListedLetter, "id" | "topic" | "event"> {
+  /** When it is due, in ms since the epoch. */
+  readonly at: number;
+  /** What keeps it: `broker`, or `outbox` and the name of that. */
+  readonly keptIn: string;
+}
+
+/** Response of `Debug.Later`. */
+export interface LaterList {
+  /** The events, in the order of their times. */
+  readonly events: readonly ListedLater[];
+  /** Why events may be missing. */
+  readonly problems: readonly string[];
+}
+
 /** The most that an event may be ahead, in ms: 100 years. */
 const FURTHEST = 3_155_760_000_000;
 

@@ -1,7 +1,7 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
  * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog`,
- * `Debug.Reassign`, `Debug.Work` and `Debug.Workflows`.
+ * `Debug.Reassign`, `Debug.Later`, `Debug.DeliverNow`, `Debug.Work` and `Debug.Workflows`.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/defi
 import { describeEndpoint, type EndpointDescription } from "../model/description.ts";
 import type { Context } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
-import type { LetterList, NodeBacklog, Redriven } from "../model/event.ts";
+import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema.ts";
 import { storedSchema } from "../model/stored_schema.ts";
@@ -77,6 +77,10 @@ export interface DebugRecords {
   backlog(): Promise<NodeBacklog>;
   /** Moves the events in its outboxes from one broker to another. Returns their number. */
   reassign(from: string, to: string): Promise<number>;
+  /** Lists the events for later in this process and in its outboxes, by `{ topic, id, limit }`. */
+  later(input: unknown): Promise<LaterList>;
+  /** Makes the event `{ topic, id }` due now. Returns whether there was one. */
+  deliverNow(input: unknown): Promise<boolean>;
   /** Returns the state of the resources that a service uses. */
   resources(service: ServiceDefinition): Promise<readonly ResourceReport[]>;
 }
@@ -238,6 +242,10 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       const { from, to } = Object(input);
       return { moved: await (await recordsFor(context, { service, info })).reassign(from, to) };
     },
+    Later: async (input, context) => await (await recordsFor(context, { service, info })).later(input),
+    DeliverNow: async (input, context) => ({
+      delivered: await (await recordsFor(context, { service, info })).deliverNow(input),
+    }),
     Resources: async (_, context) => {
       const records = await recordsFor(context, { service, info });
       return { resources: await records.resources(service.definition) };

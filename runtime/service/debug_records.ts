@@ -9,7 +9,7 @@ import type { DeadLetters } from "../broker/broker.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import type { LetterList, NodeBacklog, Redriven } from "../model/event.ts";
+import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { AnyResource, ResourceReport } from "../model/resource.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
@@ -17,6 +17,7 @@ import type { DebugRecords } from "../server/debug.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { listLetters, redriveLetters, removeLetters } from "../events/dead_letters.ts";
+import { deliverNow, type Keeper, listLater, scheduledQueryOf } from "../events/later_events.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import { outboxes } from "../events/outboxes.ts";
 import type { Recorder } from "../tracing/recorder.ts";
@@ -99,6 +100,24 @@ export class Records implements DebugRecords {
 
   reassign(from: string, to: string): Promise<number> {
     return this.#options.mesh.use(outboxes).reassign(from, to);
+  }
+
+  later(input: unknown): Promise<LaterList> {
+    return listLater(this.#keepers(), scheduledQueryOf(input));
+  }
+
+  deliverNow(input: unknown): Promise<boolean> {
+    return deliverNow(this.#keepers(), input);
+  }
+
+  /** Tools ask a durable broker themselves. */
+  #keepers(): readonly Keeper[] {
+    const { mesh } = this.#options;
+    const { schedule, durable } = mesh.broker.can;
+    return [
+      ...schedule && !durable ? [{ name: "broker", messages: mesh.broker }] : [],
+      ...mesh.use(outboxes).keepers,
+    ];
   }
 
   /** With a durable broker, every node would report the same dead letters. */

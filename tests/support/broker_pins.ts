@@ -256,6 +256,7 @@ export function testBuiltInBroker(suite: BrokerSuite): void {
       await using harness = await suite.create({ attempts: 3, capacity: undefined });
       const { there } = harness;
       assert.deepEqual(there.can, can);
+      assert.equal(there.findScheduled !== undefined, can.schedule === true);
       assert.deepEqual((["deadLetters", "queues"] as const).filter((name) => there[name] !== undefined), has);
       const flags = { ...suite, ...harness };
       assert.deepEqual(

@@ -125,7 +125,10 @@ export async function brokerNameOf(line: Pick<Line, "mesh">): Promise<string> {
 }
 
 /** Works with the outbox of `--kv`, without publishing its events. Does not create the default file. */
-async function withOwnStore<T>(line: Line, work: (open: Outboxes) => Promise<T>): Promise<T | undefined> {
+export async function withOwnStore<T>(
+  line: Line,
+  work: (open: Outboxes) => Promise<T>,
+): Promise<T | undefined> {
   const mesh = await line.mesh();
   const url = mesh.use(stores).urlOf("");
   if (url === "sqlite:" && await defaultFile(line, "kv.db") === undefined) return undefined;

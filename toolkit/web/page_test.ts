@@ -188,6 +188,25 @@ describe("the page of muon web", { skip }, () => {
     assert.deepEqual(handled, ["invoice.paid", "invoice.sent"]);
   });
 
+  test("finds an event for later by its id, and delivers it now", async () => {
+    const handled: unknown[] = [];
+    await using trials = createService({ ...shop.options, name: "shop.trials" })
+      .subscribe("trial.ended", (event) => void handled.push(event));
+    await trials.start();
+    for (const user of ["ada", "bob"]) {
+      await trials.publish("trial.ended", { user }, { id: `trial-${user}`, delay: 14.5 * 86_400_000 });
+    }
+    await open("#/events");
+    await page.locator(".later header button").click();
+    await shows("in 14 d");
+    await page.type(".later [name=id]", "trial-bob\n");
+    await page.waitForFunction(() => document.querySelectorAll(".later tbody tr").length === 1);
+    await page.locator(".later tbody button").click();
+    await shows("On its way");
+    await eventually(() => handled.length > 0);
+    assert.deepEqual(handled, [{ user: "bob" }]);
+  });
+
   test("shows settings and who set each, locks and their holders, and buckets, as they change", async () => {
     const settings = config(
       "billing",

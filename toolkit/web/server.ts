@@ -14,6 +14,7 @@ import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { redriveDeadLetters } from "../inspect/dead_letters.ts";
+import { deliverEventNow, readLater } from "../inspect/later_events.ts";
 import { redactedError } from "../serving/outside_error.ts";
 import { readUsage } from "../inspect/resources.ts";
 import { WorkflowNodes } from "../inspect/workflows.ts";
@@ -47,6 +48,8 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
+ * | `GET /-/later?topic=&id=` | the next events for later |
+ * | `POST /-/deliver` | delivers an event for later now: `{"topic","id"}` |
  * | `GET /-/workflows` | the workflows, each with its summary |
  * | `POST /-/runs` | lists, shows or changes runs: `service`, and the input of `Debug.Workflows` |
  * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
@@ -82,6 +85,16 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
       }
       if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);
       return json({ again });
+    },
+    "GET /-/later": async ({ signal }, url) => {
+      const { topic, id } = Object.fromEntries(url.searchParams);
+      const records = await recordsOf(await line.registry());
+      return json(await readLater(line, { topic, id }, { records, signal }));
+    },
+    "POST /-/deliver": async (request) => {
+      const { topic, id } = fields(await bodyOf(request));
+      const records = await recordsOf(await line.registry());
+      return json({ topic: await deliverEventNow(line, { topic, id }, { records, signal: request.signal }) });
     },
     "GET /-/workflows": async ({ signal }) =>
       json(await new WorkflowNodes(line, signal).overview(await recordsOf(await line.registry()))),

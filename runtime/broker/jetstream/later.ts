@@ -13,8 +13,9 @@ import { text, utf8 } from "../../util/bytes.ts";
 import { RefusedMessage, type ScheduledState } from "../broker.ts";
 import { retryDelay } from "../delivery_policy.ts";
 import { checkSize } from "../nats/message.ts";
+import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "../scheduled.ts";
 import type { ScheduleStore } from "../scheduler.ts";
-import { encodeStored, HEADERS } from "./stored_message.ts";
+import { encodeStored, HEADERS, readStored } from "./stored_message.ts";
 import { isCode, isMissing, type JetStream, nameOf, NANOS, type Streams, textOfName } from "./streams.ts";
 
 /** In place of a time: the event is being published, and cannot be canceled any more. */
@@ -31,6 +32,8 @@ const REFUSED = { backoff: 100, maxBackoff: 30_000 };
 const DENIED = 300_000;
 /** Maximum length of an id in a subject. */
 const MAX_ID = 1_024;
+/** How many events a search reads at a time. */
+const READS = 64;
 
 /** Options of {@link jetStreamSchedule}. */
 export interface JetStreamScheduleOptions {
@@ -98,6 +101,33 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     });
   }
 
+  /** Returns the event under a subject of the stream, unless it is gone or being published. */
+  async function waiting(
+    subject: string,
+  ): Promise<ReturnType<typeof readTimed> & { readonly seq: number } | undefined> {
+    const found = await manager.streams.getMessage(later.name, { last_by_subj: subject }).catch((error) => {
+      if (!isMissing(error)) throw error;
+    });
+    if (!found) return undefined;
+    const { at, data } = readTimed(found.data);
+    return at === DUE ? undefined : { at, data, seq: found.seq };
+  }
+
+  /** The stream has no order by time, so this reads every event that matches. */
+  async function* candidates({ topic, id }: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
+    const filter = [topic, id].map((part) => part === undefined ? "*" : nameOf(part) || "=").join(".");
+    const { state } = await manager.streams.info(later.name, { subjects_filter: later.prefix + filter });
+    const subjects = Object.keys(state.subjects ?? {});
+    while (subjects.length > 0) {
+      const batch = subjects.splice(-READS);
+      for (const [index, found] of (await Promise.all(batch.map(waiting))).entries()) {
+        if (found === undefined) continue;
+        const { message } = readStored({ subject: "", data: found.data, headers: undefined }, "");
+        yield { topic: topicOf(batch[index]!), at: found.at, message };
+      }
+    }
+  }
+
   return {
     async add(topic, message, { at }) {
       if (nameOf(message.id).length > MAX_ID) {
@@ -119,14 +149,31 @@ export function jetStreamSchedule(options: JetStreamScheduleOptions): ScheduleSt
     async cancel(topic, id) {
       if (nameOf(id).length > MAX_ID) return false;
       try {
-        const found = await manager.streams.getMessage(later.name, {
-          last_by_subj: later.prefix + subjectOf(topic, id),
-        });
-        return found !== null && readTimed(found.data).at !== DUE &&
-          await manager.streams.deleteMessage(later.name, found.seq, false);
+        const found = await waiting(later.prefix + subjectOf(topic, id));
+        return found !== undefined && await manager.streams.deleteMessage(later.name, found.seq, false);
       } catch (error) {
         if (isMissing(error)) return false;
         throw nats.error("cancel the event", error);
+      }
+    },
+
+    findScheduled: (query) =>
+      soonestOf(candidates(query), query).catch((error): ScheduledMessage[] => {
+        if (isMissing(error)) return [];
+        throw nats.error("list the events for later", error);
+      }),
+
+    async deliverNow(topic, id) {
+      const subject = subjectOf(topic, id);
+      for (;;) {
+        try {
+          const found = await waiting(later.prefix + subject);
+          if (found === undefined) return false;
+          await streams.send(later, { subject, data: timed(DUE, found.data), after: found.seq });
+          return true;
+        } catch (error) {
+          if (!isCode(error, CODES.wrongSequence)) throw nats.error("deliver the event", error);
+        }
       }
     },
 

@@ -9,7 +9,7 @@ import { untilAborted } from "../../util/async.ts";
 import type { ScheduledState } from "../broker.ts";
 import { OrderedBatches } from "../ordered_batches.ts";
 import type { ScheduleStore } from "../scheduler.ts";
-import { columnsOf, type Server } from "./server.ts";
+import { columnsOf, messageOf, type MessageRow, type Server } from "./server.ts";
 import { CHANNEL, languageOf, msOf, STEP, STEP_BYTES } from "./tables.ts";
 
 /** How often to look for events that other processes have added, in ms. */
@@ -31,6 +31,13 @@ ON CONFLICT (topic, id) DO UPDATE
 const CANCEL = `
 DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS event(topic text, id text)
 WHERE ${IN_TURN} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
+const FIND = `
+SELECT topic, at, id, key, header, body FROM muon_broker_later
+WHERE ($1::text IS NULL OR topic = $1) AND ($2::text IS NULL OR id = $2) ORDER BY at, number LIMIT $3`;
+const DELIVER_NOW = `
+UPDATE muon_broker_later SET at = least(at, ${
+  msOf("statement_timestamp()")
+}) WHERE topic = $1 AND id = $2 RETURNING id`;
 
 /** Identifies an event for later. */
 type Name = Readonly<Record<"topic" | "id", string>>;
@@ -86,6 +93,13 @@ export function postgresSchedule(server: Server, platform: Pick<Platform, "endOf
     },
 
     cancel: async (topic, id) => !id.includes("\0") && await changes.add({ topic, id: id.toWellFormed() }),
+
+    async findScheduled({ topic = null, id = null, limit }) {
+      const rows = await server.query<MessageRow & { topic: string; at: number }>(FIND, [topic, id, limit]);
+      return rows.map((row) => ({ topic: row.topic, at: row.at, message: messageOf(row) }));
+    },
+
+    deliverNow: async (topic, id) => (await server.query(DELIVER_NOW, [topic, id])).length > 0,
 
     async release(signal) {
       const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {

@@ -5,8 +5,10 @@
  */
 
 import { argumentOf, type RedisScript } from "../../engine/redis.ts";
-import { text } from "../../util/bytes.ts";
+import { plainBytes, text } from "../../util/bytes.ts";
+import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "../scheduled.ts";
 import type { ScheduleStore } from "../scheduler.ts";
+import { storedHeader } from "../stored_header.ts";
 import { BRIEF, type Keyspace } from "./keys.ts";
 import { EVEN_IF_FULL } from "./queue_scripts.ts";
 
@@ -69,6 +71,36 @@ index()
 return found and 1 or 0`,
   },
 
+  /** ARGV: topic, how many, "=id" or "". Returns id, time, header, body, and "=key" or "" of each event. */
+  muonLaterFind: {
+    numberOfKeys: 5,
+    lua: `${SHARED}
+local found = {}
+local function add(id)
+  local packed = call('HGET', STORED, '=' .. id)
+  if not packed then return end
+  local number, header, body, key = unpack(cmsgpack.unpack(packed))
+  found[#found + 1] = { id, call('ZSCORE', TIMES, number .. id), header, body, key }
+end
+if ARGV[3] ~= '' then
+  add(string.sub(ARGV[3], 2))
+else
+  for _, one in ipairs(call('ZRANGE', TIMES, 0, ARGV[2] - 1)) do add(string.sub(one, 17)) end
+end
+return found`,
+  },
+
+  /** Makes an event due. ARGV: topic, id. Returns 1 if the event was there. */
+  muonLaterNow: {
+    numberOfKeys: 5,
+    lua: `${SHARED}${EVEN_IF_FULL}
+local packed, t = call('HGET', STORED, '=' .. ARGV[2]), call('TIME')
+if not packed then return 0 end
+call('ZADD', TIMES, t[1] * 1000 + math.floor(t[2] / 1000), cmsgpack.unpack(packed)[1] .. ARGV[2])
+index()
+return 1`,
+  },
+
   /** Publishes some events of a topic that are due. ARGV: topic. Returns the error if its stream refuses them. */
   muonLaterRelease: {
     numberOfKeys: 5,
@@ -116,6 +148,31 @@ export function redisSchedule(space: Keyspace): ScheduleStore {
     space.key("topics"),
     topic,
   ];
+
+  /** Returns the first events of each topic that match. */
+  async function* candidates(query: ScheduledQuery): AsyncGenerator<ScheduledMessage, void> {
+    const topics = query.topic === undefined
+      ? await space.link.run((client) => client.zrange(space.key("later"), 0, "-1"))
+      : [query.topic];
+    const wanted = query.id === undefined ? "" : `=${query.id}`;
+    for (const topic of topics) {
+      const rows = await space.call("muonLaterFind", [
+        ...about(topic),
+        query.limit,
+        wanted,
+      ]) as Uint8Array[][];
+      for (const [id, at, header, body, key] of rows) {
+        const message = {
+          id: text(id!),
+          header: storedHeader(text(header!)),
+          body: plainBytes(body!),
+          ...key!.length > 0 && { key: text(key!).slice(1) },
+        };
+        yield { topic, at: Number(text(at!)), message };
+      }
+    }
+  }
+
   return {
     async add(topic, { id, header, body, key }, { at, delay, signal }) {
       const event = [JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`];
@@ -123,6 +180,10 @@ export function redisSchedule(space: Keyspace): ScheduleStore {
     },
 
     cancel: async (topic, id) => await space.call("muonLaterCancel", [...about(topic), id]) === 1,
+
+    findScheduled: (query) => soonestOf(candidates(query), query),
+
+    deliverNow: async (topic, id) => await space.call("muonLaterNow", [...about(topic), id]) === 1,
 
     async release(signal, refused) {
       const how = { ...BRIEF, signal };

@@ -8,7 +8,7 @@ import type { Clock } from "../../system/clock.ts";
 import type { ScheduledState } from "../broker.ts";
 import type { ScheduleStore } from "../scheduler.ts";
 import type { EventsFile } from "./file.ts";
-import { PAGE, STEP } from "./schema.ts";
+import { messageOf, PAGE, STEP } from "./schema.ts";
 
 /** How often to look for events that other processes have added, in ms. */
 const LOOK = 1_000;
@@ -25,6 +25,20 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
     cancel: (topic, id) =>
       file.writeDurably(({ sql }) =>
         sql("DELETE FROM later WHERE topic=? AND id=?").run(topic, id).changes > 0
+      ),
+
+    async findScheduled({ topic = null, id = null, limit }) {
+      const { sql } = await file.current();
+      const query =
+        "SELECT * FROM later WHERE (?1 IS NULL OR topic=?1) AND (?2 IS NULL OR id=?2) ORDER BY at, number LIMIT ?3";
+      const rows = file.try(() => sql(query).all(topic, id, limit));
+      return rows.map((row) => ({ topic: String(row.topic), at: Number(row.at), message: messageOf(row) }));
+    },
+
+    deliverNow: (topic, id) =>
+      file.writeDurably(({ sql }) =>
+        sql("UPDATE later SET at=min(at, ?) WHERE topic=? AND id=?").run(Math.floor(clock.wall()), topic, id)
+          .changes > 0
       ),
 
     async release() {

@@ -58,6 +58,37 @@ export function testLater(run: Run): void {
     assert.equal(await there.cancel!("an_other", "canceled"), true);
   });
 
+  run("messages for later are listed by time, found by id, and one is delivered now", async (harness) => {
+    const { here, there, other, wall = Date.now } = harness;
+    if (other.findScheduled === undefined) notApplicable("the broker does not list messages for later");
+    const find = async (query: object): Promise<string[]> =>
+      (await other.findScheduled!({ limit: 10, ...query })).map(({ topic, message }) =>
+        `${topic} ${message.id}`
+      );
+    assert.deepEqual([await find({}), await other.deliverNow!(TOPIC, "a.*")], [[], false]);
+    const at = Math.ceil(wall()) + MONTH;
+    const message = { ...messageOf("a.*"), key: "k", body: Uint8Array.of(0, 10, 255) };
+    await here.publish(TOPIC, message, { at: at + 2 });
+    await here.publish("an_other", messageOf("a.*"), { at: at + 1 });
+    await here.publish(TOPIC, messageOf("b"), { at });
+    assert.deepEqual(await find({ limit: 2 }), [`${TOPIC} b`, "an_other a.*"]);
+    assert.deepEqual(await find({ topic: TOPIC }), [`${TOPIC} b`, `${TOPIC} a.*`]);
+    assert.deepEqual(await find({ id: "a.*" }), ["an_other a.*", `${TOPIC} a.*`]);
+    const [found] = await other.findScheduled({ topic: TOPIC, id: "a.*", limit: 1 });
+    assert.equal(found!.at, at + 2);
+
+    const got = await collect(there, TOPIC, "mail");
+    assert.equal(await other.deliverNow!(TOPIC, "a.*"), true);
+    await until(harness, () => got.length === 1);
+    for (const { id, key, header, body } of [found!.message, got[0]!.message]) {
+      assert.deepEqual({ id, key, header: { ...header }, body: Uint8Array.from(body) }, message);
+    }
+    await harness.advance(100);
+    assert.deepEqual(await find({}), [`${TOPIC} b`, "an_other a.*"]);
+    assert.deepEqual([await other.deliverNow!(TOPIC, "a.*"), got.length], [false, 1]);
+    assert.deepEqual([await here.cancel!(TOPIC, "b"), await here.cancel!("an_other", "a.*")], [true, true]);
+  });
+
   run("due messages that their topic refuses are kept, and hold up no other topic", async (harness) => {
     const { here, there, wall = Date.now } = harness;
     if (!here.can.schedule) notApplicable("the broker keeps no messages for later");

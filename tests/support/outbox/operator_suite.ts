@@ -67,6 +67,7 @@ export function operatorTests(create: CreateStorage<SqlStorage>, dialect: Dialec
     const ends = [
       () => shop.cancel("a", "timer"),
       () => shop.write("a", "timer", { id: "timer", delay: 0 }),
+      () => shop.later().deliverNow("a", "timer"),
       () => shop.reassign("redis://a:6379", "another"),
       () => world.clock.block(31 * DAY),
     ];

@@ -60,6 +60,29 @@ export function relayTests(create: CreateStorage): void {
     assert.deepEqual(shop.heard, ["0", "1", "2", "3", "4"]);
   });
 
+  test("events for later are listed by time, found by id, and one is delivered now", async () => {
+    await using world = await start(create);
+    const shop = await world.process("a");
+    const day = 86_400_000;
+    await shop.write("a", "replaced", { id: "1", delay: day });
+    await shop.write("b", "other topic", { id: "1", delay: 3 * day });
+    await shop.write("a", "other id", { id: "2", delay: 2 * day });
+    await shop.write("a", "plain");
+    await world.until(() => shop.heard.length === 1);
+    await shop.write("a", "wanted", { id: "1", delay: 4 * day });
+    const find = async (query) =>
+      (await shop.later().findScheduled({ limit: 9, ...query })).map(({ topic, message }) =>
+        topic + message.id
+      );
+    assert.deepEqual(await find({ limit: 2 }), ["a2", "b1"]);
+    assert.deepEqual(await find({ id: "1" }), ["b1", "a1"]);
+    assert.deepEqual(await find({ topic: "a" }), ["a2", "a1"]);
+    assert.equal(await shop.later().deliverNow("a", "1"), true);
+    await world.until(() => shop.heard.length === 2);
+    assert.deepEqual([shop.heard, await find({})], [["plain", "wanted"], ["a2", "b1"]]);
+    assert.equal(await shop.later().deliverNow("a", "1"), false);
+  });
+
   test("an event goes only to its writer's broker, until it is reassigned", async () => {
     await using world = await start(create);
     const shop = await world.process("redis://ada:secret@old", down);

@@ -109,6 +109,7 @@ export async function start<S extends Storage>(create: CreateStorage<S>) {
       ...records,
       mesh,
       state: async () => (await mesh.use(outboxes).states())[0]!,
+      later: () => mesh.use(outboxes).keepers[0]!.messages,
       reassign: (from: string, to: string) => mesh.use(outboxes).reassign(from, to),
       write: (topic: string, word: string, options?: OutboxPublishOptions) =>
         storage.write(mesh, topic, word, options),

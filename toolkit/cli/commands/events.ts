@@ -7,6 +7,7 @@ import { readDeadLetters } from "../../inspect/dead_letters.ts";
 import { readStats } from "../../web/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import * as actions from "../event_actions.ts";
+import { deliverChosen, printLater } from "../later_events.ts";
 import { eachNode } from "../nodes.ts";
 import { reportUnread } from "../recordings.ts";
 import { allServices } from "../services.ts";
@@ -17,7 +18,7 @@ import { table } from "../view/table.ts";
 /** How many dead letters a terminal shows. */
 const SHOWN = 20;
 /** The flags that change something. */
-const ACTIONS = ["again", "discard", "delete_queue", "reassign"] as const;
+const ACTIONS = ["again", "discard", "delete_queue", "reassign", "now"] as const;
 /** The flags that choose stored events. */
 const FILTERS = ["since", "after", "trace", "follow", "first"] as const;
 
@@ -29,6 +30,7 @@ export default defineCommand({
     "events",
     "events --again all",
     "events --delete_queue old-mailer",
+    "events --later --id order-41",
     "events --json",
     "events muon.service.changed muon.config.changed --since 1h --follow",
   ],
@@ -36,7 +38,10 @@ export default defineCommand({
     again: { type: "string", help: "Deliver a dead letter again, by its event's id, or all" },
     discard: { type: "string", help: "Delete a dead letter, by its event's id, or all" },
     delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
-    topic: { type: "string", help: "The topic of that queue, if several have one of its name" },
+    later: { type: "boolean", help: "List the events for later, in the broker and in outboxes" },
+    id: { type: "string", help: "With --later: only the events with this id" },
+    now: { type: "string", help: "Deliver an event for later now, by its id" },
+    topic: { type: "string", help: "With --delete_queue, --later or --now: only this topic" },
     reassign: { type: "string", help: "Give the events in outboxes that are for this broker to another" },
     to: { type: "string", help: "That other broker, or any (default: the one of --broker)" },
     since: {
@@ -46,7 +51,7 @@ export default defineCommand({
     after: { type: "string", help: "With topics: continue after this position, which --json prints" },
     trace: { type: "string", help: "With topics: only events of the trace with this id" },
     follow: { type: "boolean", help: "With topics: go on with new events, until Ctrl-C" },
-    first: { type: "number", help: "With topics: end after so many events" },
+    first: { type: "number", help: "With topics or --later: end after so many events" },
   },
   details:
     "PER S counts published events, on average since their services started. WAITING includes events that a handler has\n" +
@@ -55,23 +60,33 @@ export default defineCommand({
   changes: (flags) => ACTIONS.some((name) => flags[name] !== undefined),
   async run(io, line) {
     const { again, discard, delete_queue: queue, topic, reassign: from, to, timeout } = line.flags;
-    const [first, second] = ACTIONS.filter((name) => line.flags[name] !== undefined);
+    const { later, id, now } = line.flags;
+    const [first, second] = [...ACTIONS, "later" as const].filter((name) =>
+      (line.flags[name] ?? false) !== false
+    );
     if (second !== undefined) {
       throw wrongUse(`Choose --${first} or --${second}, not both`, "muon help events");
     }
-    if ((topic !== undefined && queue === undefined) || (to !== undefined && from === undefined)) {
-      throw wrongUse("--topic goes with --delete_queue, and --to with --reassign", "muon help events");
+    if (id !== undefined && !later) throw wrongUse("--id goes with --later", "muon help events");
+    const takesTopic = queue !== undefined || now !== undefined || later;
+    if ((topic !== undefined && !takesTopic) || (to !== undefined && from === undefined)) {
+      throw wrongUse(
+        "--topic goes with --delete_queue, --later or --now, and --to with --reassign",
+        "muon help events",
+      );
     }
     if (line.words.length > 0) {
       if (first !== undefined) throw wrongUse(`--${first} takes no topics`, "muon help events");
       return await (await import("../event_history.ts")).printEvents(io, line, line.flags);
     }
     const filter = FILTERS.find((name) => (line.flags[name] ?? false) !== false);
-    if (filter !== undefined) {
+    if (filter !== undefined && !(later && filter === "first")) {
       throw wrongUse(`--${filter} needs topics: write them after events`, "muon events");
     }
     const records = (await allServices(await line.registry(), io.signal)).flatMap(({ records }) => records);
     const asking = { records, signal: io.signal, timeout };
+    if (later) return await printLater(io, line, { ...asking, topic, id, limit: line.flags.first });
+    if (now !== undefined) return await deliverChosen(io, line, { ...asking, topic, id: now });
     if (again !== undefined) return await actions.again(io, line, { ...asking, id: again });
     if (discard !== undefined) return await actions.discard(io, line, { ...asking, id: discard });
     if (queue !== undefined) return await actions.deleteQueue(io, line, { ...asking, queue, topic });

@@ -6,6 +6,7 @@
 
 import { Backlog } from "./backlog.js";
 import { clock, number } from "./format.js";
+import { Later } from "./later.js";
 import { html, useState } from "./preact.js";
 
 /** @import { State } from "./state.js" */
@@ -60,6 +61,7 @@ export function Events({ state }) {
     </section>
     <${Backlog} state=${state} />
     <${Letters} state=${state} />
+    <${Later} now=${state.time} />
   `;
 }
 

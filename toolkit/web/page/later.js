@@ -1,0 +1,93 @@
+/**
+ * The events for later. They are read only on request, because a search may go through every outbox.
+ *
+ * @module
+ */
+
+import { ask } from "./asked.js";
+import { age } from "./format.js";
+import { html, useEffect, useState } from "./preact.js";
+
+/** @import { LaterList, ListedLater } from "../../../runtime/model/event.ts" */
+
+/** How many events the server lists. */
+const LISTED = 20;
+
+/** @param {{ now: number }} props */
+export function Later({ now }) {
+  const [query, setQuery] = useState(new URLSearchParams());
+  const [list, setList] = useState(/** @type {LaterList | undefined} */ (undefined));
+  useEffect(() => {
+    let isCurrent = true;
+    ask(`/-/later?${query}`).then(({ value, error }) => {
+      if (isCurrent) {
+        setList(error === undefined ? /** @type {LaterList} */ (value) : { events: [], problems: [error] });
+      }
+    });
+    return () => isCurrent = false;
+  }, [query]);
+  const find = (/** @type {SubmitEvent & { target: HTMLFormElement }} */ event) => {
+    event.preventDefault();
+    const fields = Array.from(new FormData(event.target), ([name, value]) => [name, String(value).trim()]);
+    setQuery(new URLSearchParams(fields.filter(([, value]) => value !== "")));
+  };
+  const { events = [], problems = [] } = list ?? {};
+  return html`
+    <form class="panel later" onSubmit=${find}>
+        <header class="filters">
+          <h2>Events for later</h2>
+          <input type="search" name="id" aria-label="Id of the event" placeholder="Id" />
+          <input type="search" name="topic" aria-label="Topic of the event" placeholder="Topic" />
+          <button>Find</button>
+        </header>
+      ${problems.map((problem) => html`<p class="empty broken" role="alert">${problem}</p>`)}
+      ${events.length === 0
+        ? html`<p class="empty">${list === undefined ? "Searching…" : "No event for later was found."}</p>`
+        : html`
+          <table class="letters">
+            <thead>
+              <tr>
+                <th>Due</th>
+                <th>Topic</th>
+                <th>Id</th>
+                <th class="wide">Kept in</th>
+                <th class="wide">Event</th>
+                <th><span class="hidden">Actions</span></th>
+              </tr>
+            </thead>
+            <tbody>
+              ${events.map((one) => html`<${Row} key=${JSON.stringify(one)} listed=${one} now=${now} />`)}
+            </tbody>
+          </table>
+        `}
+      ${events.length === LISTED &&
+        html`<p class="empty">These are the next ${LISTED}. Find others by id or topic.</p>`}
+    </form>
+  `;
+}
+
+/** @param {{ listed: ListedLater, now: number }} props */
+function Row({ listed: { id, topic, at, keptIn, event }, now }) {
+  const [progress, setProgress] = useState("");
+  const [error, setError] = useState("");
+  const deliver = async () => {
+    setProgress("Sending…");
+    const result = await ask("/-/deliver", { topic, id });
+    setProgress(result.error === undefined ? "On its way" : "");
+    setError(result.error ?? "");
+  };
+  const due = at > now && progress === "" ? `in ${age((at - now) / 1_000)}` : "now";
+  return html`
+    <tr>
+      <td class="time" title=${new Date(at).toISOString()}>${due}</td>
+      <td class="topic">${topic}</td>
+      <td class="topic">${id}</td>
+      <td class="wide">${keptIn}</td>
+      <td class="wide signature">${event}</td>
+      <td>
+        ${progress || html`<button type="button" onClick=${deliver}>Deliver now</button>`}
+        ${error !== "" && html`<p class="broken" role="alert">${error}</p>`}
+      </td>
+    </tr>
+  `;
+}
