@@ -22,12 +22,13 @@ import {
   Subscribe,
   system,
 } from "../mod.ts";
-import { event, kv } from "../os/mod.ts";
+import { event, kv, workflows } from "../os/mod.ts";
 import { PROOF, subjectOf, UserKey } from "../runtime/system/user_key.ts";
 import { inMemory } from "../testing.ts";
 import { createGateway } from "../toolkit/gateway/mod.ts";
 import { eventually, startMuon } from "./support/command.ts";
 import "./support/context_manager.ts";
+import { shopWith } from "./support/workflow_world.ts";
 
 const handled = Promise.withResolvers<void>();
 
@@ -108,6 +109,40 @@ async function traced({ sampler, transport = "ws", env = {} } = {}) {
   };
   return { stock, mesh, plain, spans, [Symbol.asyncDispose]: () => stack.disposeAsync() };
 }
+
+test("each attempt of a workflow's steps is a span below the start of its run, also after a park", async () => {
+  await using world = await traced();
+  const Orders = shopWith(async (_, flow) => {
+    await flow.step("charge", (_, { attempt }) => assert.equal(attempt, 2), { retry: { backoff: 1 } });
+    await flow.wait("delivery", "go");
+    await flow.step("review", () => trace.getTracer("test").startSpan("query").end());
+  }, { signals: { go: z.void() } });
+  await using service = createService({ ...inMemory({ isolated: true }), log: SILENT }).handle(Orders);
+  await service.start();
+  const run = workflows(service, "shop").order("1");
+  await run.start();
+  await eventually(async () => {
+    const { state, open } = await run.status();
+    return state === "waiting" && open[0].name === "delivery";
+  });
+  // The signal has a trace of its own, which the next step must not join.
+  await run.send("go");
+  await run.result();
+
+  const spans = await world.spans();
+  const below = (parent) =>
+    spans.filter((span) => span.parentSpanContext?.spanId === parent.spanContext().spanId);
+  const start = spans.find(({ name, kind }) => name.endsWith("OrderStart") && kind === 1);
+  const steps = below(start).filter(({ name }) => name.includes("order/"));
+  assert.deepEqual(
+    steps.map(({ name, status }) => [name.split("/").at(-1), status.code === 2]),
+    [["charge", true], ["charge", false], ["review", false]],
+  );
+  assert.deepEqual(below(steps[2]).map((span) => [span.name, span.spanContext().traceId]), [[
+    "query",
+    start.spanContext().traceId,
+  ]]);
+});
 
 test("where OpenTelemetry is registered, it gets one tree of calls, events and the program's own spans", async () => {
   await using world = await traced();

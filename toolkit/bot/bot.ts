@@ -38,7 +38,7 @@ export class Bot {
       const words = wordsOf(text);
       // Errors suggest commands such as `muon list`, which people copy.
       const [name = "help", ...rest] = words[0] === "muon" ? words.slice(1) : words;
-      const entry = findCommand(name);
+      const entry = await this.#hidesCommand(words[0], io) ? undefined : findCommand(name);
       if (entry?.name === "help") await (rest[0] === undefined ? this.#help(io) : showCommand(io, rest[0]));
       else if (entry?.remote !== true) return await this.#useService([name, ...rest], io);
       else if (asksForHelp(rest)) await showCommand(io, name);
@@ -47,6 +47,12 @@ export class Bot {
     } catch (error) {
       return writeGuestFailure(error, io, this.#guest);
     }
+  }
+
+  /** A service of the user's with the name `workflows` is older than that command, which `muon workflows` still runs. */
+  async #hidesCommand(word: string | undefined, io: Io): Promise<boolean> {
+    return word === "workflows" &&
+      (await this.#services(io)).some(({ name }) => name.split(".").at(-1) === word);
   }
 
   /** `orders get id=o1` calls a method of `shop.orders`; `orders` alone describes the service. */

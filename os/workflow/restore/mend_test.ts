@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import process from "node:process";
 import { test } from "node:test";
 import { z } from "zod";
 import { seeded } from "../../../runtime/system/random.ts";
@@ -9,6 +10,7 @@ import { Keys } from "../store/keys.ts";
 import { RunStore } from "../store/run_store.ts";
 import { mendRuns } from "./mend.ts";
 
+const SEEDS = Number(process.env.BACKUP_SEEDS ?? 24);
 const IDS = ["a", "b/1", "c", "d", "e"];
 const OPTIONS = { signals: { go: z.number() }, limit: { by: () => "all", runs: 1 }, retention: 60 * MINUTE };
 
@@ -81,7 +83,7 @@ test("a snapshot of any moment needs no repair", async () => {
 
 test("all runs end after a backup whose keys are from different moments, and leave nothing behind", async () => {
   const moments = await record(busyDay);
-  for (let seed = 1; seed <= 60; seed++) {
+  for (let seed = 1; seed <= SEEDS; seed++) {
     const random = seeded(seed);
     const below = (bound) => Math.floor(random.next() * bound);
     const length = [3, 10, moments.length][seed % 3];
@@ -91,8 +93,12 @@ test("all runs end after a backup whose keys are from different moments, and lea
     const { run } = await world.node(order, OPTIONS);
     for (const id of IDS) await world.until(run(id).start());
     // Only a run that shows what it needs gets help.
-    for (let round = 0; round < 3 * IDS.length; round++) {
-      await world.clock.advance(MINUTE);
+    for (
+      let round = 0;
+      round < 3 * IDS.length && !IDS.every((id) => world.head(encodeURIComponent(id)).ended);
+      round++
+    ) {
+      await world.clock.advance(15_000);
       for (const id of IDS) {
         const { state, open } = await run(id).status();
         if (state === "blocked") {

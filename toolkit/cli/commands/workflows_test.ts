@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { definitionOf, SILENT } from "../../../mod.ts";
+import { definitionOf, Method, Service, SILENT } from "../../../mod.ts";
 import { workflows } from "../../../os/mod.ts";
+import { UNLISTED } from "../../../runtime/model/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
 import { VirtualCluster } from "../../../tests/support/virtual_cluster.ts";
@@ -91,6 +92,7 @@ for (const [flags, isTrusted] of [["", true], [" --sidecar_token 0123456789abcde
     await using cluster = new VirtualCluster();
     const { run } = await startShop(cluster);
     await run("1").start();
+    await cluster.clock.advance(1);
     const stop = new AbortController();
     const ready = Promise.withResolvers();
     const ended = cluster.muon(`sidecar${flags}`, { signal: stop.signal, printed: ready.resolve });
@@ -115,6 +117,31 @@ for (const [flags, isTrusted] of [["", true], [" --sidecar_token 0123456789abcde
     }
   });
 }
+
+test("in a chat, a service with the name workflows keeps that word", async () => {
+  @Service("ci.workflows")
+  class Builds {
+    @Method()
+    count() {
+      return 42;
+    }
+  }
+  await using cluster = new VirtualCluster();
+  await cluster.start((one) => one.handle(Builds), { log: SILENT });
+  assert.match(
+    (await cluster.muon("bot", { stdin: "workflows count\nmuon workflows" })).out,
+    /42\n.*No workflow/,
+  );
+});
+
+test("the workflows of a service are found although its registry lists no methods", async () => {
+  await using cluster = new VirtualCluster();
+  const { service: { registry } } = await startShop(cluster);
+  const [record] = await registry.getService("shop");
+  await registry.deregister(record);
+  await registry.register({ ...record, endpoints: [], metadata: { [UNLISTED]: "true" } }, { ttl: MINUTE });
+  assert.match((await cluster.muon("workflows")).out, /shop +order +1 +0/);
+});
 
 test("muon check fails for a lower version, unless the workflow is accepted", async () => {
   await using cluster = new VirtualCluster();

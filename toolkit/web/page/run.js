@@ -32,6 +32,8 @@ export function Run({ names }) {
     setAsking(false);
     setRefusal((await ask("/-/runs", { ...names, action })).error ?? "");
     refresh();
+    // The node responds before it has worked on the run.
+    setTimeout(refresh, 400);
   };
   const canCancel = run !== undefined && run.ended === undefined && !run.canceled;
   const problem = error ?? refusal;
@@ -65,7 +67,8 @@ export function Run({ names }) {
 function factsOf({ state, reason, started, version, ended, canceled, due, tasks, unread, trace }) {
   const facts = Object.entries({
     Reason: reason,
-    Started: `${date(started)}, with version ${version}`,
+    Started: date(started),
+    Version: version,
     Ended: ended && `${date(ended)}, after ${period(ended - started)}`,
     Canceled: canceled && !ended && "It ends when its steps are undone",
     "Kept until": ended && due && date(due),
@@ -132,5 +135,6 @@ function timeLineOf({ tasks, omitted, ended, now }) {
 function resultOf(task) {
   if (task.outcome === "open") return awaited(task);
   if (task.signal !== undefined) return `got ${task.signal}`;
-  return task.outcome === "ok" ? "" : task.outcome;
+  if (task.outcome !== "ok") return task.outcome;
+  return task.failures > 0 ? `succeeded in attempt ${task.failures + 1}` : "";
 }

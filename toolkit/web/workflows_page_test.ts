@@ -1,0 +1,131 @@
+/** The page for workflows in a real browser. */
+// test: once
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { createService, SILENT } from "../../mod.ts";
+import { workflows } from "../../os/mod.ts";
+import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
+import { launchChromium } from "../../tests/support/chromium.ts";
+import { Parcels, startParcels } from "../../tests/support/parcels.ts";
+import { startWeb } from "../../tests/support/shop.ts";
+import { stores } from "../../os/kv/stores.ts";
+import { without } from "../../tools/programs.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+
+const STRANGE_ID = "<img src=x>/100% #?";
+
+/** Returns the entries of runs that began 16 hours ago. */
+async function history() {
+  const clock = new VirtualClock({ start: Date.now() - 16 * 3_600_000 });
+  await using service = createService({ ...inMemory(), system: createVirtualSystem({ clock }), log: SILENT });
+  await service.handle(Parcels).start();
+  await startParcels(service, (ms) => clock.advance(ms));
+  const kv = await service.use(stores).of("muon.flow").open();
+  return await Array.fromAsync(kv.list("muon.flow/"), ({ key, value }) => ({ key, value }));
+}
+
+describe("the page for workflows", { skip: without("chromium") }, () => {
+  const opened = new AsyncDisposableStack();
+  const parcels = new Parcels();
+  const errors = [];
+  let page;
+  let ship;
+
+  before(async () => {
+    const options = { registry: "memory", broker: "memory", settings: { kv: "memory:" } };
+    const service = opened.use(createService({ ...options, log: SILENT }).handle(parcels));
+    await service.start();
+    await (await service.use(stores).of("muon.flow").open()).commit(await history());
+    ship = workflows(service, "parcels").ship;
+    const web = opened.use(await startWeb(options));
+    const browser = opened.adopt(await launchChromium(), (one) => one.close());
+    page = await browser.newPage();
+    page.setDefaultTimeout(20_000);
+    page.on("pageerror", (error) => errors.push(String(error)));
+    await page.goto(web.url);
+  });
+  after(() => opened.disposeAsync());
+
+  const shows = (text) =>
+    page.waitForFunction((wanted) => document.querySelector("main")?.innerText.includes(wanted), {}, text);
+  const open = (path) => page.evaluate((hash) => void (location.hash = hash), `/workflows${path}`);
+  const press = (text) => page.locator(`xpath///button[.="${text}"]`).click();
+  const lists = (ids) =>
+    page.waitForFunction(
+      (wanted) => [...document.querySelectorAll(".runs .row")].map((a) => a.textContent).join() === wanted,
+      {},
+      ids,
+    );
+
+  test("fits a phone and a desktop, and has no finding of axe", async () => {
+    await page.evaluate(await readFile(join(ROOT, "node_modules", "axe-core", "axe.min.js"), "utf8"));
+    for (const [theme, width] of [["dark", 390], ["light", 1280]]) {
+      await page.emulateMediaFeatures([{ name: "prefers-color-scheme", value: theme }]);
+      await page.setViewport({ width, height: 800 });
+      for (const [path, text] of [["", "p-4"], ["/parcels/ship/p-2", "Time line"]]) {
+        await open(path);
+        await shows(text);
+        const findings = await page.evaluate(async () =>
+          (await axe.run({ preload: false })).violations.map(({ id }) => id)
+        );
+        assert.deepEqual(findings, [], path);
+        assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
+      }
+    }
+  });
+
+  test("draws each task at its time, and says what a run waits for", async () => {
+    await open("/parcels/ship/p-2");
+    await shows("waits for delivered until");
+    await shows("attempt 2: The <b>bank</b> is away");
+    const [packing, waited, ahead] = await page.$$eval(
+      ".track :is(.pause, .ahead)",
+      (bars) => bars.map((bar) => bar.getBoundingClientRect().toJSON()).sort((a, b) => a.left - b.left),
+    );
+    assert.ok(Math.abs(packing.right - waited.left) < 1 && Math.abs(waited.right - ahead.left) < 1);
+    assert.equal(Math.round(24 * packing.width / (waited.width + ahead.width)), 5);
+  });
+
+  test("finds a blocked run, and resumes it", async () => {
+    await open("");
+    await shows("p-1");
+    await page.select(".runs select", "blocked");
+    await lists("p-4");
+    await page.click(".runs .row");
+    await shows("Next try");
+    parcels.hasBug = false;
+    await press("Resume");
+    await shows("waits for delivered");
+  });
+
+  test("turns pages, finds an id that looks like markup, and cancels its run after a question", async () => {
+    for (const id of [STRANGE_ID, ...Array(48).keys()]) await ship(String(id)).start("");
+    await open("");
+    await press("Further runs");
+    await lists("p-2,p-3,p-4");
+    await page.type(".runs input", "<i");
+    await lists(STRANGE_ID);
+    await page.click(".runs .row");
+    await press("Cancel run");
+    await shows("cannot be continued");
+    assert.equal((await ship(STRANGE_ID).status()).state, "waiting");
+    await press("Cancel and undo");
+    await shows("undo charge");
+    assert.equal(await page.$("main img"), null);
+    await open("/parcels/ship/nothing");
+    await shows('There is no run "nothing"');
+  });
+
+  test("has a console that reaches all operations, and asks before a change", async () => {
+    const command = (text) =>
+      page.evaluate(async (body) => {
+        const headers = { "content-type": "application/json" };
+        return await (await fetch("/-/command", { method: "POST", headers, body })).text();
+      }, JSON.stringify({ text }));
+    assert.match(await command("call parcels shipStatus id=p-1"), /done/);
+    assert.match(await command("workflows cancel parcels ship p-2"), /"confirm":"muon workflows"/);
+    assert.deepEqual(errors, []);
+  });
+});
