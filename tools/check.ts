@@ -19,29 +19,18 @@ const BILLING = join(ROOT, "examples", "billing");
 const files = (await filesIn(ROOT)).filter((file) => !file.startsWith(BILLING));
 const sources: string[] = [];
 for (const file of files.filter((file) => file.endsWith(".ts"))) {
-  if (
-    !file.endsWith("_test.ts") ||
-    /^\s*\/\/ @ts-expect-error/m.test(await readFile(file, "utf8"))
-  ) {
+  if (!file.endsWith("_test.ts") || /^\s*\/\/ @ts-expect-error/m.test(await readFile(file, "utf8"))) {
     sources.push(file);
   }
 }
 
 let good = await step("deno check", deno("check", "--quiet", ...sources));
-for (
-  const config of files.filter((file) => basename(file) === "tsconfig.json")
-) {
+for (const config of files.filter((file) => basename(file) === "tsconfig.json")) {
   const folder = relative(ROOT, dirname(config));
   const project = folder === "" ? await withoutTests(config) : config;
-  good = await step(
-    `tsc -p ${folder || "."}`,
-    tsc("-p", project, "--pretty", "false"),
-  ) && good;
+  good = await step(`tsc -p ${folder || "."}`, tsc("-p", project, "--pretty", "false")) && good;
 }
-good = await step(
-  "exports",
-  deno("run", "-A", "--no-check", join(ROOT, "tools", "check_exports.ts")),
-) &&
+good = await step("exports", deno("run", "-A", "--no-check", join(ROOT, "tools", "check_exports.ts"))) &&
   good;
 process.exit(good ? 0 : 1);
 

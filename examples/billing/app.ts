@@ -10,7 +10,5 @@ import { Payments } from "./payments.ts";
 export function createApp(options: ServiceOptions = {}) {
   const callInterceptors = [serviceToken("billing", { scopes: ["internal"] })];
   return createService({ ...options, callInterceptors })
-    .handle(Accounts).handle(Billing).handle(Payments).handle(Mailer).handle(
-      Hooks,
-    );
+    .handle(Accounts).handle(Billing).handle(Payments).handle(Mailer).handle(Hooks);
 }

@@ -6,14 +6,7 @@ import { z } from "zod";
 
 export const Change = z.object({
   account: z.uuid(),
-  type: z.enum([
-    "trial_started",
-    "trial_will_end",
-    "paid",
-    "payment_failed",
-    "canceled",
-    "ended",
-  ]),
+  type: z.enum(["trial_started", "trial_will_end", "paid", "payment_failed", "canceled", "ended"]),
   at: z.date(),
 });
 export type Change = z.infer<typeof Change>;

@@ -16,10 +16,7 @@ describe("examples/billing", { skip: without("postgres") }, () => {
   after(() => project?.[Symbol.asyncDispose](), LONG);
 
   test("its types hold", LONG, async () => {
-    assert.equal(
-      await project.run(tsc("-p", project.folder, "--pretty", "false")),
-      "",
-    );
+    assert.equal(await project.run(tsc("-p", project.folder, "--pretty", "false")), "");
   });
 
   test("its tests pass", LONG, async () => {
@@ -37,9 +34,7 @@ describe("examples/billing", { skip: without("postgres") }, () => {
     await page.goto(await project.startSite());
     async function press(button: string, expected: string): Promise<void> {
       await page.locator(`xpath///button[starts-with(., "${button}")]`).click();
-      await page.waitForFunction(
-        `document.body.innerText.includes("${expected}")`,
-      );
+      await page.waitForFunction(`document.body.innerText.includes("${expected}")`);
     }
 
     await page.locator("#mail").fill("ada@example.com");

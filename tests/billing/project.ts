@@ -29,20 +29,14 @@ export interface BillingProject extends AsyncDisposable {
 export const TSX: readonly string[] = [binaryOf("node"), "--import", "tsx"];
 
 /** Installs the example. `day`: the length of its days, in ms. */
-export async function billingProject(
-  { day }: { readonly day: number },
-): Promise<BillingProject> {
+export async function billingProject({ day }: { readonly day: number }): Promise<BillingProject> {
   const stack = new AsyncDisposableStack();
   const folder = stack.use(folderWithPackages()).path;
   const muon = join(folder, "node_modules/@muon/muon");
   await cp(join(ROOT, "examples/billing"), folder, { recursive: true });
   await cp((await builtPackage()).home, muon, { recursive: true });
   for (const name of ["hono", "ws", "cbor-x", "zod", "jose", "tsx"]) {
-    await symlink(
-      join(ROOT, "node_modules", name),
-      join(folder, "node_modules", name),
-      "junction",
-    );
+    await symlink(join(ROOT, "node_modules", name), join(folder, "node_modules", name), "junction");
   }
   const postgres = stack.use(await startServer("postgres"));
   const env = {
@@ -69,20 +63,15 @@ export async function billingProject(
     postgres,
     run,
     async startNode(runtime = "node") {
-      const node = spawn([
-        ...runtime === "node" ? TSX : [binaryOf(runtime)],
-        "main.ts",
-      ]);
+      const node = spawn([...runtime === "node" ? TSX : [binaryOf(runtime)], "main.ts"]);
       await node.ready(/started/);
       return node;
     },
     async startSite() {
-      const { scripts } = JSON.parse(
-        await readFile(join(folder, "package.json"), "utf8"),
+      const { scripts } = JSON.parse(await readFile(join(folder, "package.json"), "utf8"));
+      const [bundle, gateway] = scripts.site.split(" && ").map((command: string) =>
+        command.split(" ").slice(1)
       );
-      const [bundle, gateway] = scripts.site.split(" && ").map((
-        command: string,
-      ) => command.split(" ").slice(1));
       await run([join(ROOT, "node_modules/.bin/esbuild"), ...bundle]);
       const site = spawn([
         binaryOf("node"),
