@@ -12,8 +12,7 @@ const OPERATIONS: Readonly<Record<string, (ctx: Context) => Promise<unknown>>> =
   "a table": (ctx) => ctx.use(table("rows", z.object({ id: z.string() }))).get("a"),
   "a lock": (ctx) => ctx.use(lock("turn")).holder(),
   "a config": (ctx) => ctx.use(config("shop", z.object({}))).get(),
-  "the event history": (ctx) =>
-    assert.rejects(ctx.use(eventHistory).read({ topic: "undo", id: "a" }), { status: "unimplemented" }),
+  "the event history": (ctx) => ctx.use(eventHistory).read({ topic: "undo", id: "a" }),
 };
 
 for (const [name, operate] of Object.entries(OPERATIONS)) {
