@@ -5,11 +5,21 @@
  */
 
 import assert from "node:assert/strict";
-import { limit } from "../../os/mod.ts";
+import type { createService, Interceptor, ServiceOptions } from "../../mod.ts";
+import { type Kv, limit, type SharedLimitOptions } from "../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
-import { definePlugin } from "../../plugin.ts";
+import { definePlugin, type System } from "../../plugin.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { AuthWorld } from "./auth_world.ts";
+
+type Service = ReturnType<typeof createService>;
+
+/** A running node. */
+interface LimitNode {
+  readonly service: Service;
+  /** Runs each use of the store, and may disturb it. */
+  around<T>(perform: () => Promise<T>): Promise<T>;
+}
 
 /** See the module. */
 export class LimitWorld extends AuthWorld {
@@ -20,10 +30,10 @@ export class LimitWorld extends AuthWorld {
   commits = 0;
   readonly #zero = this.clock.now();
 
-  /** Starts a node. Its `around` may disturb each use of the store: `(perform) => perform()`. */
-  async node(add, options = {}) {
-    const node = { around: (perform) => perform() };
-    const create = ({ system }) => {
+  /** Starts a node. */
+  async node(add: (service: Service) => unknown, options: ServiceOptions = {}): Promise<LimitNode> {
+    const node: Pick<LimitNode, "around"> = { around: (perform) => perform() };
+    const create = ({ system }: { readonly system: System }): Kv => {
       const kv = new MemoryKv(system, this.memory);
       return {
         name: "played",
@@ -45,22 +55,25 @@ export class LimitWorld extends AuthWorld {
   }
 
   /** Starts a member of a queue whose events have one attempt. An event is a text, and its first letter is its key. */
-  subscriber(limits, { takes = 0, ...options } = {}) {
-    const counting = (next) => (call) => {
+  subscriber(
+    limits: Partial<SharedLimitOptions<string>>,
+    { takes = 0, ...options } = {},
+  ): Promise<LimitNode> {
+    const counting: Interceptor = (next) => (call) => {
       this.deliveries++;
       return next(call);
     };
-    const handle = async (event) => {
+    const handle = async (event: unknown) => {
       this.began.push(`${event} ${this.clock.now() - this.#zero}`);
       if (takes > 0) await sleep(this.clock, takes);
     };
-    const interceptors = [counting, limit({ shared: true, by: (_, event) => event[0], ...limits })];
+    const interceptors = [counting, limit<string>({ shared: true, by: (_, event) => event[0], ...limits })];
     const subscription = { queue: "hooks", retry: { attempts: 1 }, interceptors, ...options };
     return this.node((service) => service.subscribe("hook", handle, subscription), { name: "hooks" });
   }
 
   /** Publishes events, one after another. */
-  async publish({ service }, ...events) {
+  async publish({ service }: LimitNode, ...events: unknown[]): Promise<void> {
     for (const event of events) {
       await service.publish("hook", event);
       await this.clock.advance(0);

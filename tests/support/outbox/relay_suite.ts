@@ -70,7 +70,7 @@ export function relayTests(create: CreateStorage): void {
     await shop.write("a", "plain");
     await world.until(() => shop.heard.length === 1);
     await shop.write("a", "wanted", { id: "1", delay: 4 * day });
-    const find = async (query) =>
+    const find = async (query: object) =>
       (await shop.later().findScheduled({ limit: 9, ...query })).map(({ topic, message }) =>
         topic + message.id
       );

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { connect, jsonLogger, type Mesh, type MeshOptions, MuonError } from "../../../mod.ts";
 import type { OutboxPublishOptions } from "../../../os/outbox/outbox.ts";
 import type { Broker, Message } from "../../../runtime/broker/broker.ts";
+import type { ScheduledMessages } from "../../../runtime/broker/scheduled.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import { createVirtualSystem, inMemory, type VirtualClock } from "../../../testing.ts";
@@ -109,7 +110,7 @@ export async function start<S extends Storage>(create: CreateStorage<S>) {
       ...records,
       mesh,
       state: async () => (await mesh.use(outboxes).states())[0]!,
-      later: () => mesh.use(outboxes).keepers[0]!.messages,
+      later: () => mesh.use(outboxes).keepers[0]!.messages as ScheduledMessages,
       reassign: (from: string, to: string) => mesh.use(outboxes).reassign(from, to),
       write: (topic: string, word: string, options?: OutboxPublishOptions) =>
         storage.write(mesh, topic, word, options),
