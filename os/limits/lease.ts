@@ -12,6 +12,7 @@ import type { GateStore } from "./gate_store.ts";
 
 /** Identifies a lease. */
 export interface LeaseAddress {
+  /** The store that has its gate. */
   readonly gates: GateStore;
   /** The name of its gate. */
   readonly name: string;

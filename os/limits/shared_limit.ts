@@ -19,7 +19,9 @@ import { checkOwnQueues, placeOf } from "./placement.ts";
 
 /** The checked options of a shared limit. */
 export interface SharedLimit extends GateLimits {
+  /** `undefined`: everything has the same key. */
   readonly by: KeyFunction | undefined;
+  /** `undefined`: the limit is named by where it stands. */
   readonly name: string | undefined;
 }
 

@@ -11,6 +11,7 @@ import type { Logger } from "../system/log.ts";
 
 /** A process, a service, a method or a subscription. */
 export interface Intercepted {
+  /** Its interceptors, which nothing has checked yet. */
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
