@@ -139,6 +139,10 @@ describe("new code", () => {
     assert.deepEqual(journal.facts, [{ kind: "start", time: 1, value: "" }]);
     const Shop = shopWith((_, flow) => void sleep(flow));
     assert.deepEqual(await replay(Shop, journal), []);
+    assert.deepEqual(
+      await replay(Shop, { ...journal, facts: [...journal.facts, { kind: "end", time: 2 }] }),
+      [],
+    );
     await assert.rejects(replay(Shop, { ...journal, version: 2 }), /version 2, and the code 1/);
     await assert.rejects(replay(Shop, { ...journal, format: 2 }), /format/);
     await assert.rejects(replay(Shop, { ...journal, workflow: "other" }), /has no workflow "other"/);

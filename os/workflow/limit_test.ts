@@ -36,6 +36,15 @@ describe("the limit of a workflow", () => {
     assert.deepEqual([world.keys("gate"), world.keys("queue")], [[], []]);
   });
 
+  test("begins the next run of a key without waiting for a poll", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const { run } = await world.node((_, flow) => flow.step("a", () => world.sleep(100)), {
+      limit: { runs: 1 },
+    });
+    for (const id of "abc") await run(id).start();
+    assert.deepEqual([await world.state(run("c"), 299), await world.state(run("c"), 1)], ["running", "done"]);
+  });
+
   test("holds for starts that arrive at once on several nodes", async () => {
     await using world = new WorkflowWorld();
     const { began, node } = timed(world);

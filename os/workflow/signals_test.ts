@@ -54,10 +54,41 @@ describe("a signal", () => {
     await world.clock.advance(10);
     await owner.run().send("note", "near");
     await world.clock.advance(0);
-    assert.deepEqual(notes, ["near"]);
+    assert.deepEqual([notes, (await other.run().status()).open], [["near"], [{
+      type: "step",
+      name: "slow",
+    }]]);
     await other.run().send("note", "far");
     await world.clock.advance(3_334);
     assert.deepEqual(notes, ["near", "far"]);
+  });
+
+  test("is noticed if it comes while its node reads the journal", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const notes = [];
+    const node = await world.node(async (_, flow) => {
+      const noted = flow.wait("w", "note").then(({ data }) => notes.push(data));
+      await flow.step("a", (_, { attempt }) => attempt === 1 ? assert.fail() : world.sleep(2_000));
+      await noted;
+    }, { signals });
+    await node.run().start();
+    node.around = async (perform, { name, key }) => {
+      if (name === "list" && key.includes("/log/")) await node.run().send("note", world.head().state);
+      return perform();
+    };
+    await world.clock.advance(1_000);
+    assert.deepEqual(notes, ["running"]);
+  });
+
+  test("is acted on as soon as a full node has room", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const method = (isBusy, flow) => isBusy ? flow.step("a", () => world.sleep(100)) : flow.wait("w", "stop");
+    const { run } = await world.node(method, { signals, concurrency: 1 });
+    await run().start();
+    await world.clock.advance(0);
+    await run("busy").start(true);
+    await run().send("stop");
+    assert.deepEqual([await world.state(run(), 99), await world.state(run(), 1)], ["waiting", "done"]);
   });
 
   test("is not lost if it comes just before its run is parked", async () => {

@@ -140,6 +140,17 @@ describe("a step", () => {
     });
   }
 
+  test("has no deadline if its timeout is longer than a timer can be", async () => {
+    await using world = new WorkflowWorld();
+    const { run } = await world.node((timeout, flow) =>
+      flow.step("a", (ctx) => ctx.deadline ?? "none", { timeout })
+    );
+    for (const timeout of [30 * DAY, Infinity]) {
+      await run(`${timeout}`).start(timeout);
+      assert.equal(await run(`${timeout}`).result(), "none");
+    }
+  });
+
   test("that the method has not awaited gets one attempt before the run ends", async () => {
     await using world = new WorkflowWorld();
     const { run } = await world.node((_, flow) => {

@@ -19,7 +19,7 @@ describe("@Workflow", () => {
         [{ signals: { go: String } }, /the signal go must be a Standard Schema/],
         [{ signals: { "a b": z.void() } }, /name of the signal "a b"/],
         [{ interceptors: [undefined] }, /interceptors\[0\] must be a function/],
-        [{ interceptors: [once()] }, /neither once nor cached/],
+        [{ interceptors: [(next) => next, once()] }, /neither once nor cached/],
         [{ expose: ["delete"] }, /expose must be a list/],
         [{ http: { stop: "POST /a" } }, /Unknown option "stop"/],
         [{ http: "GET /orders/:id" }, /use POST/],
@@ -58,6 +58,55 @@ describe("@Workflow", () => {
       () => definitionOf(Shop),
       /"d": @Workflow lacks[^]*"a" has @Workflow and another[^]*"b" is a generator[^]*"c" adds "cStart"/,
     );
+  });
+
+  test("tells clients which calls they may repeat, and that a signal needs a key for that", async () => {
+    await using world = new WorkflowWorld();
+    const { mesh } = await world.node(() => {}, {
+      input: z.string(),
+      signals: { go: z.void() },
+      description: "Ships.",
+    });
+    const { endpoints } = await mesh.call("shop", "Debug.Describe");
+    const flagsOf = (endpoint) => ["idempotent", "once", "readOnly"].filter((flag) => endpoint[flag]).join();
+    assert.deepEqual(
+      endpoints.map((one) => `${one.name} ${one.kind} ${flagsOf(one)} (${one.input.required})`),
+      [
+        "Shop.OrderStart unary idempotent (id,input)",
+        "Shop.OrderSend unary once (id,signal)",
+        "Shop.OrderCancel unary idempotent (id)",
+        "Shop.OrderResume unary idempotent (id)",
+        "Shop.OrderStatus unary idempotent,readOnly (id)",
+        "Shop.OrderResult unary idempotent,readOnly (id)",
+      ],
+    );
+    for (const { description } of endpoints) assert.match(description, /^Ships\. \w.*\.$/);
+    assert.equal(definitionOf(shopWith(() => {})).endpoints.length, 5);
+  });
+
+  test("describes the status and the result that it sends", async () => {
+    await using world = new WorkflowWorld();
+    const options = { output: z.number(), signals: { go: z.void(), other: z.void() } };
+    const { mesh, run } = await world.node(
+      (_, flow) => flow.wait("w", "go", { timeout: 10 }).then(() => 1),
+      options,
+    );
+    const [status, result] = (await mesh.call("shop", "Debug.Describe")).endpoints.slice(-2).map((
+      { output },
+    ) => z.fromJSONSchema(output));
+    await run().start();
+    await run().send("other");
+    const waiting = status.parse(await world.status(run()));
+    status.parse(await world.status(run(), 10));
+    result.parse(await mesh.call("shop", "Shop.OrderResult", { id: "1" }));
+    for (
+      const wrong of [{ id: 1 }, { state: "x" }, { started: "1" }, { open: [{}] }, { unread: [1] }, {
+        more: 1,
+      }]
+    ) {
+      assert.throws(() => status.parse({ ...waiting, ...wrong }));
+    }
+    assert.throws(() => result.parse({ state: "done", output: "1" }));
   });
 
   test("keeps the runs of two services apart that inherit it", async () => {
