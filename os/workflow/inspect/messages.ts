@@ -17,9 +17,13 @@ export const PAGE_SIZE = { usual: 50, most: 500 } as const;
 
 /** The response to each action. */
 export interface Responses extends Readonly<Record<"cancel" | "resume" | "delete", { readonly id: string }>> {
+  /** What needs attention. */
   readonly summary: WorkflowSummary;
+  /** The runs that fit a filter. */
   readonly list: RunPage;
+  /** One run with its time line. */
   readonly show: RunDetails;
+  /** The whole journal of a run. */
   readonly export: ExportedJournal;
 }
 
@@ -30,6 +34,7 @@ export type Action = keyof Responses;
 export interface RunFilter {
   /** What their ids begin with. */
   readonly prefix?: string | undefined;
+  /** Only runs in this state. */
   readonly state?: RunState | undefined;
   /** `next` of the page before. */
   readonly after?: string | undefined;
@@ -39,7 +44,9 @@ export interface RunFilter {
 
 /** A request of an operator. `list` takes a filter, `summary` nothing, and all other actions take the id of a run. */
 export interface OperatorRequest<A extends Action = Action> extends RunFilter {
+  /** What to do. */
   readonly action: A;
+  /** Id of the run. */
   readonly id?: string | undefined;
 }
 
@@ -56,6 +63,7 @@ export type ListedRun = Omit<RunStatus, "unread">;
 
 /** Runs in the order of their ids. */
 export interface RunPage {
+  /** At most as many as the filter allows. */
   readonly runs: readonly ListedRun[];
   /** The id after which the search goes on. Even an empty page can have it. @default {there are no further runs} */
   readonly next?: string;
@@ -65,7 +73,9 @@ export interface RunPage {
 export interface TimedTask extends OpenTask {
   /** `dropped`: the run has stopped waiting for the task. */
   readonly outcome: "open" | "ok" | "failed" | "timeout" | "dropped";
+  /** For a step, when its first attempt began. */
   readonly began: number;
+  /** When it ended. @default {it is open} */
   readonly ended?: number | undefined;
   /** Number of attempts that have failed. */
   readonly failures: number;

@@ -17,6 +17,7 @@ import { reconcile } from "./reconcile.ts";
 export interface MendOptions {
   /** The present time, in ms since the epoch. */
   readonly now: number;
+  /** Ends the check early. */
   readonly signal: AbortSignal;
   /** Told what a run has lost. */
   readonly onLoss: (id: string, what: string) => void;

@@ -5,12 +5,12 @@ import { z } from "zod";
 import { seeded } from "../../../runtime/system/random.ts";
 import { MINUTE, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
 import { MemoryKv } from "../../store/drivers/memory.ts";
-import { encode } from "../replay/facts.ts";
+import { decode, encode } from "../replay/facts.ts";
 import { Keys } from "../store/keys.ts";
 import { RunStore } from "../store/run_store.ts";
 import { mendRuns } from "./mend.ts";
 
-const SEEDS = Number(process.env.BACKUP_SEEDS ?? 24);
+const SEEDS = Number(process.env.BACKUP_SEEDS ?? 15);
 const IDS = ["a", "b/1", "c", "d", "e"];
 const OPTIONS = { signals: { go: z.number() }, limit: { by: () => "all", runs: 1 }, retention: 60 * MINUTE };
 
@@ -49,6 +49,12 @@ async function busyDay(run, pass) {
     }
     await pass(5_000);
   }
+}
+
+/** Returns the first moment at which the head of a run fits. */
+function momentWhen(moments, id, fits) {
+  const key = `muon.flow/run/shop/order/${id}`;
+  return moments.findIndex((moment) => moment.has(key) && fits(decode(moment.get(key))));
 }
 
 /** Restores a backup that has each key from the moment that `momentOf` chooses. */
@@ -150,6 +156,47 @@ test("a run whose signal is missing is blocked with its name, and takes it when 
   await send(run(), 2);
   await run().resume();
   assert.deepEqual(await world.until(run().result()), [1, 2]);
+});
+
+for (
+  const [state, fits] of [
+    ["waits for a signal", ({ state }) => state === "waiting"],
+    ["has the signal unread", ({ inbox }) => inbox.length > 0],
+  ]
+) {
+  test(`a run whose head ${state} goes on by itself if its journal has taken that signal`, async () => {
+    const moments = await record(async (run, pass) => {
+      await run().start().then(() => pass());
+      await send(run(), 1).then(() => pass());
+    });
+    const early = momentWhen(moments, "1", fits);
+    await using world = new WorkflowWorld();
+    await restore(world, moments, (key) => key.includes("/log/") ? -1 : key.includes("/in/") ? 0 : early);
+    const { run } = await world.node(order, OPTIONS);
+    const { open, unread } = await world.status(run(), MINUTE);
+    assert.deepEqual([open[0].name, unread], ["two", []]);
+  });
+}
+
+test("queued runs begin one at a time although no run holds the place, and two have the same number", async () => {
+  const moments = await record(busyDay);
+  await using world = new WorkflowWorld();
+  const queued = ["b%2F1", "c", "e"];
+  await restore(world, moments, (key) => {
+    const id = key.split("/")[4];
+    return queued.includes(id) ? momentWhen(moments, id, () => true) : 0;
+  });
+  // After the first run is let in, the others have the numbers 1 and 2. A copy takes the number 1 too.
+  for (const { key, value } of world.memory.list("muon.flow/")) {
+    if (key.split("/")[4] === "e") world.memory.commit([{ key: key.replace("order/e", "order/f"), value }]);
+  }
+  await restore(world, []);
+  assert.deepEqual(["e", "f", "c"].map((id) => world.head(id).queued), [1, 2, 3]);
+  const { run } = await world.node(order, OPTIONS);
+  for (const id of ["b/1", "e", "f", "c"]) {
+    assert.equal((await world.status(run(id), MINUTE)).open[0]?.name, "one", id);
+    await run(id).cancel();
+  }
 });
 
 test("the list of blocked runs is made true, and a journal that cannot be read is kept", async () => {

@@ -12,6 +12,7 @@ import type { Head, UnreadSignal } from "../store/head.ts";
 
 /** What a restore has brought of a run that has not ended. */
 export interface RestoredRun {
+  /** It may be older or newer than the facts. */
   readonly head: Head;
   /** The facts up to the first entry that is missing. */
   readonly facts: readonly Fact[];
