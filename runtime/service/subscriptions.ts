@@ -52,7 +52,7 @@ export interface SubscriptionsOptions {
   readonly how: Pick<ServiceRuntimeOptions, "system" | "components" | "options" | "handled">;
   /** Makes the calls of handlers, and publishes their events. */
   readonly outgoing: Outgoing;
-  /** Is told of each event. */
+  /** Learns of each handled event, so that a node with work repeats its checks. */
   readonly readiness: Pick<Readiness, "hasChecks" | "noteWork">;
   /** Gets the subscriptions that may pause. */
   readonly storedQueues: StoredQueues;
