@@ -1,0 +1,17 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { reconcile } from "./reconcile.ts";
+
+test("a parked run is woken unless its head has the names and times of all open tasks of its journal", () => {
+  const tasks = (times) => Object.entries(times).map(([name, until]) => ({ type: "sleep", name, until }));
+  const facts = [
+    { kind: "start", time: 0 },
+    ...tasks({ a: 50, b: 60 }).map((task) => ({ ...task, kind: "open", time: 0 })),
+  ];
+  const dueWith = (times) => {
+    const head = { state: "waiting", inbox: [], due: 50, open: tasks(times) };
+    return reconcile({ head, facts, hasGap: false, signals: new Map() }, 7).head.due;
+  };
+  assert.equal(dueWith({ b: 60, a: 50 }), 50);
+  assert.deepEqual([{ a: 50 }, { a: 50, b: 70 }, { a: 50, c: 60 }].map(dueWith), [7, 7, 7]);
+});
