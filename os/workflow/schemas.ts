@@ -100,7 +100,7 @@ function objectWith(
   return isOptional ? object(required, { [name]: json }) : object({ ...required, [name]: json }, {});
 }
 
-/** Returns a schema with the given JSON Schema. It checks values with `checks`, or not at all. */
+/** Returns a schema with the given JSON Schema. It checks values with `checks`, or only refuses `undefined`. */
 function described(build: (embed: Embed) => Json, checks?: AnySchema): AnySchema {
   const jsonOf = (side: "input" | "output") => (): Json => {
     const $defs: Json = {};
@@ -111,7 +111,8 @@ function described(build: (embed: Embed) => Json, checks?: AnySchema): AnySchema
     "~standard": {
       version: 1,
       vendor: "muon",
-      validate: checks?.["~standard"].validate ?? ((value) => ({ value })),
+      validate: checks?.["~standard"].validate ??
+        ((value) => value === undefined ? { issues: [{ message: "expected an object" }] } : { value }),
       jsonSchema: { input: jsonOf("input"), output: jsonOf("output") },
     },
   };

@@ -181,6 +181,7 @@ test("get, call, types and openapi treat the operations of a workflow as methods
       /orderStart\(.*cents[^]*orderSend\([^]*"a"[^]*orderStatus/,
     );
   }
+  assert.doesNotMatch((await cluster.muon("types shop")).out, /\| undefined>/);
   assert.deepEqual(Object.keys((await json(cluster, "openapi shop")).paths), ["/shop/orderStart"]);
   assert.equal((await cluster.muon('call shop orderStart id=1 input={"cents":5}')).err, "");
   assert.equal((await cluster.muon("call shop orderSend id=1 signal=a data:=5")).err, "");
