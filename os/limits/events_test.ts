@@ -44,6 +44,21 @@ test("an event that another member gets early keeps its turn", async () => {
   assert.deepEqual(world.began, ["a1 0", "a2 60000", "a3 120000"]);
 });
 
+test("events get through a limit for each key and a limit for all, in either order", async () => {
+  const limits = [
+    limit({ shared: true, rate: 1, by: (_, event) => event[0] }),
+    limit({ shared: true, rate: 2 }),
+  ];
+  for (const interceptors of [limits, limits.toReversed()]) {
+    await using world = new LimitWorld();
+    await world.publish(await world.subscriber({ rate: 1 }, { interceptors }), ..."abc".repeat(5));
+    await world.clock.advance(6_000);
+    assert.ok(world.began.length < 15);
+    await world.clock.advance(9_000);
+    assert.equal(world.began.length, 15);
+  }
+});
+
 test("events without an id get their turns", async () => {
   await using world = new LimitWorld();
   const { service } = await world.subscriber({ rate: 1 });
