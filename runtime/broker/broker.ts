@@ -6,10 +6,9 @@
 
 import type { Receipt } from "../model/call.ts";
 import { MuonError, textOf } from "../model/errors.ts";
-import type { ReadFrom, ReadOptions } from "../model/event.ts";
+import type { ReadFrom, ReadOptions, ScheduledQuery } from "../model/event.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Protocol } from "../system/host.ts";
-import type { ScheduledMessages } from "./scheduled.ts";
 
 export type { Receipt } from "../model/call.ts";
 export type { ReadFrom, ReadOptions } from "../model/event.ts";
@@ -143,6 +142,27 @@ export interface ScheduledState {
   readonly count: number;
   /** When the first is due, in ms since the epoch. `undefined`: the broker does not know. */
   readonly next: number | undefined;
+}
+
+/** A message that is kept for later. */
+export interface ScheduledMessage {
+  /** Its topic. */
+  readonly topic: string;
+  /** When it is due, in ms since the epoch. */
+  readonly at: number;
+  /** The message. */
+  readonly message: Message;
+}
+
+/** Access to single messages for later. */
+export interface ScheduledMessages {
+  /** Returns the messages that match, in the order of their times. */
+  findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]>;
+  /**
+   * Makes a message due now, in one step, so that a message that is canceled meanwhile does not come back. Returns `false`
+   * if there is no such message.
+   */
+  deliverNow(topic: string, id: string): Promise<boolean>;
 }
 
 /** Options of {@link Broker.subscribe}. A broker rejects options that it does not support. */

@@ -5,30 +5,10 @@
  */
 
 import type { ScheduledQuery } from "../model/event.ts";
-import type { Message } from "./broker.ts";
+import type { ScheduledMessage } from "./broker.ts";
 
 export type { ScheduledQuery } from "../model/event.ts";
-
-/** A message that is kept for later. */
-export interface ScheduledMessage {
-  /** Its topic. */
-  readonly topic: string;
-  /** When it is due, in ms since the epoch. */
-  readonly at: number;
-  /** The message. */
-  readonly message: Message;
-}
-
-/** Access to single messages for later. */
-export interface ScheduledMessages {
-  /** Returns the messages that match, in the order of their times. */
-  findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]>;
-  /**
-   * Makes a message due now, in one step, so that a message that is canceled meanwhile does not come back. Returns `false`
-   * if there is no such message.
-   */
-  deliverNow(topic: string, id: string): Promise<boolean>;
-}
+export type { ScheduledMessage, ScheduledMessages } from "./broker.ts";
 
 /** Whether a query asks for a message. */
 export function matches(
