@@ -143,6 +143,17 @@ describe("days on the virtual clock", () => {
     assert.equal(changes.at(-1), "delete");
   });
 
+  test("on the real clock, too, the members of a durable queue share its events", async () => {
+    const options = { ...inMemory({ isolated: true }), name: "mailer", logLevel: "warn" as const };
+    const first = Promise.withResolvers<unknown>();
+    const second = Promise.withResolvers<unknown>();
+    await using a = createService(options).subscribe(noted, first.resolve, { queue: "q", durable: true });
+    await using b = createService(options).subscribe(noted, second.resolve, { queue: "q", durable: true });
+    await Promise.all([a.start(), b.start()]);
+    await Promise.all(["1", "2"].map((text) => a.publish(noted, text)));
+    assert.deepEqual((await Promise.all([first.promise, second.promise])).sort(), ["1", "2"]);
+  });
+
   test("a jump of the wall clock makes a job due", async () => {
     const { clock, memory, seen, note } = world();
     @Service("reports")

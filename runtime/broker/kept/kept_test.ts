@@ -72,8 +72,9 @@ describe("the events that the memory broker keeps in a test", () => {
     const read = (from: ReadFrom): Promise<string[]> =>
       Array.fromAsync(broker.read!("t", { from }), ({ message }) => message.id);
     assert.deepEqual(await read("first"), ["2", "3"]);
+    assert.deepEqual(await read({ time: clock.wall() + 1 }), []);
     assert.deepEqual(await read({ after: "2" }), ["3"]);
-    await assert.rejects(read({ after: "0" }), { status: "out_of_range" });
+    await assert.rejects(read({ after: "0" }), { status: "out_of_range", id: "muon.broker" });
     await assert.rejects(read({ time: clock.wall() }), { status: "out_of_range" });
   });
 });
