@@ -4,6 +4,7 @@
  * @module
  */
 
+import { eventKeeping } from "../runtime/broker/kept/driver.ts";
 import type { MeshOptions } from "../runtime/config/options.ts";
 import { valueText } from "../runtime/model/errors.ts";
 import { checkNames } from "../runtime/model/policy.ts";
@@ -59,7 +60,7 @@ export function inMemory(options: InMemoryOptions = {}): Pick<
 }
 
 function sharedSandbox(system: System): System {
-  return { ...withOwnDirectory(system, sharedSandbox), sandboxed: true };
+  return Object.assign(withOwnDirectory(system, sharedSandbox), { eventKeeping });
 }
 
 /** What is in memory belongs to a clock. So a test gets a clock of its own, which shows the same time. */
@@ -68,7 +69,7 @@ function isolatedSandbox(): (system: System) => System {
   return (system) => {
     const clock = clocks.get(system.clock) ?? overlay(system.clock, {});
     clocks.set(system.clock, clock);
-    return { ...withOwnDirectory(system, clocks), clock, sandboxed: true };
+    return { ...withOwnDirectory(system, clocks), clock, eventKeeping };
   };
 }
 

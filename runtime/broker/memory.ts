@@ -6,6 +6,7 @@
 
 import { checkTopicName } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
+import { outsideOfTime } from "../system/clock.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
@@ -27,10 +28,10 @@ import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf } from "./delivery_policy.ts";
 import { FairLoop } from "./fair_loop.ts";
 import { type Handed, type History, Inbox } from "./inbox.ts";
-import { keptDriver } from "./kept/driver.ts";
-import { KeptEvents } from "./kept/events.ts";
+import type { EventKeeping } from "./kept/driver.ts";
+import type { KeptEvents } from "./kept/events.ts";
 import { MemorySchedule } from "./memory_schedule.ts";
-import { type ScheduledMessage, type ScheduledQuery, soonestOf } from "./scheduled.ts";
+import type { ScheduledMessage, ScheduledQuery } from "./scheduled.ts";
 import { definePlugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
 import { nameIn } from "../system/namespace.ts";
@@ -179,9 +180,8 @@ function choose(
 export interface MemoryBrokerOptions {
   /**
    * Clock, and random numbers for jitter. With `platform`, a loop that publishes still lets timers and other calls run.
-   * If it is `sandboxed`, the broker keeps events for `durable`, `from` and `read`.
    */
-  readonly system: Pick<System, "clock" | "random" | "sandboxed"> & {
+  readonly system: Pick<System, "clock" | "random"> & {
     readonly platform?: Pick<Platform, "endOfTurn">;
   };
   /** The bus to publish to. Other brokers can share it. @default {a new bus} */
@@ -240,11 +240,12 @@ class Memory implements MemoryBroker {
     this.#policy = deliveryPolicyOf(options.policy);
     this.#bus = options.bus ?? new MemoryBus();
     this.deadLetters = new MemoryDeadLetters({ clock: options.system.clock, log: options.log ?? SILENT });
-    if (!options.system.sandboxed) return;
     const { system, log } = options;
-    const events = KEPT.get(this.#bus) ?? new KeptEvents(system.clock);
+    const { eventKeeping } = system as { readonly eventKeeping?: EventKeeping };
+    if (eventKeeping === undefined) return;
+    const events = KEPT.get(this.#bus) ?? eventKeeping.createEvents(system.clock);
     KEPT.set(this.#bus, events);
-    const driver = keptDriver({
+    const driver = eventKeeping.createDriver({
       events,
       publish: (topic, message) => this.#bus.publish(topic, message),
       deadLetters: this.deadLetters,
@@ -295,8 +296,9 @@ class Memory implements MemoryBroker {
     return Promise.resolve(scheduleOf(this.#bus).states);
   }
 
-  findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
-    return soonestOf(scheduleOf(this.#bus).messages(), query);
+  async findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
+    const { soonestOf } = await outsideOfTime(this.#options.system.clock, import("./scheduled.ts"));
+    return await soonestOf(scheduleOf(this.#bus).messages(), query);
   }
 
   deliverNow(topic: string, id: string): Promise<boolean> {

@@ -372,6 +372,4 @@ export interface System {
   readonly entropy: Entropy;
   /** The runtime and the machine. */
   readonly platform: Platform;
-  /** Whether this is a test with `inMemory()`, where nothing has to outlast the process. @default {false} */
-  readonly sandboxed?: boolean;
 }

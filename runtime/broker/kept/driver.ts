@@ -12,10 +12,10 @@ import type { Message } from "../broker.ts";
 import type { MemoryDeadLetters } from "../dead_letters.ts";
 import type { JoinOptions, QueueDriver } from "../driver.ts";
 import type { Member, Reserved } from "../member.ts";
-import type { KeptEvents } from "./events.ts";
+import { KeptEvents } from "./events.ts";
 import { type Entry, KeptQueue } from "./queue.ts";
 
-/** Options of {@link keptDriver}. */
+/** Options of {@link EventKeeping.createDriver}. */
 export interface KeptOptions {
   /** What the brokers of a bus share. */
   readonly events: KeptEvents;
@@ -27,8 +27,21 @@ export interface KeptOptions {
   readonly clock: Clock;
 }
 
-/** Creates a driver for the events that a bus keeps. */
-export function keptDriver(options: KeptOptions): QueueDriver {
+/** What the `memory` broker needs to keep events. */
+export interface EventKeeping {
+  /** Creates what the brokers of a bus share. */
+  createEvents(clock: Clock): KeptEvents;
+  /** Creates a driver for those events. */
+  createDriver(options: KeptOptions): QueueDriver;
+}
+
+/** `inMemory()` adds this to its system under the same name, so that programs which are no tests do not load it. */
+export const eventKeeping: EventKeeping = {
+  createEvents: (clock) => new KeptEvents(clock),
+  createDriver: keptDriver,
+};
+
+function keptDriver(options: KeptOptions): QueueDriver {
   const { events, publish } = options;
   return {
     name: "memory",

@@ -6,10 +6,11 @@ import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
 import { seeded, VirtualClock } from "../../../testing.ts";
 import type { Broker, Delivery, ReadFrom } from "../broker.ts";
 import { createMemoryBroker, type MemoryBroker, MemoryBus } from "../memory.ts";
+import { eventKeeping } from "./driver.ts";
 
 function brokerOf(clock: VirtualClock, bus = new MemoryBus()): MemoryBroker {
   return createMemoryBroker({
-    system: { clock, random: seeded(1), platform: { endOfTurn }, sandboxed: true },
+    system: { clock, random: seeded(1), platform: { endOfTurn }, eventKeeping },
     bus,
   });
 }
