@@ -113,6 +113,14 @@ export { traces } from "./trace/service.ts";
 export type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace/trace.ts";
 export { type WorkflowRun, type Workflows, workflows } from "./workflow/client.ts";
 export { type WorkflowCall, workflowCallOf } from "./workflow/endpoints.ts";
-export type { Flow, OpenTask, RunState, RunStatus, StepAttempt, StepOptions } from "./workflow/flow.ts";
+export type {
+  Flow,
+  OpenTask,
+  Recorded,
+  RunState,
+  RunStatus,
+  StepAttempt,
+  StepOptions,
+} from "./workflow/flow.ts";
 export type { WorkflowLimit, WorkflowOperation, WorkflowOptions } from "./workflow/options.ts";
 export { Workflow, type WorkflowDecorator } from "./workflow/workflow.ts";

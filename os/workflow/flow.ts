@@ -12,6 +12,21 @@ import type { AnySchema } from "../../runtime/model/schema.ts";
 /** The signals of a workflow: the schema of each signal's data, by name. */
 export type Signals = Readonly<Record<string, AnySchema>>;
 
+type Kept = string | number | bigint | boolean | null | undefined | void | Date | {
+  readonly [key: string]: Kept;
+} | readonly Kept[];
+
+/** The type of a value that has been through a journal: what `toJSON` returns, or else the fields without the methods. */
+export type Recorded<T> = unknown extends T ? T
+  : T extends Kept ? T
+  : T extends Uint8Array | ArrayBuffer | DataView ? Uint8Array<ArrayBuffer>
+  : T extends ArrayBufferView ? T
+  : T extends { toJSON(): infer Json } ? Json
+  : T extends ReadonlyMap<infer K, infer V> ? Map<Recorded<K>, Recorded<V>>
+  : T extends ReadonlySet<infer V> ? Set<Recorded<V>>
+  : T extends readonly unknown[] ? { [I in keyof T]: Recorded<T[I]> }
+  : { [K in keyof T as T[K] extends (...parameters: never) => unknown ? never : K]: Recorded<T[K]> };
+
 /** What identifies an attempt of a step or of an undo. */
 export interface StepAttempt {
   /** 64 hexadecimal digits that only this step of this run has. They are the same in each attempt. */
@@ -28,7 +43,7 @@ export interface StepOptions<T> {
    */
   readonly undo?: (
     ctx: Context,
-    output: T | undefined,
+    output: Recorded<T> | undefined,
     attempt: StepAttempt & { readonly stepKey: string },
   ) => unknown;
   /** How the step is repeated after a failure. @default {20 attempts, with pauses that grow from 1 s to 1 minute} */
@@ -39,7 +54,7 @@ export interface StepOptions<T> {
 
 /** A signal that a wait has taken. */
 export type Received<S, K extends keyof S> = K extends unknown
-  ? { readonly signal: K; readonly data: Parsed<S[K]> }
+  ? { readonly signal: K; readonly data: Recorded<Parsed<S[K]>> }
   : never;
 
 /**
@@ -53,7 +68,7 @@ export interface Flow<S extends Signals = Record<never, never>> {
   readonly id: string;
   /** The `version` that the workflow had when the run started. */
   readonly version: number;
-  /** Returns when the last step, sleep or wait ended, or else when the run started, in ms since the epoch. */
+  /** Returns when the last step, sleep or wait ended, or else when the run began, in ms since the epoch. */
   now(): number;
   /**
    * Does some work at least once, and records its output once.
@@ -63,8 +78,8 @@ export interface Flow<S extends Signals = Record<never, never>> {
   step<T>(
     name: string,
     work: (ctx: Context, attempt: StepAttempt) => T | PromiseLike<T>,
-    options?: StepOptions<T>,
-  ): Promise<T>;
+    options?: StepOptions<NoInfer<T>>,
+  ): Promise<Recorded<T>>;
   /** Waits for some ms, or until a date. Meanwhile the run needs no memory. */
   sleep(name: string, time: number | Date): Promise<void>;
   /** Takes the oldest unread signal with one of the given names, and waits for it if necessary. */

@@ -92,18 +92,43 @@ describe("the limit of a workflow", () => {
   });
 
   for (const [what, limit] of [["raised", { runs: 100 }], ["removed", undefined]]) {
-    test(`strands no queued run if it is ${what}`, async () => {
+    test(`begins the queued runs of all keys if it is ${what}`, async () => {
+      await using world = new WorkflowWorld();
+      const { began, node, start } = timed(world);
+      const old = await node({ by, runs: 1 });
+      await start(old, ...Array.from({ length: 40 }, (_, n) => `${"ab"[n % 2]}${n}`));
+      await node({ by, runs: 2 });
+      assert.equal(began.length, 4);
+      await node(limit);
+      assert.equal(began.length, 40);
+    });
+
+    test(`strands no run that old code has queued after it was ${what}`, async () => {
       await using world = new WorkflowWorld();
       const { began, node, start } = timed(world);
       const old = await node({ runs: 1 });
+      const next = await node(limit);
       await start(old, ...Array.from({ length: 40 }, (_, n) => `a${n}`));
       await old.stop();
-      await start(await node(limit), "a-late");
+      await start(next, "a-late");
       assert.equal(began.some((line) => line.startsWith("a-late")), limit === undefined);
       await world.clock.advance(3_100);
       assert.deepEqual([began.length, world.keys("gate")], [41, []]);
     });
   }
+
+  test("leaves a run its whole time: flow.now() begins when the run does, also in a replay", async () => {
+    await using world = new WorkflowWorld();
+    const zero = world.clock.wall();
+    const { run } = await world.node(async (_, flow) => {
+      const began = flow.now();
+      await flow.sleep("work", new Date(began + MINUTE));
+      return [began - zero, flow.now() - zero];
+    }, { output: z.array(z.number()), limit: { runs: 1 } });
+    for (const id of "ab") await run(id).start();
+    await world.clock.advance(2 * MINUTE);
+    assert.deepEqual(await run("b").result(), [MINUTE, 2 * MINUTE]);
+  });
 
   test("refuses a start whose key is no text, and stores nothing", async () => {
     await using world = new WorkflowWorld();

@@ -39,7 +39,26 @@ class Orders {
   ping(_: void, _ctx: Context) {}
 }
 
+type Json = string | number | Json[] | { [key: string]: Json };
+interface Tree {
+  children: Tree[];
+  at?: Date;
+  sizes: Map<string, [bigint, Uint8Array]>;
+  json: Json;
+  other: unknown;
+}
+
+export async function outputs(flow: Flow, tree: Tree) {
+  await flow.step("data", () => tree) satisfies Tree;
+  await flow.step("toJSON", () => [{ link: new URL("http://a") }]) satisfies { link: string }[];
+  // @ts-expect-error A journal keeps no methods.
+  (await flow.step("instance", () => new Orders())).ping;
+}
+
 export class Mistakes {
+  // @ts-expect-error The method would get a text.
+  @Workflow({ input: z.instanceof(URL) })
+  link(_link: URL, _flow: Flow) {}
   // @ts-expect-error The input differs from its schema.
   @Workflow({ input: Order })
   a(_order: string, _flow: Flow) {}

@@ -18,6 +18,36 @@ function noting() {
 }
 
 describe("a run that fails", () => {
+  for (const [undos, expected] of [["ac", ["a"]], ["abcd", ["d", "b", "a"]]]) {
+    test(`goes on after a failed undo, if the fix has the undos ${undos}`, async () => {
+      await using world = new WorkflowWorld();
+      const method = (names, undo) => async (_, flow) => {
+        for (const name of "abcd") {
+          await flow.step(name, () => {}, { undo: names.includes(name) ? () => undo(name) : undefined });
+        }
+        await fail("not_found");
+      };
+      const old = await world.node(method("abc", (name) => name === "b" && fail("not_found")));
+      await old.run().start();
+      assert.equal(await world.state(old.run()), "blocked");
+      await old.stop();
+      const undone = [];
+      const { run } = await world.node(method(undos, (name) => undone.push(name)));
+      await run().resume();
+      assert.deepEqual([await world.state(run()), undone], ["failed", expected]);
+    });
+  }
+
+  test("logs at once that an undo uses flow", async () => {
+    await using world = new WorkflowWorld();
+    const { run } = await world.node((_, flow) =>
+      flow.step("a", () => fail("not_found"), { undo: () => flow.sleep("inner", 1), timeout: 100 })
+    );
+    await run().start();
+    await world.clock.advance(0);
+    assert.equal(world.logged(/cannot use flow.*inner/).length, 1);
+  });
+
   test("undoes each step that it has reached, the last first, after the running steps have ended", async () => {
     await using world = new WorkflowWorld();
     const { done, step } = noting();

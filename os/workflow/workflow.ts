@@ -11,6 +11,7 @@ import type {
   InstanceSide,
   MaybeSchema,
   Misfit,
+  Parsed,
   PublicMember,
 } from "../../decorators/types.ts";
 import type { HostedJob } from "../../runtime/mesh/jobs.ts";
@@ -23,7 +24,7 @@ import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { methodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";
-import type { Flow, Signals } from "./flow.ts";
+import type { Flow, Recorded, Signals } from "./flow.ts";
 import { settingsOf, type WorkflowOptions, type WorkflowSettings } from "./options.ts";
 
 /** The method with a context in the place of its flow, as the checks of `@Method` expect it. */
@@ -36,8 +37,12 @@ type SignalsFit<V, S extends Signals> = V extends (input: never, flow: infer F) 
   : Misfit<"give the second parameter the type Flow, or Flow<typeof signals> if the workflow has signals">
   : never;
 
-type WorkflowFit<V, I, O, S extends Signals, E, D extends "value" | "descriptor"> = unknown extends
-  SignalsFit<V, S> ? FitWith<AsMethod<V>, I, O, "unary", E, D> : SignalsFit<V, S>;
+type WorkflowFit<V, I, O, S extends Signals, E, D extends "value" | "descriptor"> =
+  [Recorded<Parsed<I>>] extends [Parsed<I>]
+    ? unknown extends SignalsFit<V, S> ? FitWith<AsMethod<V>, I, O, "unary", E, D> : SignalsFit<V, S>
+    : Misfit<
+      "the input schema returns an instance of a class, and a journal keeps only data: convert it in the method"
+    >;
 
 /** A decorator for workflows, standard and legacy, that checks the method against its schemas, signals and errors. */
 export interface WorkflowDecorator<I, O, S extends Signals, E> {

@@ -29,6 +29,8 @@ export interface ExportedJournal {
   readonly id: string;
   /** The `version` that the workflow had when the run started. */
   readonly version: number;
+  /** When a node first worked on the run, in ms since the epoch. @default {at its start} */
+  readonly begun?: number | undefined;
   /** The facts in their order. A `value` is CBOR in base64. */
   readonly facts: readonly {
     readonly kind: string;

@@ -28,6 +28,7 @@ export class Declarations implements Disposable {
   readonly #project: Project;
   readonly #checker: Checker;
   readonly #members = new Map<Type, Names>();
+  readonly #expanding = new Set<Declared | Type>();
   readonly #parts = new Map<Type, Type[]>();
 
   constructor(root: string) {
@@ -120,7 +121,15 @@ export class Declarations implements Disposable {
       return [...literals, ...within(others)];
     }
     if (type.isIntersectionType()) return within(type.getTypes());
-    if (type.isConditionalType()) return within([type.getTrueType(), type.getFalseType()]);
+    if (type.isConditionalType()) {
+      // A type that uses itself with other arguments has no end.
+      const alias = type.getAliasSymbol() ?? type;
+      if (this.#expanding.has(alias)) return [];
+      this.#expanding.add(alias);
+      const parts = within([type.getTrueType(), type.getFalseType()]);
+      this.#expanding.delete(alias);
+      return parts;
+    }
     if (type.isTypeParameter()) return within([checker.getConstraintOfTypeParameter(type)]);
     if (!type.isObjectType()) return [];
     const symbol = type.getSymbol();

@@ -100,11 +100,11 @@ async function* journalInParts(
   { parts: { runs, workflow } }: Engine,
   id: string,
 ): AsyncIterable<ExportedJournal> {
-  const { head: { version } } = await runs.existing(id);
+  const { head: { version, begun } } = await runs.existing(id);
   const { facts, damage } = await runs.journal(id);
   // A replay of the first facts alone would pass, and prove nothing.
   if (damage !== undefined) throw new MuonError("data_loss", damage, { id: ERROR_ID });
-  const run = { service: workflow.service, workflow: workflow.member, id, version };
+  const run = { service: workflow.service, workflow: workflow.member, id, version, begun };
   let part: Fact[] = [];
   let bytes = 0;
   for (const fact of facts) {

@@ -33,7 +33,7 @@ export function exportJournal(
  * @throws {MuonError} `failed_precondition`, if this code could not continue the run.
  */
 export async function check(
-  { format, service, workflow: member, id, version, facts }: ExportedJournal,
+  { format, service, workflow: member, id, version, begun, facts }: ExportedJournal,
   { settings, ...how }: Pick<ReplayOptions, "method" | "nextTurn"> & { readonly settings: WorkflowSettings },
 ): Promise<readonly string[]> {
   checkFormat("the journal", String(format));
@@ -48,7 +48,7 @@ export async function check(
   if (version > settings.version) {
     throw refusal(`The run has version ${version}, and the code ${settings.version}`);
   }
-  const replay = new Replay({ ...how, workflow: { service, member, settings }, id, version });
+  const replay = new Replay({ ...how, workflow: { service, member, settings }, id, version, begun });
   for (const { value, ...fact } of facts) {
     await replay.apply({ ...fact, value: value === undefined ? undefined : fromBase64(value) } as Fact);
   }

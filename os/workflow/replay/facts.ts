@@ -97,7 +97,7 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
     }
     problem = `it has ${bytes.length} bytes, more than ${MAX_VALUE}. Store it elsewhere, and pass its key`;
   } catch (error) {
-    problem = messageOf(error);
+    problem = `${messageOf(error)}. Pass only the data that is needed, such as the rows of a query`;
   }
   throw new MuonError("invalid_argument", `The ${what} cannot be recorded: ${problem}`, { id: ERROR_ID });
 }

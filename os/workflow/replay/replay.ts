@@ -9,6 +9,7 @@ import type { Throws } from "../../../runtime/model/declared_errors.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { declaredError } from "../../../runtime/server/declared_error.ts";
+import { containRejections } from "../../../runtime/system/unhandled_rejections.ts";
 import { isKey } from "../../store/names.ts";
 import type { Flow, Signals, StepOptions, TaskType } from "../flow.ts";
 import type { WorkflowSettings } from "../options.ts";
@@ -43,10 +44,14 @@ export interface ReplayOptions {
   readonly id: string;
   /** As {@link Flow.version}. */
   readonly version: number;
+  /** When a node first worked on the run. @default {at its start} */
+  readonly begun?: number | undefined;
   /** Resolves after all microtasks. */
   readonly nextTurn: () => Promise<void>;
   /** Called if the method continues by itself, which is a bug. That may happen after its run is parked. */
   readonly onLateBug?: (reason: string) => void;
+  /** Called if a promise of the method is rejected before it is awaited. The method may await it days later. */
+  readonly onRejection?: (error: unknown) => void;
 }
 
 /** How a method has ended. It then gets no further facts. */
@@ -71,22 +76,21 @@ export class Replay {
   readonly #options: ReplayOptions;
   readonly #names = new Set<string>();
   readonly #open = new Map<string, PromiseWithResolvers<unknown> & { readonly task: Task }>();
-  /** The steps that are still to be undone if the run fails, in the order in which the method reached them. */
-  readonly #undoable: Step[] = [];
+  /** The undos that have not succeeded, in the order in which the method reached their steps. */
+  readonly #undos: Step[] = [];
   readonly #failedTasks = new WeakMap<MuonError, Task>();
-  #undo: Step | undefined;
-  #now = 0;
+  #now: number;
   #isMethodsTurn = false;
 
   constructor(options: ReplayOptions) {
     this.#options = options;
+    this.#now = options.begun ?? 0;
   }
 
   /** Returns the tasks that have not ended. While the run undoes, that is its next undo. */
   tasks(): Task[] {
     if (this.undoing === undefined) return Array.from(this.#open.values(), ({ task }) => task);
-    const last = this.#undoable.at(-1);
-    return last === undefined ? [] : [this.#undo ??= undoOf(last)];
+    return this.#undos.slice(-1);
   }
 
   /** Takes the next fact. Returns a promise if the method continues with it. */
@@ -102,22 +106,31 @@ export class Replay {
       case "end":
         return undefined;
       default:
-        return this.#applyToTask(fact);
+        return fact.type === "undo" && this.#names.has(fact.name)
+          ? this.#applyToUndo(fact)
+          : this.#applyToTask(fact);
     }
   }
 
+  /** An undo is found by its name alone, because the fix for a failed undo may remove it, or add others. */
+  #applyToUndo({ kind, name, until }: TaskFact): undefined {
+    const index = this.#undos.findLastIndex((undo) => undo.name === name);
+    const undo = this.#undos[index];
+    if (undo === undefined) return;
+    if (kind === "ok") this.#undos.splice(index, 1);
+    // After its last attempt has failed, an undo begins anew when the run is resumed.
+    undo.failures = kind === "retry" ? undo.failures + 1 : 0;
+    undo.until = until;
+  }
+
   #applyToTask(fact: TaskFact): Promise<void> | undefined {
-    const task = fact.type === "undo" ? this.tasks()[0] : this.#open.get(fact.name)?.task;
+    const task = this.#open.get(fact.name)?.task;
     if (task?.type !== fact.type || task.name !== fact.name || !takes(task, fact.signal)) {
       const signal = fact.signal === undefined ? "" : ` with the signal "${fact.signal}"`;
       this.mismatch = `The journal has ${labelOf(fact)}${signal}, but ${this.#position()}`;
     } else if (fact.kind === "open" || fact.kind === "retry") {
       task.until = fact.until ?? Infinity;
       if (isStep(task)) task.failures++;
-    } else if (task.type === "undo") {
-      // After its last attempt has failed, an undo begins anew when the run is resumed.
-      if (fact.kind === "ok") this.#undoable.pop();
-      this.#undo = undefined;
     } else return this.#end(task, fact);
     return undefined;
   }
@@ -125,10 +138,8 @@ export class Replay {
   #end(task: Task, fact: TaskFact): Promise<void> | undefined {
     const { resolve, reject } = this.#open.get(task.name)!;
     this.#open.delete(task.name);
-    if (isStep(task) && fact.kind === "ok") {
-      task.output = fact.value;
-      // A step may end after the undos were decided, and its undo needs the output.
-      this.#undo = undefined;
+    if (isStep(task) && task.undo !== undefined && fact.kind === "ok") {
+      this.#undos.findLast(({ name }) => name === task.name)!.output = fact.value;
     }
     if (this.outcome !== undefined || this.undoing !== undefined) return undefined;
     if (fact.kind === "error") {
@@ -148,8 +159,8 @@ export class Replay {
     // The clocks of nodes differ.
     this.#now = Math.max(this.#now, time);
     this.#isMethodsTurn = true;
-    continueMethod();
-    await this.#options.nextTurn();
+    const { nextTurn, onRejection = () => {} } = this.#options;
+    await containRejections(continueMethod, { endOfTurn: nextTurn, report: onRejection });
     if (this.#open.size === 0) {
       this.#settle({ as: "bug", reason: `The method waits for something else. ${ONLY_FLOW}` });
     }
@@ -217,11 +228,12 @@ export class Replay {
       const task = create();
       this.#names.add(name);
       this.#open.set(name, { ...pending, task });
-      if (isStep(task) && task.undo !== undefined) this.#undoable.push(task);
+      if (isStep(task) && task.undo !== undefined) this.#undos.push(undoOf(task));
     } catch (error) {
       // The promise stays pending: if the method could catch the mistake, it would go on along a wrong path.
       const reason = reasonOf(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
-      this.#settle({ as: "bug", reason });
+      if (this.undoing === undefined) this.#settle({ as: "bug", reason });
+      else this.#options.onLateBug?.(reason);
     }
     return pending.promise as Promise<never>;
   }

@@ -58,8 +58,10 @@ export class Execution {
       method: host.method,
       id: claim.id,
       version: claim.head.version,
+      begun: claim.head.begun,
       nextTurn: parts.nextTurn,
       onLateBug: (reason) => void this.#blockLate(reason),
+      onRejection: (error) => this.#log.warn("a promise was rejected before it was awaited", { error }),
     });
     this.#replay.mismatch = journal.damage;
   }
@@ -239,7 +241,12 @@ export class Execution {
 
   /** With a wait still open, a method that awaits a timer looks like a waiting method. So it may be parked already. */
   async #blockLate(reason: string): Promise<void> {
-    if (this.#replay.undoing !== undefined) return;
+    if (this.#replay.undoing !== undefined) {
+      return this.#log.error(
+        "a run that undoes cannot use flow; an undo that does so waits until its timeout",
+        { reason },
+      );
+    }
     // A step that uses `flow` would wait until its timeout.
     this.#giveUpAttempts(reason);
     this.#wakeup.raise();

@@ -86,6 +86,7 @@ export class Slots {
       owner: uuid(entropy),
       due: Math.ceil(clock.wall() + workflow.settings.lease),
       unclaimed: undefined,
+      begun: head.unclaimed ? Math.floor(clock.wall()) : head.begun,
       takeovers: head.owner === undefined ? head.takeovers : (head.takeovers ?? 0) + 1,
     };
   }

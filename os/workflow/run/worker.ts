@@ -53,7 +53,15 @@ export class Worker {
 
   /** Works until the service stops, and then until its runs are parked. */
   async workUntilStop(job: HostedJob): Promise<void> {
-    await this.#work(job, { stopping: job.stopping, endsWhenIdle: false });
+    const { gates, log } = this.#parts;
+    await Promise.all([
+      this.#work(job, { stopping: job.stopping, endsWhenIdle: false }),
+      gates.admitAfterDeploy(job.stopping).catch((error) =>
+        log.warn("cannot apply the limit to queued runs; they wait for the next start or end of their key", {
+          error,
+        })
+      ),
+    ]);
   }
 
   /** For the edge: works until no run is due, or its time is over. Returns when the next run is due. */

@@ -7,7 +7,7 @@
 
 import { valueText } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
-import type { CONFLICT } from "../../kv/turns.ts";
+import { CONFLICT } from "../../kv/turns.ts";
 import { nextTurn } from "../../limits/gate.ts";
 import { digest } from "../../responses/digest.ts";
 import { type KvStep, MAX_TTL } from "../../store/kv.ts";
@@ -97,6 +97,30 @@ export class Gates {
     gate.running--;
     const steps = await this.#admitWaiting(name, gate);
     return [...steps, this.#writing(name, gate, revision)];
+  }
+
+  /** Lets in the queued runs for which a deploy has made room. The next end of their key may be months away. */
+  async admitAfterDeploy(stopping: AbortSignal): Promise<void> {
+    const { keys } = this.#runs;
+    let after: string | undefined;
+    while (!stopping.aborted) {
+      const [first] = await this.#runs.list(keys.of("queue"), { after, limit: 1 });
+      if (first === undefined) return;
+      const name = first.key.split("/").at(-2)!;
+      if (!await this.inTurn(name, () => this.#admitSome(name))) {
+        after = keys.queue(name, Number.MAX_SAFE_INTEGER);
+      }
+    }
+  }
+
+  /** Returns whether the queue has become shorter. */
+  async #admitSome(name: string): Promise<boolean | typeof CONFLICT> {
+    const { gate, revision } = await this.#read(name);
+    const steps = await this.#admitWaiting(name, gate);
+    if (steps.length === 0) return false;
+    return await this.#runs.commit([...steps, this.#writing(name, gate, revision)]) === undefined
+      ? CONFLICT
+      : true;
   }
 
   /** Whatever changes the queue also changes the gate. So if these reads are stale, their commit is refused. */

@@ -42,6 +42,8 @@ export interface Head {
   readonly owner?: string | undefined;
   /** Whether no node has ever claimed the run. */
   readonly unclaimed?: true | undefined;
+  /** When a node first claimed the run. Under a limit, that can be long after its start. */
+  readonly begun?: number | undefined;
   /** How many owners in a row have let their lease end without a new fact. */
   readonly takeovers?: number | undefined;
   /** How often in a row the run was blocked. */
