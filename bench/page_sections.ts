@@ -209,6 +209,29 @@ same consistency, and the ring with calls of a service that has a \`Map\`. A \`f
   }],
 };
 
+const workflows: Section = {
+  title: "Workflows",
+  tables: [{
+    text:
+      `Runs of ten empty steps on one PostgreSQL without \`fsync\`, compared with \`@dbos-inc/dbos-sdk\`, whose
+telemetry and admin server are off. Both record each step before the next begins. muon commits the steps of concurrent
+runs together.`,
+    head: "steps a second",
+    rows: [
+      ...rows("workflow_one", "rate", { "one run at a time": [OWN, PEER] }),
+      ...rows("workflow_many", "rate", { "50 runs at a time": [OWN, PEER] }),
+    ],
+  }, {
+    text: "One node finishes runs that have one short sleep, 50 at a time, while the store grows.",
+    head: "",
+    rows: [
+      ...rows("workflow_growth", "kept", { "its rate after 100,000 runs, as a share of the first": [OWN] }),
+      ...rows("workflow_growth", "beside", { "the same beside a million waiting runs": [OWN] }),
+      ...rows("workflow_growth", "memory", { "its memory for those waiting runs, MB": [OWN] }),
+    ],
+  }],
+};
+
 const discovery: Section = {
   title: "Discovery",
   tables: [{
@@ -253,4 +276,4 @@ memory is measured after garbage collections. The idle services have each called
 };
 
 /** The sections of the page. */
-export const SECTIONS: readonly Section[] = [calls, startUp, events, stores, discovery, growth];
+export const SECTIONS: readonly Section[] = [calls, startUp, events, stores, workflows, discovery, growth];
