@@ -22,6 +22,7 @@ import { outputWriter, surviveLostOutput } from "./output_writer.ts";
 import { ownAddress } from "./own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
 import { tlsFaults } from "./tls_check.ts";
+import { containRejections } from "./unhandled_rejections.ts";
 
 /** The part of the system that each runtime provides itself. */
 export type Own =
@@ -166,6 +167,7 @@ function machinePlatform(
       }
       return own.serve(host);
     },
+    containRejections,
     onSignal(signal, callback) {
       // Check this before the first listener is added: from then on, Deno catches all signals.
       outlivesTerminal ??= /(?:^|\/)nohup$/.test(env("_") ?? "") || hangupIgnored();

@@ -206,6 +206,14 @@ export interface ParsedArgs {
  */
 export type RunInContext = <A extends readonly unknown[], R>(callback: (...args: A) => R, ...args: A) => R;
 
+/** Options of {@link Platform.containRejections}. */
+export interface ContainedTurn {
+  /** Resolves after this turn of the event loop. */
+  readonly endOfTurn: () => Promise<void>;
+  /** Gets the reason of each unhandled rejection. */
+  readonly report: (reason: unknown) => void;
+}
+
 /** What muon needs from the runtime and the machine. */
 export interface Platform {
   /** Which runtime this is. */
@@ -321,6 +329,13 @@ export interface Platform {
    * @default {there are no async contexts}
    */
   captureContext?(): RunInContext;
+  /**
+   * Calls `work`. Until the turn ends, the unhandled rejections of the code that it begins or continues are reported, and do
+   * not end the process.
+   *
+   * @default {unhandled rejections have their usual effect}
+   */
+  containRejections?(work: () => void, turn: ContainedTurn): Promise<void>;
   /**
    * Imports a module that the user names: a path that begins with `./`, `../` or `/`, or an installed package. Both are
    * resolved from the working directory, then from the program's main module. Nothing is downloaded.

@@ -34,7 +34,10 @@ export function exportJournal(
  */
 export async function check(
   { format, service, workflow: member, id, version, begun, facts }: ExportedJournal,
-  { settings, ...how }: Pick<ReplayOptions, "method" | "nextTurn"> & { readonly settings: WorkflowSettings },
+  { settings, method, nextTurn }: Pick<ReplayOptions, "method"> & {
+    readonly settings: WorkflowSettings;
+    readonly nextTurn: () => Promise<void>;
+  },
 ): Promise<readonly string[]> {
   checkFormat("the journal", String(format));
   const refusal = (reason: string): MuonError =>
@@ -48,7 +51,11 @@ export async function check(
   if (version > settings.version) {
     throw refusal(`The run has version ${version}, and the code ${settings.version}`);
   }
-  const replay = new Replay({ ...how, workflow: { service, member, settings }, id, version, begun });
+  const inTurn = (continueMethod: () => void): Promise<void> => {
+    continueMethod();
+    return nextTurn();
+  };
+  const replay = new Replay({ method, inTurn, workflow: { service, member, settings }, id, version, begun });
   for (const { value, ...fact } of facts) {
     await replay.apply({ ...fact, value: value === undefined ? undefined : fromBase64(value) } as Fact);
   }

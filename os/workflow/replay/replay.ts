@@ -9,7 +9,6 @@ import type { Throws } from "../../../runtime/model/declared_errors.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { declaredError } from "../../../runtime/server/declared_error.ts";
-import { containRejections } from "../../../runtime/system/unhandled_rejections.ts";
 import { isKey } from "../../store/names.ts";
 import type { Flow, Signals, StepOptions, TaskType } from "../flow.ts";
 import type { WorkflowSettings } from "../options.ts";
@@ -46,12 +45,10 @@ export interface ReplayOptions {
   readonly version: number;
   /** When a node first worked on the run. @default {at its start} */
   readonly begun?: number | undefined;
-  /** Resolves after all microtasks. */
-  readonly nextTurn: () => Promise<void>;
+  /** Calls `continueMethod`, and resolves after all microtasks. */
+  readonly inTurn: (continueMethod: () => void) => Promise<void>;
   /** Called if the method continues by itself, which is a bug. That may happen after its run is parked. */
   readonly onLateBug?: (reason: string) => void;
-  /** Called if a promise of the method is rejected before it is awaited. The method may await it days later. */
-  readonly onRejection?: (error: unknown) => void;
 }
 
 /** How a method has ended. It then gets no further facts. */
@@ -159,8 +156,7 @@ export class Replay {
     // The clocks of nodes differ.
     this.#now = Math.max(this.#now, time);
     this.#isMethodsTurn = true;
-    const { nextTurn, onRejection = () => {} } = this.#options;
-    await containRejections(continueMethod, { endOfTurn: nextTurn, report: onRejection });
+    await this.#options.inTurn(continueMethod);
     if (this.#open.size === 0) {
       this.#settle({ as: "bug", reason: `The method waits for something else. ${ONLY_FLOW}` });
     }

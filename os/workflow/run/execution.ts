@@ -59,9 +59,8 @@ export class Execution {
       id: claim.id,
       version: claim.head.version,
       begun: claim.head.begun,
-      nextTurn: parts.nextTurn,
+      inTurn: (continueMethod) => this.#inTurn(continueMethod),
       onLateBug: (reason) => void this.#blockLate(reason),
-      onRejection: (error) => this.#log.warn("a promise was rejected before it was awaited", { error }),
     });
     this.#replay.mismatch = journal.damage;
   }
@@ -156,6 +155,19 @@ export class Execution {
       await this.#replay.apply(fact);
     }
     this.#unapplied = [];
+  }
+
+  /** A helper of the method may fail days before the method awaits it. That must not end the process in every replay. */
+  #inTurn(continueMethod: () => void): Promise<void> {
+    const { system: { platform }, nextTurn } = this.#options.parts;
+    if (platform.containRejections === undefined) {
+      continueMethod();
+      return nextTurn();
+    }
+    return platform.containRejections(continueMethod, {
+      endOfTurn: nextTurn,
+      report: (error) => this.#log.warn("a promise was rejected before it was awaited", { error }),
+    });
   }
 
   #begin(step: Step): void {

@@ -6,29 +6,22 @@
  */
 
 import type { AsyncLocalStorage } from "node:async_hooks";
+import process from "node:process";
+import type { ContainedTurn } from "../../runtime/system/platform.ts";
 
-type Report = (reason: unknown) => void;
+type Report = ContainedTurn["report"];
 
-/** Missing on the edge, where an unhandled rejection ends nothing. */
-const host = (globalThis as { readonly process?: NodeJS.Process }).process;
-const hooks = host?.getBuiltinModule?.("node:async_hooks");
-const reports: AsyncLocalStorage<Report> | undefined = hooks && new hooks.AsyncLocalStorage();
+let reports: AsyncLocalStorage<Report> | undefined;
 let latestReport: Report | undefined;
 let openTurns = 0;
 let isListening = false;
 
-/**
- * Calls `work`, and until `endOfTurn` resolves, reports the unhandled rejections of the code that it begins or continues.
- * Other rejections have their usual effect. Bun does not say where a rejection comes from, so there all of them are reported.
- */
+/** See `Platform.containRejections`. Bun does not say where a rejection comes from, so there all of a turn are reported. */
 export async function containRejections(
   work: () => void,
-  { endOfTurn, report }: { readonly endOfTurn: () => Promise<void>; readonly report: Report },
+  { endOfTurn, report }: ContainedTurn,
 ): Promise<void> {
-  if (reports === undefined) {
-    work();
-    return await endOfTurn();
-  }
+  reports ??= new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)();
   latestReport = report;
   openTurns++;
   listen(true);
@@ -44,14 +37,14 @@ function listen(wanted: boolean): void {
   if (wanted === isListening) return;
   isListening = wanted;
   const change = wanted ? "on" : "off";
-  host![change]("unhandledRejection", onUnhandled);
-  host![change]("rejectionHandled", preventWarning);
+  process[change]("unhandledRejection", onUnhandled);
+  process[change]("rejectionHandled", preventWarning);
 }
 
 function onUnhandled(reason: unknown): void {
-  const report = host!.versions.bun === undefined ? reports!.getStore() : latestReport;
+  const report = process.versions.bun === undefined ? reports!.getStore() : latestReport;
   if (report !== undefined) return report(reason);
-  if (host!.listenerCount("unhandledRejection") > 1) return;
+  if (process.listenerCount("unhandledRejection") > 1) return;
   // The runtime decides what happens without a listener.
   listen(false);
   void Promise.reject(reason);
