@@ -92,6 +92,12 @@ export function admit(
   return undefined;
 }
 
+/** Gives back the turn of an event that has passed, but whose handler has not run. */
+export function giveBack(gate: Gate, { rate }: GateRate): void {
+  gate.restedAt -= 1_000 / rate;
+  gate.bookedUntil -= 1_000 / rate;
+}
+
 /** Ends the lease of a handler that has run for `ms`. */
 export function release(gate: Gate, id: string, ms: number): void {
   delete gate.leases[id];

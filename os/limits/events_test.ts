@@ -59,6 +59,28 @@ test("events get through a limit for each key and a limit for all, in either ord
   }
 });
 
+test("an event that a later limit postpones has not used its turn at an earlier limit", async () => {
+  await using world = new LimitWorld();
+  const interceptors = [limit({ shared: true, rate: 1 / 60, burst: 3 }), limit({ shared: true, rate: 1 })];
+  await world.publish(await world.subscriber({ rate: 1 }, { interceptors }), ..."abcd");
+  await world.clock.advance(60_000);
+  assert.deepEqual(world.began, ["a 0", "b 1000", "c 2000", "d 60000"]);
+});
+
+test("an event that its handler postpones has used its turn", async () => {
+  await using world = new LimitWorld();
+  let runs = 0;
+  const interceptors = [
+    limit({ shared: true, rate: 1 }),
+    () => () => ++runs < 3 ? { retry: 10, counted: false } : undefined,
+  ];
+  await world.publish(await world.subscriber({ rate: 1 }, { interceptors }), "a");
+  await world.clock.advance(1_999);
+  assert.equal(runs, 2);
+  await world.clock.advance(1);
+  assert.equal(runs, 3);
+});
+
 test("events without an id get their turns", async () => {
   await using world = new LimitWorld();
   const { service } = await world.subscriber({ rate: 1 });

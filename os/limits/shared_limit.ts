@@ -11,7 +11,7 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { retryInfo } from "../../runtime/util/rate_limit.ts";
 import { digest } from "../responses/digest.ts";
-import { admit, type Arrival, type GateLimits, type Refusal } from "./admission.ts";
+import { admit, type Arrival, type GateLimits, giveBack, type Refusal } from "./admission.ts";
 import { gateStore } from "./gate_store.ts";
 import { type KeyFunction, keyOf } from "./key.ts";
 import { type LeaseAddress, runLeased } from "./lease.ts";
@@ -35,6 +35,9 @@ interface Passage extends LeaseAddress {
 export const ERROR_ID = "muon.limit";
 /** How long an event waits while the store fails, in ms: as long as the outage has lasted, within these bounds. */
 const OUTAGE_PAUSE = { least: 1_000, most: 30_000 } as const;
+
+/** The postponements of limits. After a handler's own postponement, its turn is used. */
+const waits = new WeakSet<object>();
 
 /** Creates the interceptor. */
 export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
@@ -77,27 +80,37 @@ async function passCall(passage: Passage, next: Handler): Promise<unknown> {
 }
 
 async function passEvent(passage: Passage, next: Handler): Promise<unknown> {
-  const { gates } = passage;
+  const { gates, name, limits: { pace } } = passage;
   const { clock } = gates.system;
   const until = await turnOfEvent(passage).catch((error) => {
     gates.failed(error);
     return clock.wall() + Math.min(OUTAGE_PAUSE.most, Math.max(OUTAGE_PAUSE.least, gates.outage));
   });
-  if (until === undefined) return await run(passage, next);
-  return { retry: Math.ceil(until - clock.wall()), counted: false };
+  if (until !== undefined) {
+    const wait = { retry: Math.ceil(until - clock.wall()), counted: false };
+    waits.add(wait);
+    return wait;
+  }
+  const result = await run(passage, next);
+  if (pace !== undefined && waits.has(result as object)) {
+    await gates.change(name, (gate, now, bookings) => {
+      giveBack(gate, pace);
+      // The event keeps its place before the others that wait here.
+      const booking = bookingOf(passage);
+      if (booking !== undefined) bookings.set(booking, now + (result as { readonly retry: number }).retry);
+    }).catch((error) => gates.failed(error));
+  }
+  return result;
 }
 
 /** Returns when an event should come again; `undefined` if it has passed. */
 async function turnOfEvent(passage: Passage): Promise<number | undefined> {
-  const { call, gates, name, id, limits } = passage;
-  const { uniqueEventId, subscription } = call.context as ServerCall;
-  if (limits.pace === undefined || uniqueEventId === undefined) {
+  const { gates, name, id, limits } = passage;
+  const booking = bookingOf(passage);
+  if (limits.pace === undefined || booking === undefined) {
     // An event without an id cannot be recognized. If it always counted as new, it would never reach its turn.
     return (await ask(passage, { waits: true, booked: 0 }))?.until;
   }
-  const booking = `${name}/${
-    nameOf(call.service, subscription?.queue ?? subscription?.member, uniqueEventId)
-  }`;
   const booked = await gates.booked(booking);
   if (booked !== undefined && booked > gates.system.clock.wall()) return booked;
   return await gates.change(name, (gate, now, bookings) => {
@@ -105,6 +118,13 @@ async function turnOfEvent(passage: Passage): Promise<number | undefined> {
     if (until !== booked) bookings.set(booking, until);
     return until;
   });
+}
+
+/** Returns the name under which an event books a turn; `undefined` if the event has no id. */
+function bookingOf({ call, name }: Passage): string | undefined {
+  const { uniqueEventId, subscription } = call.context as ServerCall;
+  if (uniqueEventId === undefined) return undefined;
+  return `${name}/${nameOf(call.service, subscription?.queue ?? subscription?.member, uniqueEventId)}`;
 }
 
 function ask(
