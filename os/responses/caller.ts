@@ -37,7 +37,7 @@ type CountedRead = "any" | "handler" | "none";
 export interface Comparison {
   /** For fields that differ in each attempt: traces, request ids, the connection, and the token's text, times and id. */
   readonly attempt: CountedRead;
-  /** For fields that may differ in a retry: the client's address and program, and the id of its login. */
+  /** For fields that may differ in a retry: the client's address and program. */
   readonly client: CountedRead;
   /** Whether the order of fields in a value counts. */
   readonly exact: boolean;
@@ -150,8 +150,7 @@ export class CallerFields {
         }
         return CLIENT_METADATA.test(name) ? client : "any";
       case "claim":
-        if (TOKEN_CLAIMS.test(name)) return attempt;
-        return SESSION_CLAIMS.test(name) ? client : "any";
+        return TOKEN_CLAIMS.test(name) ? attempt : "any";
       case "address":
         return attempt;
       case "value":

@@ -26,6 +26,10 @@ class Hidden {
 class Visible {
   id = 1;
 }
+const withKind = () => ({ tenant: Object.assign(new (class extends Hidden {})(), { kind: "tenant" }) });
+const unlisted = (value) => Object.defineProperty({}, "id", { value });
+const guardSetting = (derive) => (next) => (call) => (call.values.set(USER, derive(call)), next(call));
+const reused = Object.assign(new Hidden(), { tenant: 0 });
 const cyclic = {};
 cyclic.self = cyclic;
 
@@ -114,6 +118,25 @@ const PAIRS = {
   "equal instances": { values: [new Visible(), new Visible()] },
   "the same cyclic object": { values: [cyclic, cyclic] },
   "instances with private fields": { values: [new Hidden(), new Hidden()], field: "value user" },
+  "instances with public and private fields": { values: [withKind(), withKind()], field: "value user" },
+  "fields that are not enumerable": { values: [unlisted(1), unlisted(2)], field: "value user" },
+  "the same instance": { values: [reused, reused] },
+  "a change of the same instance": {
+    guards: [guardSetting(() => (reused.tenant++, reused))],
+    field: "value user",
+  },
+  "a login that a guard reads": {
+    accounts: SESSIONS,
+    guards: [guardSetting((call) => void accountOf(call).claims.sid)],
+    field: "claim sid",
+  },
+  "a new login of an account that is a value": { accounts: SESSIONS, guards: [guardSetting(accountOf)] },
+  "a login that is read through a value": {
+    accounts: SESSIONS,
+    guards: [guardSetting(accountOf)],
+    read: (ctx) => ctx.values.get(USER).claims.sid,
+    field: "claim sid",
+  },
   "functions in a value": { values: [{ a: 1, id: () => 1 }, { a: 1, id: () => 2 }], field: "value user" },
 };
 

@@ -25,9 +25,10 @@ export const comparables: Resource<Comparable> = {
     let count = 0;
     return (value) => {
       if (typeof value === "symbol") return { symbol: value.description };
-      if (isData(value, 0)) return { data: value };
+      const visible = isData(value, 0) ? { data: value } : undefined;
+      if (visible !== undefined && !mayHideState(value)) return visible;
       if (!ids.has(value as object)) ids.set(value as object, count++);
-      return { node, id: ids.get(value as object) };
+      return { ...visible, node, id: ids.get(value as object) };
     };
   },
 };
@@ -36,6 +37,22 @@ function isData(value: unknown, depth: number): boolean {
   if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return false;
   if (typeof value !== "object" || value === null || isBytes(value)) return true;
   return contentOf(value)?.every((part) => isData(part, depth + 1)) ?? false;
+}
+
+/** Whether data has more than a digest sees: a field that is not listed, or methods and getters, which reach private fields. */
+function mayHideState(value: unknown): boolean {
+  if (typeof value !== "object" || value === null || isBytes(value)) return false;
+  const isBuiltIn = [Array, Map, Set, Date, URL].some((type) => value instanceof type);
+  if (!isBuiltIn && (Reflect.ownKeys(value).length > Object.keys(value).length || inheritsMembers(value))) {
+    return true;
+  }
+  return contentOf(value)!.some(mayHideState);
+}
+
+function inheritsMembers(value: object): boolean {
+  if (isPlainObject(value)) return false;
+  const prototype = Object.getPrototypeOf(value);
+  return Reflect.ownKeys(prototype).some((key) => key !== "constructor") || inheritsMembers(prototype);
 }
 
 /** Returns what a digest sees of an object; `undefined` if its state is hidden, or if looking would use it up. */

@@ -169,7 +169,11 @@ class WatchedValues extends Values {
 
   override set<T>(key: ValueKey<T>, value: T): void {
     if (key === ACCOUNT) this.reads.account = value as VerifiedAccount | undefined;
-    else this.reads.values.set(key, value);
+    else {
+      // The account records its own reads, so a renewed token makes no difference here.
+      const isAccount = isPlainObject(value) && Object.is(value, this.#plain.get(ACCOUNT));
+      this.reads.values.set(key, isAccount ? Symbol("account") : value);
+    }
     this.#plain.set(key, key === ACCOUNT && isPlainObject(value) ? watchedAccount(this.reads) as T : value);
   }
 }
