@@ -8,6 +8,7 @@ import { CHOSEN_STATUS, DOWNLOAD_LENGTH, isBodiless, isChoosableStatus } from ".
 import { exposeHeaders } from "../system/cors.ts";
 import type { BareAnswer, BareRequest } from "../system/host.ts";
 import { onlyReads } from "./body.ts";
+import { decodeValue } from "../transport/header_values.ts";
 import { withConditions } from "./conditional.ts";
 import { emptyAnswer, headAnswer } from "./empty_answer.ts";
 import type { Schema } from "./input.ts";
@@ -27,7 +28,7 @@ export interface OutputTarget {
 
 /** Returns what a client gets for the response of a call. */
 export function routeAnswer(request: BareRequest, ofCall: BareAnswer, target: OutputTarget): BareAnswer {
-  let answer = withoutChoices(ofCall);
+  let answer = withLocationAsUrl(withoutChoices(ofCall));
   const status = statusFor(request, ofCall, target);
   if (status !== answer.status) {
     answer = isBodiless(status) ? emptyAnswer(answer, status) : { ...answer, status };
@@ -55,6 +56,14 @@ function statusFor(
   // After other HTTP methods, `location` may name what they have created.
   const redirects = status === 204 && headers.location !== undefined && onlyReads(request);
   return statuses[0] ?? (redirects ? 302 : status);
+}
+
+/** Metadata that is not ASCII travels as an encoded word, which no browser follows. */
+function withLocationAsUrl(answer: BareAnswer): BareAnswer {
+  const { location } = answer.headers;
+  if (typeof location !== "string") return answer;
+  const url = decodeValue(location).replace(/[^\x21-\x7e]+/g, encodeURIComponent);
+  return { ...answer, headers: { ...answer.headers, location: url } };
 }
 
 /** Removes the headers that are meant for this server. */

@@ -149,7 +149,10 @@ export class Guard {
       return refusal(
         "permission_denied",
         `pages of ${JSON.stringify(page.slice(0, 200))} may not use this server` +
-          (this.#takesOrigins ? `: allow them with --${this.#name}_cors` : ""),
+          (this.#takesOrigins ? `: allow them with --${this.#name}_cors` : "") +
+          (headers.get("sec-fetch-site") === "same-origin"
+            ? ". If it is your own page, let your proxy pass on the header Host"
+            : ""),
       );
     }
     const writes = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";

@@ -129,6 +129,11 @@ describe("a server on loopback", () => {
     assert.equal((await send(server, { method: "POST", headers: { ...JSON_TYPE, ...form } })).status, 403);
   });
 
+  test("names the proxy if the browser says that a refused page is its own", async () => {
+    const headers = { origin: "https://shop.example", "sec-fetch-site": "same-origin" };
+    assert.match(JSON.stringify(await send(server, { headers })), /403.*pass on the header Host/);
+  });
+
   test("refuses writes that a form could send", async () => {
     for (
       const type of [
