@@ -151,7 +151,9 @@ export function dueTime(
 export function checkEventId(id: unknown, what: string): void {
   if (typeof id === "string" && /^[\x21-\x7e]{1,255}$/.test(id)) return;
   throw new TypeError(
-    `${what} must be 1 to 255 printable characters of ASCII: current value is ${valueText(id)}`,
+    `${what} must be 1 to 255 printable characters of ASCII without spaces: current value is ${
+      valueText(id)
+    }`,
   );
 }
 
