@@ -8,6 +8,11 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 
 /** The wait ends when no request has arrived for this long, in ms. */
 const QUIET = 10;
+/**
+ * The quiet time is counted in steps of this length, in ms. On a busy machine, a single timer can expire before the
+ * process has read its connections even once.
+ */
+const STEP = 2;
 /** Maximum wait, in ms. A client that keeps sending requests must not keep the server running. */
 const MOST = 250;
 
@@ -22,9 +27,10 @@ export async function lateRequests(
   { clock, signal }: { readonly clock: Clock; readonly signal: AbortSignal },
 ): Promise<void> {
   const end = clock.now() + MOST;
-  let before: number;
+  let quiet = 0;
   do {
-    before = count();
-    await sleep(clock, QUIET, { signal }).catch(() => {});
-  } while (count() > before && clock.now() < end && !signal.aborted);
+    const before = count();
+    await sleep(clock, STEP, { signal }).catch(() => {});
+    quiet = count() > before ? 0 : quiet + STEP;
+  } while (quiet < QUIET && clock.now() < end && !signal.aborted);
 }
