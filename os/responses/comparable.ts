@@ -42,7 +42,7 @@ function isData(value: unknown, depth: number): boolean {
 /** Whether data has more than a digest sees: a field that is not listed, or methods and getters, which reach private fields. */
 function mayHideState(value: unknown): boolean {
   if (typeof value !== "object" || value === null || isBytes(value)) return false;
-  const isBuiltIn = [Array, Map, Set, Date, URL].some((type) => value instanceof type);
+  const isBuiltIn = value instanceof Date || [Array, Map, Set, URL].some((type) => value instanceof type);
   if (!isBuiltIn && (Reflect.ownKeys(value).length > Object.keys(value).length || inheritsMembers(value))) {
     return true;
   }

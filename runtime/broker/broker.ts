@@ -82,7 +82,7 @@ export function verdictOf(returned: unknown): Exclude<DeliveryResult, void> | un
 export function isPostponement(
   verdict: object | void,
 ): verdict is { readonly retry: number; readonly counted: false } {
-  return verdict !== undefined && "counted" in verdict && verdict.counted === false;
+  return (verdict as { readonly counted?: unknown } | undefined)?.counted === false;
 }
 
 const REFUSED = Symbol.for("muon.RefusedMessage");

@@ -389,7 +389,7 @@ export function describeService(
 }
 
 function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescription[] {
-  return jobs.flatMap(({ member, workflow }) =>
+  return jobs.flatMap(({ member, workflow }): WorkflowDescription | [] =>
     workflow === undefined ? [] : {
       name: member,
       version: workflow.version,

@@ -39,7 +39,9 @@ export async function workflowMetrics(
 }
 
 function textOf(rows: readonly Row[]): string {
-  const counted = rows.flatMap(({ labels, backlog }) => backlog === undefined ? [] : { labels, ...backlog });
+  const counted = rows.flatMap(({ labels, backlog }) =>
+    backlog === undefined ? [] : [{ labels, ...backlog }]
+  );
   return [
     counter(
       { name: "muon_workflow_runs_total", help: "Runs that this node has ended, by result." },

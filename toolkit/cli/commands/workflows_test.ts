@@ -77,6 +77,7 @@ test("muon doctor reports the runs of a higher version once no node has that ver
   await using cluster = new VirtualCluster();
   const newer = await startShop(cluster, { version: 2 }, "2.0.0");
   await newer.run("1").start();
+  await cluster.clock.advance(1);
   await startShop(cluster);
   assert.doesNotMatch((await cluster.muon("doctor")).out, /shop order/);
   await cluster.stop(newer.service);
