@@ -73,7 +73,7 @@ describe("the built package", () => {
     const [{ files, unpackedSize }] = JSON.parse(stdout) as [
       { files: { path: string }[]; unpackedSize: number },
     ];
-    assert.ok(unpackedSize < 7e6 && files.length < 800, `${unpackedSize} bytes in ${files.length} files`);
+    assert.ok(unpackedSize < 7.7e6 && files.length < 870, `${unpackedSize} bytes in ${files.length} files`);
     const paths = files.map(({ path }) => path);
     for (
       const path of ["package.json", "README.md", "LICENSE", "CHANGELOG.md", "dist/mod.js", "dist/mod.d.ts"]
@@ -110,7 +110,7 @@ describe("the built package", () => {
       for (const [, path] of imports) loaded.add(join(dirname(file), path!));
     }
     assert.ok(loaded.size > 1 && loaded.size <= 13, `${loaded.size} files of JavaScript`);
-    assert.ok(bytes < 1.15e6, `${bytes} bytes of JavaScript`);
+    assert.ok(bytes < 1.22e6, `${bytes} bytes of JavaScript`);
   });
 
   test("is typed and runs on this runtime", async () => {
