@@ -51,6 +51,33 @@ for (const kind of ["server", "client", "bidi", undefined]) {
   });
 }
 
+for (const [how, expected] of [["ended", "unauthenticated"], ["refused", "internal"]]) {
+  test(`a stream ends with ${expected} if the stream that it relays is ${how}`, async () => {
+    const relay = (token, ctx) => ctx.call("shop", "Shop.Run", "", { ...bearer(token), timeout: Infinity });
+    await using w = await twoNodes(
+      { kind: "server", interceptors: [allow("*")] },
+      async function* (token, ctx) {
+        yield* token === "" ? silentAfterOne(ctx.signal) : relay(token, ctx);
+      },
+      { nodes: 1 },
+    );
+    const tokens = w.services[0].use(authenticator);
+    // With a token for each stream, the inner check is certain to fail first.
+    const [outer, inner] = [
+      await tokens.issue({ id: "ada" }, { ttl: 60_000 }),
+      await tokens.issue({ id: "ada" }, { ttl: 60_000 }),
+    ];
+    const options = { ...bearer(outer), timeout: Infinity };
+    const call = w.mesh.call("shop", "Shop.Run", how === "ended" ? inner : "invalid", options);
+    const items = call[Symbol.asyncIterator]();
+    if (how === "ended") await items.next();
+    const result = statusOf(items.next());
+    await tokens.revoke(inner);
+    await elapse(w.clock, 10_000);
+    assert.equal(await result, expected);
+  });
+}
+
 test("a stream ends when a rule denies it", async () => {
   await using w = await open("server", { guard: allow() });
   await w.tokens.setRule({ ...RULE, access: "denied" });

@@ -6,7 +6,7 @@
  */
 
 import { type ValueKey, valueKey } from "../model/context.ts";
-import { MuonError } from "../model/errors.ts";
+import { isOfCall, MuonError } from "../model/errors.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 
@@ -14,6 +14,10 @@ import type { IncomingCall } from "../transport/transport.ts";
 export const RECHECK_INTERVAL = 4_000;
 /** How long a call goes on while its checks fail or hang without a decision, in ms. */
 export const MAX_UNCHECKED = 60_000;
+
+/** Not `muon.auth`: a gateway takes such an error without a trailer for a refusal before the handler. */
+const ERROR_ID = "muon.permission";
+const ENDED = "The permission for this call has ended";
 
 /** Checks a caller again. It throws or rejects with `unauthenticated` or `permission_denied` to end the call. */
 export type Recheck = () => unknown;
@@ -40,8 +44,7 @@ export function repeatCheck(
   const fail = (status: "unauthenticated" | "unavailable", detail: string): void => {
     if (isOver) return;
     cancel();
-    // A gateway takes an error of `muon.auth` without a trailer for a refusal before the handler.
-    end(new MuonError(status, detail, { id: "muon.permission" }));
+    end(new MuonError(status, detail, { id: ERROR_ID }));
   };
   const run = async (): Promise<void> => {
     if (++undecided * RECHECK_INTERVAL >= MAX_UNCHECKED) {
@@ -55,12 +58,21 @@ export function repeatCheck(
     } catch (error) {
       const { status, detail } = MuonError.from(error);
       if (status === "unauthenticated" || status === "permission_denied") {
-        fail("unauthenticated", `The permission for this call has ended: ${detail}`);
+        fail("unauthenticated", `${ENDED}: ${detail}`);
       }
     }
   };
   let timer = clock.after(RECHECK_INTERVAL, run, { background: true, routine: true });
   return { cancel };
+}
+
+/**
+ * Returns the error with which a guarded stream fails. If the handler relays a stream of another service, that service
+ * may notice first that the permission has ended. The caller then needs a new token, and no internal error.
+ */
+export function withEndedPermission(thrown: unknown): unknown {
+  if (!isOfCall(thrown) || thrown.id !== ERROR_ID || thrown.status !== "unauthenticated") return thrown;
+  return new MuonError("unauthenticated", ENDED, { id: ERROR_ID, cause: thrown });
 }
 
 /** The members with which muon's transports end a call early. muon.v1 has `refuse`, and the others have `stop`. */

@@ -26,7 +26,7 @@ import { joinSpan, spanOf } from "./call_span.ts";
 import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint, type LoadProtobuf } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
-import { RECHECKS, repeatCheck, stopCall } from "./rechecks.ts";
+import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
 import { asReply, forPublic, isOfInnerCall } from "./reply_error.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
@@ -245,7 +245,8 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       context.sendHeader(call);
       call.end(context.trailer);
       done(entry, context, started, { items: sent });
-    } catch (error) {
+    } catch (thrown) {
+      const error = checks === undefined ? thrown : withEndedPermission(thrown);
       fail(call, entry, { error, started, context });
     } finally {
       checks?.cancel();
