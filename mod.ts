@@ -144,7 +144,8 @@ export {
 } from "./runtime/model/declared_errors.ts";
 export type { ServiceDefinition } from "./runtime/model/definition.ts";
 export { type ErrorDetail, MuonError, type Status } from "./runtime/model/errors.ts";
-export type { ReadOptions, StoredEvent } from "./runtime/model/event.ts";
+export type { ReadOptions, RecordOptions, StoredEvent } from "./runtime/model/event.ts";
+export { bytesOfText, textOfBytes } from "./runtime/util/binary_text.ts";
 export type { Input } from "./runtime/model/input.ts";
 export type { Handler, Interceptor, Invocation } from "./runtime/model/interceptor.ts";
 export type { Resource } from "./runtime/model/resource.ts";

@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { RecordOptions } from "../runtime/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
 import type { AnySchema } from "../runtime/model/schema.ts";
@@ -32,7 +33,7 @@ export interface MethodNote extends MethodOptions {
 }
 
 /** The arguments of one `@Subscribe`. */
-export interface SubscribeNote extends SubscribeTopicOptions {
+export interface SubscribeNote extends SubscribeTopicOptions, RecordOptions {
   /** Distinguishes it from a {@link MethodNote}. */
   readonly as: "subscribe";
   /** The topic's name, not checked yet. */

@@ -375,7 +375,7 @@ function readMethod(
 }
 
 function readSubscription(note: SubscribeNote, at: At): SubscriptionDefinition {
-  const { topic, input, queue, timeout, durable, concurrency, retry, from } = note;
+  const { topic, input, queue, timeout, durable, concurrency, retry, from, tombstones, raw } = note;
   const { problems, member } = at;
   problems.try(() => checkTopicName(topic), `${at.at}: `);
   checkSchema(note, { ...at, field: "input" });
@@ -396,6 +396,8 @@ function readSubscription(note: SubscribeNote, at: At): SubscriptionDefinition {
     concurrency,
     retry,
     from,
+    tombstones,
+    raw,
     interceptors: readInterceptors(note, at),
   });
 }

@@ -5,6 +5,7 @@
  */
 
 import type { Topic } from "../runtime/model/context.ts";
+import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/model/event.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema.ts";
 import { given, isStandard, noteMember, type SubscribeNote } from "./bag.ts";
 import type { SubscribeNameOptions, SubscribeTopicOptions } from "./options.ts";
@@ -27,17 +28,20 @@ import type { Parsed, SubscribeDecoratorOf } from "./types.ts";
  * }
  * ```
  */
-export function Subscribe<S extends StandardSchemaV1>(
+export function Subscribe<S extends StandardSchemaV1, Tombstones extends boolean = false>(
   topic: Topic<S>,
-  options?: SubscribeTopicOptions,
-): SubscribeDecoratorOf<Parsed<S>>;
+  options?: SubscribeTopicOptions & RecordOptions<Tombstones>,
+): SubscribeDecoratorOf<OrTombstone<Parsed<S>, Tombstones>>;
 /** Makes a method handle the events of a topic by name. Each event is checked against the schema. */
-export function Subscribe<S extends StandardSchemaV1>(
+export function Subscribe<S extends StandardSchemaV1, Tombstones extends boolean = false>(
   topic: string,
-  options: SubscribeNameOptions<S>,
-): SubscribeDecoratorOf<Parsed<S>>;
-/** Makes a method handle the events of a topic by name, as `unknown`. */
-export function Subscribe(topic: string, options?: SubscribeTopicOptions): SubscribeDecoratorOf<unknown>;
+  options: SubscribeNameOptions<S> & RecordOptions<Tombstones>,
+): SubscribeDecoratorOf<OrTombstone<Parsed<S>, Tombstones>>;
+/** Makes a method handle the events of a topic by name, as `unknown`, or with `raw` as bytes. */
+export function Subscribe<Tombstones extends boolean = false, Raw extends boolean = false>(
+  topic: string,
+  options?: SubscribeTopicOptions & RecordOptions<Tombstones, Raw>,
+): SubscribeDecoratorOf<UntypedEvent<Tombstones, Raw>>;
 export function Subscribe(...said: unknown[]): unknown {
   const decorator = "@Subscribe";
   if (said.length > 2 || isStandard(said[1])) {
@@ -52,10 +56,16 @@ export function Subscribe(...said: unknown[]): unknown {
 
 function noteOf(
   topic: string | Topic | undefined,
-  options: Partial<SubscribeNameOptions<AnySchema>>,
+  options: Partial<SubscribeNameOptions<AnySchema>> & RecordOptions,
 ): SubscribeNote | string {
   const { queue, durable, concurrency, timeout } = options;
-  const said = { queue, durable, concurrency, timeout, ...given(options, ["interceptors", "retry", "from"]) };
+  const said = {
+    queue,
+    durable,
+    concurrency,
+    timeout,
+    ...given(options, ["interceptors", "retry", "from", "tombstones", "raw"]),
+  };
   if (typeof topic === "string") return { as: "subscribe", topic, ...said, ...given(options, ["input"]) };
   if (typeof topic !== "object" || topic === null) {
     return `@Subscribe must say its topic: current value is ${String(topic)}; write @Subscribe("name")`;

@@ -26,6 +26,9 @@ export interface Message {
   readonly key?: string | undefined;
 }
 
+/** The header of a message without a value. As a header, the mark also stays on a dead letter. */
+export const TOMBSTONE_HEADER = "Micro-Tombstone";
+
 /** A message delivered to a subscription. */
 export interface Delivery {
   /** Topic it was published to. */
@@ -196,6 +199,11 @@ export interface Subscription extends AsyncDisposable {
   readonly closed: Promise<Error | undefined>;
   /** Why it cannot receive messages now. It recovers by itself. @default {it can} */
   readonly problem?: Error | undefined;
+  /**
+   * What an operator has to change, in one sentence each: a missing right, or a policy that deletes events. The log and
+   * the health checks show each sentence, so it must not change while its cause lasts. @default {none}
+   */
+  readonly warnings?: readonly string[] | undefined;
   /** The messages that wait in this process. @default {they wait on the broker's server, see {@link Broker.queues}} */
   readonly backlog?: Pick<QueueState, "waiting" | "oldest">;
 }

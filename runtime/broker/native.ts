@@ -7,7 +7,7 @@
 
 import { fromBase64, hasAt, text, utf8 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
-import { type Message, RefusedMessage } from "./broker.ts";
+import { type Message, RefusedMessage, TOMBSTONE_HEADER } from "./broker.ts";
 import { decodeMessage, encodeMessage } from "./envelope.ts";
 import { OCCURRENCE_HEADER } from "./event_identity.ts";
 
@@ -46,6 +46,8 @@ export interface Received extends NativeMessage {
   readonly id?: string | undefined;
   /** Tells messages without `Micro-Id` apart, if the server may give them the same `id`. @default {none} */
   readonly occurrence?: string | undefined;
+  /** Whether the message has no value, which says that its key was deleted. @default {false} */
+  readonly tombstone?: boolean | undefined;
 }
 
 /** Options of {@link writeNative}. */
@@ -84,6 +86,7 @@ export function readNative(topic: string, received: Received): Message {
   }
   if (!typed) header["Content-Type"] = "application/json";
   header["Micro-Topic"] ??= topic;
+  if (received.tombstone) header[TOMBSTONE_HEADER] = "true";
   if (id === "" && received.occurrence !== undefined) header[OCCURRENCE_HEADER] = received.occurrence;
   id ||= received.id || fnv1a64(utf8(JSON.stringify([topic, key, body.length]))) + fnv1a64(body);
   return key === undefined ? { id, header, body } : { id, header, body, key };

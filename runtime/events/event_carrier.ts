@@ -11,6 +11,7 @@ import { MuonError } from "../model/errors.ts";
 import type { Carrier, EventIdentity } from "../server/server_call.ts";
 import { TimerWheel, WheelTimer } from "../util/timer_wheel.ts";
 import { eventTraceparent } from "../model/trace.ts";
+import { headersOf } from "./event_codec.ts";
 
 /** Default timeout of event handlers, in ms. */
 export const EVENT_TIMEOUT = 300_000;
@@ -103,6 +104,14 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
 
   get attempt(): number {
     return this.delivery.attempt;
+  }
+
+  get key(): string | undefined {
+    return this.delivery.message.key;
+  }
+
+  get headers(): Readonly<Record<string, string>> {
+    return headersOf(this.delivery.message);
   }
 
   get notBefore(): number | undefined {

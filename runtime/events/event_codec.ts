@@ -4,11 +4,12 @@
  * @module
  */
 
-import type { Message } from "../broker/broker.ts";
+import { type Message, TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { OCCURRENCE_HEADER } from "../broker/event_identity.ts";
 import { PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Topic } from "../model/context.ts";
+import type { RecordOptions } from "../model/event.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
@@ -29,6 +30,9 @@ const EXACT = "Muon-Event";
 const MAX_EXACT = 24_576;
 /** Header with the version of this encoding, from version 2 on. */
 const FORMAT = "Muon-Event-Format";
+
+/** The media type in a content type that has the suffix `+json` (RFC 6839). */
+const JSON_SUFFIX = /^[^;]+\+json(?=\s*(;|$))/i;
 
 /** The topic of an event, with its schema if it has one. */
 export type EventTopic = Pick<Topic, "name"> & Partial<Pick<Topic, "schema">>;
@@ -90,6 +94,44 @@ function encode(write: () => Uint8Array, topic: EventTopic): Uint8Array {
   }
 }
 
+/** Whether a message says that its key was deleted. */
+function isTombstone({ header, body }: Message): boolean {
+  return body.length === 0 && header[TOMBSTONE_HEADER] !== undefined;
+}
+
+/**
+ * Returns the event in the form that a subscription or a read has asked for.
+ *
+ * @throws {MuonError} If the message cannot be read so. The error names the option that would help.
+ */
+export function readEvent(
+  message: Message,
+  codecs: Codecs,
+  { input, raw, tombstones }: RecordOptions & { readonly input?: AnySchema | undefined },
+): unknown {
+  if (isTombstone(message)) {
+    if (tombstones) return null;
+    throw unreadable("the record has no value: it is a tombstone. With tombstones: true, it arrives as null");
+  }
+  // A copy, as retries and other methods get the same message.
+  if (raw) return new Uint8Array(message.body);
+  const isForeign = message.header["Micro-Id"] === undefined;
+  try {
+    return decodeEvent(message, codecs, input);
+  } catch (cause) {
+    if (!isForeign) throw cause;
+    const hint = message.body[0] === 0
+      ? ". The record begins with a zero byte, as Avro or Protobuf of a schema registry does"
+      : "";
+    const detail = cause instanceof MuonError ? cause.detail : messageOf(cause);
+    throw unreadable(`${detail}${hint}. With raw: true, the body arrives as bytes`);
+  }
+}
+
+function unreadable(detail: string): MuonError {
+  return new MuonError("invalid_argument", detail, { id: "muon.codec" });
+}
+
 /** Decodes the event in a message: the exact one, if the message has it, otherwise the body. */
 export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema): unknown {
   checkFormat("the event", message.header[FORMAT]);
@@ -99,7 +141,8 @@ export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema
     if (marshal !== undefined) return marshal.decode(fromBase64(exact));
   }
   const contentType = contentTypeOf(message.header) ?? EVENT_CONTENT_TYPE;
-  const marshal = codecs.find(contentType, schema);
+  const marshal = codecs.find(contentType, schema) ??
+    codecs.find(contentType.replace(JSON_SUFFIX, EVENT_CONTENT_TYPE), schema);
   if (marshal === undefined) throw codecs.unknown(contentType);
   return marshal.decode(message.body);
 }
@@ -119,6 +162,12 @@ export function isReservedHeader(name: string): boolean {
   return name === "content-type" || name.startsWith("micro-") || name.startsWith("x-micro-") ||
     name === "muon-attempt" || name === "muon-tried" || name === "muon-event" ||
     name === "muon-event-format" || name === OCCURRENCE_HEADER;
+}
+
+/** Returns the content type and the publisher's own headers, with their names as they were sent. */
+export function headersOf({ header }: Message): Readonly<Record<string, string>> {
+  const isShown = (name: string): boolean => name === "content-type" || !isReservedHeader(name);
+  return Object.fromEntries(Object.entries(header).filter(([name]) => isShown(name.toLowerCase())));
 }
 
 /** Returns the publisher's metadata: all headers that are not reserved and are valid as metadata. */

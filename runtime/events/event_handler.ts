@@ -19,7 +19,7 @@ import { ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import { withCauses } from "../system/causes.ts";
 import type { EventResult, SubscriptionStats } from "./event_stats.ts";
-import { decodeEvent, metadataOf } from "./event_codec.ts";
+import { metadataOf, readEvent } from "./event_codec.ts";
 import { EVENT_TIMEOUT, EventCarrier, RunningEvents } from "./event_carrier.ts";
 import { ACCOUNT_HEADER, CARRIED } from "./event_credentials.ts";
 
@@ -67,6 +67,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
   const unfit = new WeakSet<object>();
   const { input } = subscription;
   const checked = async (event: unknown, schema: AnySchema): Promise<unknown> => {
+    if (event === null && subscription.tombstones) return null;
     try {
       return await validate(schema, event, what);
     } catch (error) {
@@ -132,7 +133,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
         subscription,
         endpoint: delivery.topic,
         kind: "event",
-        input: decodeEvent(delivery.message, codecs, input),
+        input: readEvent(delivery.message, codecs, subscription),
         metadata,
         carrier,
       });

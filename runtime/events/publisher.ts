@@ -10,9 +10,15 @@ import { CallStats } from "../model/call_stats.ts";
 import { canceled } from "../client/pending_call.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { type Topic, Values } from "../model/context.ts";
-import { checkSingleTopic, checkTopicName } from "../model/definition.ts";
+import { checkSingleTopic, checkTopicName, deliveryProblem } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
-import { checkEventId, dueTime, fromProblem, type ReadOptions, type StoredEvent } from "../model/event.ts";
+import {
+  checkEventId,
+  dueTime,
+  type ReadOptions,
+  type RecordOptions,
+  type StoredEvent,
+} from "../model/event.ts";
 import { brokersThat } from "../broker/abilities.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, uniqueIdOf } from "../broker/event_identity.ts";
 import { uuid } from "../system/entropy.ts";
@@ -31,7 +37,14 @@ import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from ".
 import { withoutNull } from "../util/without_null.ts";
 import type { Parent } from "../server/server_call.ts";
 import { StatsTable } from "../model/stats_table.ts";
-import { decodeEvent, encodeAs, encodeEvent, isReservedHeader, metadataOf } from "./event_codec.ts";
+import {
+  decodeEvent,
+  encodeAs,
+  encodeEvent,
+  isReservedHeader,
+  metadataOf,
+  readEvent,
+} from "./event_codec.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -278,13 +291,13 @@ export class Publisher {
    * @throws {MuonError} `unimplemented`, if the broker does not keep events; `data_loss`, if an event cannot be decoded
    * or does not fit the topic's schema.
    */
-  read(topic: string | Topic, given: ReadOptions = {}): AsyncIterable<StoredEvent<never>> {
+  read(topic: string | Topic, given: ReadOptions & RecordOptions = {}): AsyncIterable<StoredEvent<never>> {
     const { broker } = this.#options;
     const options = withoutNull(given);
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
-    const { until = Infinity } = options;
-    const problem = fromProblem(options.from) ??
+    const { from, until = Infinity, tombstones, raw } = options;
+    const problem = deliveryProblem({ from, tombstones, raw }) ??
       (typeof until === "number" && !Number.isNaN(until)
         ? undefined
         : "until must be a time in ms since the epoch") ??
@@ -301,12 +314,14 @@ export class Publisher {
       name,
       schema: typeof topic === "string" ? undefined : topic.schema,
       until,
+      tombstones,
+      raw,
     });
   }
 
   async *#read(
     stored: AsyncIterable<StoredMessage>,
-    { name, schema, until }: {
+    { name, schema, until, tombstones, raw }: RecordOptions & {
       readonly name: string;
       readonly schema: AnySchema | undefined;
       readonly until: number;
@@ -319,8 +334,9 @@ export class Publisher {
       }
       let event: unknown;
       try {
-        event = decodeEvent(message, this.#options.codecs, schema);
-        if (schema !== undefined) event = await validate(schema, event, `event on ${name}`);
+        event = readEvent(message, this.#options.codecs, { input: schema, tombstones, raw });
+        const isDeletion = tombstones && event === null;
+        if (schema !== undefined && !isDeletion) event = await validate(schema, event, `event on ${name}`);
       } catch (cause) {
         throw new MuonError(
           "data_loss",

@@ -6,7 +6,7 @@
 
 import type { CallOptions, Client, ClientOptions, PublishOptions, Receipt, UntypedCall } from "./call.ts";
 import type { ServiceContract } from "./endpoint.ts";
-import type { ReadOptions, StoredEvent } from "./event.ts";
+import type { OrTombstone, ReadOptions, RecordOptions, StoredEvent } from "./event.ts";
 import type { Peer } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
@@ -103,12 +103,14 @@ export interface Caller {
    * for await (const { event } of ctx.read(orderPlaced, { from: { time: midnight } })) total += event.total;
    * ```
    */
-  read<S extends StandardSchemaV1>(
+  read<S extends StandardSchemaV1, Tombstones extends boolean = false>(
     topic: Topic<S>,
-    options?: ReadOptions,
-  ): AsyncIterable<StoredEvent<S extends StandardSchemaV1<unknown, infer O> ? O : never>>;
+    options?: ReadOptions & RecordOptions<Tombstones>,
+  ): AsyncIterable<
+    StoredEvent<OrTombstone<S extends StandardSchemaV1<unknown, infer O> ? O : never, Tombstones>>
+  >;
   /** Reads the events of a topic by name. */
-  read(topic: string, options?: ReadOptions): AsyncIterable<StoredEvent>;
+  read(topic: string, options?: ReadOptions & RecordOptions): AsyncIterable<StoredEvent>;
   /**
    * Returns a resource, such as a connection pool. The first use opens it, unless the service lists it in `uses`.
    *
@@ -146,6 +148,13 @@ export interface Context extends Caller {
    * same after the handler has returned `{ retry, counted: false }`.
    */
   readonly eventAttempt?: number | undefined;
+  /** The key of the event; `undefined` if it has none, and in a call. `bytesOfText` returns the bytes of a binary key. */
+  readonly eventKey?: string | undefined;
+  /**
+   * The event's content type and the publisher's headers, with their names as they were sent; `undefined` in a call. They
+   * include those that {@link Context.metadata} cannot hold. `bytesOfText` returns the bytes of a binary value.
+   */
+  readonly eventHeaders?: Readonly<Record<string, string>> | undefined;
   /**
    * Aborted when the caller cancels or disconnects, or when the deadline has passed. For an event: when its
    * subscription is closed, or its `timeout` has passed.

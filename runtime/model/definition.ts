@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { RecordOptions } from "./event.ts";
 import type { Context } from "./context.ts";
 import type { Endpoint, Kind, ServiceContract } from "./endpoint.ts";
 import { type Status, textOf, valueText } from "./errors.ts";
@@ -27,7 +28,7 @@ export interface EndpointDefinition extends Endpoint {
 }
 
 /** One subscription of a service. */
-export interface SubscriptionDefinition {
+export interface SubscriptionDefinition extends RecordOptions {
   /** Name of the topic. */
   readonly topic: string;
   /** Name of the method that handles the events. */
@@ -249,15 +250,16 @@ export function timeoutProblem(timeout: unknown): string | undefined {
 
 /** Returns what is wrong with the options of a subscription for the broker, or `undefined` if they are valid. */
 export function deliveryProblem(
-  { durable, concurrency, retry, from }: {
+  { durable, concurrency, retry, from, tombstones, raw }: RecordOptions & {
     readonly durable?: unknown;
     readonly concurrency?: unknown;
     readonly retry?: unknown;
     readonly from?: unknown;
   },
 ): string | undefined {
-  if (durable !== undefined && typeof durable !== "boolean") {
-    return `durable must be true or false: current value is ${textOf(durable)}`;
+  for (const [name, value] of Object.entries({ durable, tombstones, raw })) {
+    if (value === undefined || typeof value === "boolean") continue;
+    return `${name} must be true or false: current value is ${textOf(value)}`;
   }
   if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency as number >= 1)) {
     return `concurrency must be a whole number from 1: current value is ${textOf(concurrency)}`;

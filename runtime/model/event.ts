@@ -242,3 +242,24 @@ export interface Redriven {
   /** The first hundred of those, each with the reason why it stays. @default {none} */
   readonly letters?: readonly Pick<ListedLetter, "id" | "topic" | "queue" | "reason">[];
 }
+
+/** How a subscription or a read takes the records of other programs. */
+export interface RecordOptions<Tombstones extends boolean = boolean, Raw extends boolean = boolean> {
+  /**
+   * Whether a record without a value, which says that its key was deleted, arrives as `null`. The schema does not check
+   * `null` then. Otherwise such a record cannot be read.
+   *
+   * @default {false}
+   */
+  readonly tombstones?: Tombstones | undefined;
+  /** Whether the event is the body as a `Uint8Array`, whatever its content type. A schema gets those bytes. @default {false} */
+  readonly raw?: Raw | undefined;
+}
+
+/** The type of an event `E` with {@link RecordOptions.tombstones}. */
+export type OrTombstone<E, Tombstones extends boolean> = true extends Tombstones ? E | null : E;
+
+/** The type of an event without a schema. */
+export type UntypedEvent<Tombstones extends boolean, Raw extends boolean> = Raw extends true
+  ? OrTombstone<Uint8Array, Tombstones>
+  : unknown;

@@ -111,6 +111,10 @@ export interface EventIdentity {
   readonly uniqueId: string | undefined;
   /** As {@link Context.eventAttempt}. */
   readonly attempt: number;
+  /** As {@link Context.eventKey}. */
+  readonly key: string | undefined;
+  /** As {@link Context.eventHeaders}. */
+  readonly headers: Readonly<Record<string, string>>;
   /** As {@link ServerCall.eventNotBefore}. */
   readonly notBefore: number | undefined;
 }
@@ -265,6 +269,14 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
 
   get eventAttempt(): number | undefined {
     return this.#carrier.event?.attempt;
+  }
+
+  get eventKey(): string | undefined {
+    return this.#carrier.event?.key;
+  }
+
+  get eventHeaders(): Readonly<Record<string, string>> | undefined {
+    return this.#carrier.event?.headers;
   }
 
   get uniqueEventId(): string | undefined {

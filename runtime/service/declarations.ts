@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { RecordOptions } from "../model/event.ts";
 import type { Topic } from "../model/context.ts";
 import {
   checkDefinition,
@@ -19,7 +20,7 @@ import { schemaProblem } from "../model/schema.ts";
 import type { Handled, Subscribed } from "../server/served.ts";
 import type { SubscribeToOptions } from "./service.ts";
 
-const SUBSCRIBE_OPTIONS: Readonly<Record<keyof SubscribeToOptions, true>> = {
+const SUBSCRIBE_OPTIONS: Readonly<Record<keyof (SubscribeToOptions & RecordOptions), true>> = {
   queue: true,
   durable: true,
   concurrency: true,
@@ -28,6 +29,8 @@ const SUBSCRIBE_OPTIONS: Readonly<Record<keyof SubscribeToOptions, true>> = {
   retry: true,
   from: true,
   interceptors: true,
+  tombstones: true,
+  raw: true,
 };
 
 /**
@@ -74,7 +77,7 @@ function checkSchemas({ name, endpoints, subscriptions }: ServiceDefinition): vo
 export function subscribedOf(
   topic: string | Topic,
   handler: unknown,
-  options: SubscribeToOptions,
+  options: SubscribeToOptions & RecordOptions,
 ): Subscribed {
   const name = typeof topic === "string" ? topic : topic?.name;
   checkTopicName(name);
@@ -88,7 +91,8 @@ export function subscribedOf(
     interceptorsProblem(options) ??
     (typeof topic === "string" ? schemaProblem(options, "input") : schemaProblem(topic, "schema"));
   if (problem !== undefined) throw new TypeError(`subscribe to "${name}": ${problem}`);
-  const { queue, timeout, durable, concurrency, retry, from, interceptors = [] } = options;
+  const { queue, timeout, durable, concurrency, retry, from, tombstones, raw, interceptors = [] } = options;
   const input = typeof topic === "string" ? options.input : topic.schema;
-  return { topic: name, handler, input, queue, timeout, durable, concurrency, retry, from, interceptors };
+  const delivery = { queue, timeout, durable, concurrency, retry, from };
+  return { topic: name, handler, input, ...delivery, tombstones, raw, interceptors };
 }

@@ -8,7 +8,7 @@ import type { DeadLetters, LegacyDeadLetters } from "../broker/broker.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import type { Context, Topic } from "../model/context.ts";
 import type { ImplementedBy } from "../model/definition.ts";
-import type { ReadFrom } from "../model/event.ts";
+import type { OrTombstone, ReadFrom, RecordOptions } from "../model/event.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { AnySchema, StandardSchemaV1 } from "../model/schema.ts";
@@ -64,16 +64,28 @@ export interface Service extends Mesh {
   /** Serves a definition with an object that has its members. */
   handle<T, I = T>(definition: ImplementedBy<T, I>, implementation: NoInfer<I> & object): this;
   /** Handles the events of a topic with a schema. */
-  subscribe<S extends StandardSchemaV1>(
+  subscribe<S extends StandardSchemaV1, Tombstones extends boolean = false>(
     topic: Topic<S>,
-    handler: (event: S extends StandardSchemaV1<unknown, infer O> ? O : never, context: Context) => unknown,
-    options?: SubscribeToOptions,
+    handler: (
+      event: OrTombstone<S extends StandardSchemaV1<unknown, infer O> ? O : never, Tombstones>,
+      context: Context,
+    ) => unknown,
+    options?: SubscribeToOptions & RecordOptions<Tombstones>,
+  ): this;
+  /** Handles the bodies of the events of a topic as bytes. */
+  subscribe<Tombstones extends boolean = false>(
+    topic: string,
+    handler: (body: OrTombstone<Uint8Array, Tombstones>, context: Context) => unknown,
+    options: SubscribeToOptions & RecordOptions<Tombstones> & {
+      readonly raw: true;
+      readonly input?: undefined;
+    },
   ): this;
   /** Handles the events of a topic. */
   subscribe(
     topic: string,
     handler: (event: unknown, context: Context) => unknown,
-    options?: SubscribeToOptions,
+    options?: SubscribeToOptions & RecordOptions,
   ): this;
   /** Address of the port that the option `publicAddress` opens, `host:port`; `undefined` if it is not open. */
   readonly publicAddress: string | undefined;
