@@ -25,6 +25,7 @@ import {
 import { retryDelay, STORED_RETRY } from "./delivery_policy.ts";
 import { HELD_BACK, LEASE, type Member, type Reserved } from "./member.ts";
 import { Pacer } from "./pacer.ts";
+import { isOutage, type Outcome, Refusals } from "./refusals.ts";
 import { Renewals } from "./renewals.ts";
 import { Suspects } from "./suspects.ts";
 
@@ -32,17 +33,20 @@ import { Suspects } from "./suspects.ts";
 export const CONCURRENCY = 64;
 /** Pause after the broker's server or file failed, in ms. It starts at `backoff` and doubles up to `maxBackoff`. */
 const PAUSE = { backoff: 100, maxBackoff: 2_000 };
+/** The same after the server has refused to store a retry or a dead letter. An operator has to act then. */
+const REFUSED_PAUSE = { backoff: 100, maxBackoff: 30_000 };
 /** How long a subscription that closes waits for its server, in ms. What it has not handed over then comes after the lease. */
 const GRACE = 3_000;
 /** Longest delay before a redelivery, in ms. */
 const MAX_DELAY = 2 ** 31 - 1;
-/** Delay before a message that did not fit as a dead letter comes again, in ms. */
+/** Delay before a message comes again that can neither become a dead letter nor be held until it can, in ms. */
 const PARKED = 3_600_000;
 /** Maximum length of the reason in a dead letter. */
 const MAX_REASON = 4_096;
 /** Why a message that comes after its last attempt is a dead letter. */
 const UNKNOWN_RESULT =
   "its handler may or may not have finished: the process ended before the broker had the result";
+const NOT_STORED = "the result of an event was not stored: it may be delivered again";
 /** From this delivery on, an interrupted message is a suspect. One crash is usually nobody's fault. */
 const SUSPECT = 3;
 /** How many late successes are remembered. */
@@ -59,6 +63,8 @@ export interface ConsumerOptions
   readonly subscribe: SubscribeOptions;
   /** As {@link Member.take}. */
   readonly take: (count: number, signal: AbortSignal) => Promise<readonly Reserved[]>;
+  /** Returns {@link Member.warnings}. */
+  readonly warnings?: () => readonly string[] | undefined;
   /** Called for each new dead letter. */
   readonly buried?: () => void;
   /** Called once, when the subscription has ended. */
@@ -109,6 +115,7 @@ export class Consumer implements Subscription {
   readonly #late = new Set<string | number>();
   /** Those of `#held` whose acknowledgement is ahead of the next `take`. Their places are free. */
   readonly #leaving = new Set<Held>();
+  readonly #refusals: Refusals<Held>;
   readonly #loop: Promise<void>;
   readonly #closed = Promise.withResolvers<undefined>();
   readonly closed: Promise<Error | undefined> = this.#closed.promise;
@@ -126,11 +133,16 @@ export class Consumer implements Subscription {
     this.#retry = retryPolicyOf(subscribe.retry, options.retry ?? STORED_RETRY);
     this.#pacer = new Pacer({ clock, platform, budget: lease / 5 });
     this.#renewals = renew && new Renewals({ renew, held, lease, clock, log, about });
+    this.#refusals = new Refusals(() => clock.now());
     this.#loop = this.#run();
   }
 
   get problem(): Error | undefined {
     return this.#problem ?? this.#renewals?.problem;
+  }
+
+  get warnings(): readonly string[] {
+    return [...this.#options.warnings?.() ?? [], ...this.#refusals.warnings];
   }
 
   async drain(signal?: AbortSignal): Promise<void> {
@@ -202,12 +214,17 @@ export class Consumer implements Subscription {
     this.#change = undefined;
   }
 
+  /** Number of messages that take a place in `concurrency`. */
+  get #active(): number {
+    return this.#held.size - this.#refusals.aside;
+  }
+
   async #run(): Promise<void> {
     const { signal } = this.#stop;
     const { take, subscribe: { concurrency = CONCURRENCY }, pipelined, system: { platform }, log } =
       this.#options;
     for (let failed = 0; !signal.aborted;) {
-      const held = this.#held.size;
+      const held = this.#active;
       const retired = this.#retired;
       const free = concurrency - held + this.#leaving.size;
       if (free <= 0) {
@@ -225,7 +242,7 @@ export class Consumer implements Subscription {
         if (!retired || taken.length > 0) continue;
         // A message that is held may keep back the next one with its key.
         if (held === 0) return;
-        if (this.#held.size === held && !signal.aborted) await this.#changed();
+        if (this.#active === held && !signal.aborted) await this.#changed();
       } catch (error) {
         if (signal.aborted || retired) return;
         if (failed++ === 0) log.error("no events can be taken", { ...this.#about, error });
@@ -285,7 +302,7 @@ export class Consumer implements Subscription {
     if ("deadLetter" in verdict) return await this.#giveUp(held, verdict.deadLetter);
     if (isPostponement(verdict) && held.reserved.postpone !== undefined) {
       const delay = Math.min(MAX_DELAY, Math.max(1, Math.ceil(verdict.retry)));
-      return await this.#end(held, "returning", () => held.reserved.postpone!(delay));
+      return await this.#store(held, "retry", () => held.reserved.postpone!(delay));
     }
     if (attempt >= this.#retry.attempts) {
       return await this.#giveUp(
@@ -296,7 +313,7 @@ export class Consumer implements Subscription {
     const delay = "retry" in verdict
       ? Math.min(MAX_DELAY, Math.max(0, verdict.retry))
       : retryDelay(this.#retry, attempt, system.random.next());
-    await this.#end(held, "returning", () => held.reserved.retry(delay));
+    await this.#store(held, "retry", () => held.reserved.retry(delay));
   }
 
   #hasLapsed({ lapses }: Held): boolean {
@@ -339,17 +356,47 @@ export class Consumer implements Subscription {
     const attempts = Math.min(attempt, this.#retry.attempts);
     const reason = redact(why).slice(0, MAX_REASON).toWellFormed();
     const about = { ...this.#about, id: message.id, attempts, reason, trace: traceOfEvent(message) };
-    return this.#end(held, "returning", async () => {
+    return this.#store(held, "dead letter", async () => {
       try {
         await reserved.giveUp(reason, attempts);
       } catch (error) {
-        if (!(error instanceof RefusedMessage)) throw error;
-        log.error("event does not fit as a dead letter, and stays in its queue", { ...about, error });
-        return await reserved.retry(PARKED);
+        const neverFits = error instanceof RefusedMessage;
+        if (!neverFits && (isOutage(error) || this.#refusals.hasRoomFor(held))) throw error;
+        await reserved.retry(PARKED);
+        this.#refusals.parked(error, PARKED);
+        const what = neverFits ? "does not fit" : "is refused";
+        return log.error(`event ${what} as a dead letter, and stays in its queue`, { ...about, error });
       }
       buried?.();
       log.error("event became a dead letter", about);
     });
+  }
+
+  /** Repeats a request for a retry or a dead letter until it succeeds. Other messages go on meanwhile. */
+  async #store(held: Held, outcome: Outcome, request: () => Promise<void> | void): Promise<void> {
+    const { reserved } = held;
+    held.state = "returning";
+    for (let failed = 1;; failed++) {
+      try {
+        await request();
+        break;
+      } catch (error) {
+        // A stop waits for a server that is away, but not for an operator.
+        const { signal } = isOutage(error) ? this.#cut : this.#stop;
+        if (this.#refusals.isEmpty) this.#options.log.error(NOT_STORED, { ...this.#about, error });
+        this.#refusals.add(held, { outcome, error, bytes: reserved.message.body.length });
+        this.#wake();
+        if (signal.aborted) {
+          // If the attempt counted, the next member could store the letter without its reason.
+          if (!isOutage(error)) await this.#report(() => reserved.release({ begun: false }), signal);
+          break;
+        }
+        await this.#pause(failed, signal, isOutage(error) ? PAUSE : REFUSED_PAUSE);
+      }
+    }
+    this.#refusals.delete(held);
+    this.#held.delete(held);
+    this.#wake();
   }
 
   async #end(held: Held, state: Held["state"], tell: () => Promise<void> | void): Promise<void> {
@@ -362,27 +409,23 @@ export class Consumer implements Subscription {
   /**
    * Repeats a report to the broker until it succeeds. A handled message must not come again because a disk was full.
    */
-  async #report(tell: () => Promise<void> | void): Promise<void> {
+  async #report(tell: () => Promise<void> | void, signal: AbortSignal = this.#cut.signal): Promise<void> {
     for (let failed = 1;; failed++) {
       try {
         return await tell();
       } catch (error) {
-        const { signal } = this.#cut;
-        if (failed === 1 || signal.aborted) {
-          this.#options.log.error("the result of an event was not stored: it may be delivered again", {
-            ...this.#about,
-            error,
-          });
-        }
+        if (failed === 1 || signal.aborted) this.#options.log.error(NOT_STORED, { ...this.#about, error });
         if (signal.aborted) return;
         await this.#pause(failed, signal);
       }
     }
   }
 
-  #pause(failed: number, signal: AbortSignal): Promise<void> {
+  #pause(failed: number, signal: AbortSignal, policy: typeof PAUSE = PAUSE): Promise<void> {
     const { clock, random } = this.#options.system;
-    return sleep(clock, retryDelay(PAUSE, failed, random.next()), { signal, background: true }).catch(ignore);
+    return sleep(clock, retryDelay(policy, failed, random.next()), { signal, background: true }).catch(
+      ignore,
+    );
   }
 }
 

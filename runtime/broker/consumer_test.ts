@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { endOfTurn } from "../../adapters/node/event_loop.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
+import { MuonError } from "../model/errors.ts";
 import { lineLogger } from "../system/log.ts";
 import { seeded } from "../system/random.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
@@ -194,6 +195,108 @@ describe("a subscription of a driver", () => {
       for (const done of gates.splice(0)) done();
     }
     assert.deepEqual(rounds.filter(Boolean), ["once a", "b c", "poison", "last"]);
+  });
+});
+
+describe("a server that refuses retries or dead letters", () => {
+  const VERDICTS = {
+    giveUp: { deadLetter: "bad" },
+    retry: { retry: 1 },
+    postpone: { retry: 1, counted: false },
+  };
+
+  /** Delivers bad events, for which the server refuses a request, and then a good event. */
+  async function refusing(request, { count, bytes = 0, status = "failed_precondition" }) {
+    const server = Object.assign(scripted(), {
+      requests: 0,
+      stored: 0,
+      runs: 0,
+      released: [],
+      refuses: true,
+    });
+    const body = new Uint8Array(bytes);
+    server.deliverBad = () => {
+      for (let n = 0; n < count; n++) {
+        server.deliver(`${n}`, {
+          message: { ...messageOf("bad"), body },
+          release: (how) => void server.released.push(how),
+          [request]() {
+            server.requests++;
+            if (server.refuses) throw new MuonError(status, "grant WRITE");
+            server.stored++;
+          },
+        });
+      }
+      server.deliver("good");
+    };
+    server.deliverBad();
+    server.subscription = await server.broker.subscribe("t", ({ message }) => {
+      server.runs++;
+      return message.id === "bad" ? VERDICTS[request] : undefined;
+    }, { queue: "q", concurrency: 1 });
+    return server;
+  }
+
+  for (const request of Object.keys(VERDICTS)) {
+    test(`holds up no other event while ${request} fails, and gets the request again`, async () => {
+      await using server = await refusing(request, { count: 3 });
+      await server.until(() => server.results.includes("done good#1"));
+      const outcome = request === "giveUp" ? "dead letter" : "retry";
+      assert.deepEqual(server.subscription.warnings, [
+        `a ${outcome} cannot be stored, so its event stays in the queue: grant WRITE`,
+      ]);
+      await server.advance(120_000);
+      assert.ok(server.requests < 3 * 20, `${server.requests} requests`);
+      assert.equal(server.lines.length, 1);
+      server.refuses = false;
+      await server.advance(30_000);
+      assert.deepEqual([server.stored, server.runs, server.subscription.warnings], [3, 4, []]);
+    });
+  }
+
+  for (const flood of [{ count: 1_001 }, { count: 3, bytes: 16 * 2 ** 20, status: "resource_exhausted" }]) {
+    test(`gets back the last of ${flood.count} refused letters, for which the process has no room`, async () => {
+      await using server = await refusing("giveUp", flood);
+      await server.until(() => server.results.length === 2);
+      assert.deepEqual(server.results, [`retry ${flood.count - 1}#1`, "done good#1"]);
+    });
+  }
+
+  test("has a warning until a letter that was given back comes again", async () => {
+    await using server = await refusing("giveUp", { count: 2, bytes: 32 * 2 ** 20 });
+    await server.advance(1_000);
+    server.refuses = false;
+    await server.advance(30_000);
+    assert.deepEqual([server.stored, server.subscription.warnings.length], [1, 1]);
+    server.block(3_600_000);
+    assert.deepEqual(server.subscription.warnings, []);
+  });
+
+  test("stops the subscription, with a warning, when refused retries fill the room", async () => {
+    await using server = await refusing("retry", { count: 2, bytes: 32 * 2 ** 20 });
+    for (const round of [0, 1]) {
+      await server.advance(1_000);
+      assert.deepEqual([server.results.length, server.runs], [round, 3 * round + 2]);
+      assert.match(server.subscription.warnings[1], /other events have to wait/);
+      server.refuses = false;
+      await server.advance(30_000);
+      server.refuses = true;
+      server.deliverBad();
+    }
+  });
+
+  test("does not delay a stop, unless it is only away", async () => {
+    for (const status of ["permission_denied", "unavailable"]) {
+      await using server = await refusing("giveUp", { count: 1, status });
+      await server.advance(100_000);
+      const drained = server.subscription.drain();
+      await server.advance(1);
+      server.refuses = false;
+      await server.advance(2_000);
+      await drained;
+      const expected = status === "unavailable" ? [1, []] : [0, [{ begun: false }]];
+      assert.deepEqual([server.stored, server.released], expected);
+    }
   });
 });
 

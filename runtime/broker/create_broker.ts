@@ -268,6 +268,7 @@ class DriverBroker implements Broker {
       retiresFromQueue: member.retiresFromQueue,
       pipelined: member.pipelined,
       take: (count, signal) => member.take(count, signal),
+      warnings: () => member.warnings,
       ...(member.renew && { renew: member.renew.bind(member) }),
       ...(member.retire && { retire: member.retire.bind(member) }),
       buried: () => void (this.deadLetters instanceof StoredLetters && this.deadLetters.total++),

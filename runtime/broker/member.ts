@@ -78,8 +78,16 @@ export interface Member<R extends Reserved = Reserved> {
   /**
    * Reserves up to `count` messages. Waits for one, but may return none, and does when the signal is aborted. It must
    * reject if the server is silent: the subscription then reports a problem, and calls it again after a pause.
+   *
+   * Messages whose `retry`, `postpone` or `giveUp` has failed stay reserved, and that method is called again later. They do
+   * not count as held for `concurrency`, so `take` must go on returning other messages.
    */
   take(count: number, signal: AbortSignal): Promise<readonly R[]>;
+  /**
+   * What an operator has to change, in one sentence each: a missing right, or a policy that deletes events. The log and
+   * the health checks show each sentence, so it must not change while its cause lasts. @default {none}
+   */
+  readonly warnings?: readonly string[] | undefined;
   /** How long a reservation lasts, in ms. @default {5000} */
   readonly lease?: number | undefined;
   /** Extends the reservations. It is called three times in a lease, also if none is held. @default {they do not end} */

@@ -38,6 +38,10 @@ export class PausableSubscription implements Subscription {
     return this.#failure ?? this.#current?.problem;
   }
 
+  get warnings(): readonly string[] | undefined {
+    return this.#current?.warnings;
+  }
+
   /** Takes no more messages. Running handlers finish, and the other messages go back to the queue. */
   pause(): void {
     const current = this.#current;

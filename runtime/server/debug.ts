@@ -42,6 +42,8 @@ export interface DebugInfo {
   work?(service: string): readonly string[];
   /** Returns why subscriptions cannot receive events, by their names. @default {all can} */
   deaf?(): Readonly<Record<string, string>>;
+  /** Returns {@link Health.warnings}. @default {none} */
+  warnings?(): Readonly<Record<string, string>>;
   /** Resident memory of the process, in bytes. @default {it is unknown} */
   memory?(): number | undefined;
   /** CPU time that the process has used, in ms. @default {it is unknown} */
@@ -123,6 +125,14 @@ export interface Health {
   readonly unready?: Readonly<Record<string, string>>;
   /** Why subscriptions cannot receive events, by their names. @default {all can} */
   readonly deaf?: Readonly<Record<string, string>>;
+  /** What an operator has to change on the broker's server, by the names of the subscriptions. @default {nothing} */
+  readonly warnings?: Readonly<Record<string, string>>;
+}
+
+/** Returns the parts of {@link Health} that are about subscriptions. */
+export function subscriptionHealth(info: DebugInfo): Pick<Health, "deaf" | "warnings"> {
+  const parts = Object.entries({ deaf: info.deaf?.() ?? {}, warnings: info.warnings?.() ?? {} });
+  return Object.fromEntries(parts.filter(([, byName]) => Object.keys(byName).length > 0));
 }
 
 /**
@@ -211,15 +221,14 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
   const buckets = declaredBuckets(service.definition.uses);
   const responses: Record<string, (input: unknown, context: Context) => unknown> = {
     Health: (): Health => {
-      const deaf = info.deaf?.() ?? {};
       const unready = info.unready?.();
       return {
         status: info.health(),
         ...unready && { unready },
-        ...Object.keys(deaf).length > 0 && { deaf },
+        ...subscriptionHealth(info),
       };
     },
-    Ready: async () => ({ failing: { ...await info.failing?.(), ...info.deaf?.() } }),
+    Ready: async () => ({ failing: { ...await info.failing?.(), ...info.warnings?.(), ...info.deaf?.() } }),
     Work: () => ({ work: info.work?.(service.definition.name) ?? [] }),
     Stats: () => stats(service, info),
     Describe: () => ({ ...describeService(service.definition, buckets), node: nodeId(service, info) }),

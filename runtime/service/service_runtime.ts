@@ -151,6 +151,7 @@ export class ServiceRuntime {
         unready: () => this.readiness.failing,
         work: (service) => this.#workOf(service),
         deaf: () => this.#subscriptions.deaf,
+        warnings: () => this.#subscriptions.warnings,
         memory: () => system.platform.memory?.(),
         cpuTime: () => system.platform.cpuTime?.(),
         registryAway: () => this.#registryAway(),
@@ -429,6 +430,16 @@ export class ServiceRuntime {
           subscriptions.stats.map((stats) => ({
             labels: stats.labels,
             value: Number(subscriptions.receives(stats)),
+          })),
+        ) +
+        gauge(
+          {
+            name: "muon_subscription_warnings",
+            help: "Things that an operator has to change for a subscription.",
+          },
+          subscriptions.stats.map((stats) => ({
+            labels: stats.labels,
+            value: subscriptions.countWarnings(stats),
           })),
         ) + jobMetrics(this.#jobStats) + mesh.counted +
         (await Promise.all([this.#backlog.metrics(), this.#metricsOfWorkflows()])).join(""),

@@ -44,6 +44,8 @@ interface Open {
   ended?: Error | undefined;
   /** Whether the log says that it cannot receive events. */
   logged?: boolean;
+  /** Its warnings that the log has. */
+  warned?: readonly string[];
 }
 
 /** Options of {@link Subscriptions}. */
@@ -90,8 +92,21 @@ export class Subscriptions {
   get deaf(): Readonly<Record<string, string>> {
     return Object.fromEntries(this.#open.flatMap((open) => {
       const problem = problemOf(open);
-      return problem === undefined ? [] : [[`subscription to ${open.stats.labels.topic}`, problem]];
+      return problem === undefined ? [] : [[nameOf(open), problem]];
     }));
+  }
+
+  /** What an operator has to change, by the names of the subscriptions. Anyone may see it. */
+  get warnings(): Readonly<Record<string, string>> {
+    const byName = Map.groupBy(this.#open.filter((open) => warningsOf(open).length > 0), nameOf);
+    return Object.fromEntries(
+      Array.from(byName, ([name, open]) => [name, [...new Set(open.flatMap(warningsOf))].join("; ")]),
+    );
+  }
+
+  /** Returns the number of warnings of a subscription. */
+  countWarnings(stats: SubscriptionStats): number {
+    return this.#open.filter((open) => open.stats === stats).flatMap(warningsOf).length;
   }
 
   /** Whether a subscription can receive events. */
@@ -117,7 +132,7 @@ export class Subscriptions {
     );
   }
 
-  /** Subscribes to all topics. */
+  /** Subscribes to all topics at the same time, as a server may take seconds for each. */
   async subscribe(signal: AbortSignal): Promise<void> {
     const { how: { system, components, options, handled }, outgoing, stopping, own, lateDrain } =
       this.#options;
@@ -132,7 +147,8 @@ export class Subscriptions {
       stopping,
     };
     const queues = new Map<string, string>();
-    for (const methods of membersOf(handled)) {
+    // Invalid subscriptions throw here, before any queue is joined.
+    const joins = Array.from(membersOf(handled), (methods): () => Promise<Open> => {
       const { definition } = methods[0]!;
       const shared = sharedOptions(methods.map(({ subscription }) => subscription));
       const { topic, queue } = shared;
@@ -174,19 +190,29 @@ export class Subscriptions {
         );
       const isStored = queue !== undefined && (broker.can.keepsQueues ?? broker.can.durable);
       const work = isStored ? queueWork({ service: definition.name, topic, queue }, components) : undefined;
-      const subscribing = work !== undefined && readiness.hasChecks
-        ? storedQueues.add({ work, labels: stats.labels }, subscribe)
-        : subscribe();
-      const made = await until(signal, subscribing, lateDrain);
-      const open: Open = { made, stats, work };
-      own(made);
-      this.#open.push(open);
-      if ("problem" in made) this.#timer ??= this.#lookLater();
-      Promise.resolve(made.closed).catch((error: Error) => error).then((reason) => {
-        open.ended = reason;
-        this.#logProblems();
-      });
-    }
+      return async () => {
+        const subscribing = work !== undefined && readiness.hasChecks
+          ? storedQueues.add({ work, labels: stats.labels }, subscribe)
+          : subscribe();
+        const made = await until(signal, subscribing, lateDrain);
+        own(made);
+        return { made, stats, work };
+      };
+    });
+    const results = await Promise.allSettled(joins.map((join) => join()));
+    for (const result of results) if (result.status === "fulfilled") this.#watch(result.value);
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+
+  #watch(open: Open): void {
+    const { made } = open;
+    this.#open.push(open);
+    this.#logWarnings(open);
+    if ("problem" in made || "warnings" in made) this.#timer ??= this.#lookLater();
+    Promise.resolve(made.closed).catch((error: Error) => error).then((reason) => {
+      open.ended = reason;
+      this.#logProblems();
+    });
   }
 
   /** Subscriptions with the same labels count together. */
@@ -217,7 +243,19 @@ export class Subscriptions {
       }
       if (problem === undefined && open.logged) log.info("a subscription receives events again", labels);
       open.logged = problem !== undefined;
+      this.#logWarnings(open);
     }
+  }
+
+  #logWarnings(open: Open): void {
+    const { log } = this.#options.how.components;
+    const { warned = [], stats: { labels } } = open;
+    const warnings = warningsOf(open);
+    for (const warning of warnings) {
+      if (!warned.includes(warning)) log.warn("a subscription needs attention", { ...labels, warning });
+    }
+    if (warned.length > 0 && warnings.length === 0) log.info("a subscription is in order again", labels);
+    open.warned = warnings;
   }
 
   /** Tracks the event handlers in progress. */
@@ -240,6 +278,14 @@ export class Subscriptions {
   get isOpen(): boolean {
     return this.#open.length > 0;
   }
+}
+
+function nameOf({ stats }: Open): string {
+  return `subscription to ${stats.labels.topic}`;
+}
+
+function warningsOf({ made }: Open): readonly string[] {
+  return made.warnings?.map((warning) => redact(warning)) ?? [];
 }
 
 function problemOf({ made, ended }: Open): string | undefined {

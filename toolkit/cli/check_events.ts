@@ -44,18 +44,23 @@ export function checkDefaults(records: readonly ServiceRecord[]): readonly Findi
   ];
 }
 
-/** Returns the subscriptions that cannot receive events. */
+/** Returns the subscriptions that cannot receive events, or have warnings. */
 export function checkSubscriptions(answers: readonly NodeAnswer<Health>[]): readonly Finding[] {
   const subscribers = answers.filter(({ record }) =>
     record.endpoints.some(({ metadata }) => metadata.subscriber === "true")
   );
-  return subscribers.flatMap(({ record, node, value }) =>
-    Object.entries(Object(value?.deaf)).map(([subscription, problem]) => ({
+  return subscribers.flatMap(({ record, node, value }) => [
+    ...Object.entries(Object(value?.deaf)).map(([subscription, problem]) => ({
       ok: false,
       what: `${record.name} at ${node.address}: its ${subscription} receives no events: ${problem}`,
       next: "check that the broker's server runs, and that this node can connect to it",
-    }))
-  );
+    })),
+    ...Object.entries(Object(value?.warnings)).map(([subscription, warning]) => ({
+      ok: false,
+      what: `${record.name} at ${node.address}: its ${subscription} needs attention: ${warning}`,
+      next: "show this to the operator of the broker's server; the node needs no restart",
+    })),
+  ]);
 }
 
 /**

@@ -30,11 +30,11 @@ export async function healthOfNodes(
   });
   const failingNow = new Map(checked.map(({ node, value }) => [node, value?.failing]));
   return answers.map((answer) => {
-    const { unready, deaf } = answer.value ?? {};
+    const { unready, deaf, warnings } = answer.value ?? {};
     const failing = [unready, failingNow.get(answer.node)].filter(isObject)
       .flatMap((checks) => Object.entries(checks))
-      // `Debug.Ready` also lists the subscriptions that receive no events, which have a message of their own.
-      .filter(([name]) => !Object.hasOwn(Object(deaf), name));
+      // `Debug.Ready` also lists the subscriptions with a problem or a warning, which have a message of their own.
+      .filter(([name]) => !Object.hasOwn({ ...Object(deaf), ...Object(warnings) }, name));
     return { ...answer, failing: failing.length === 0 ? undefined : Object.fromEntries(failing) };
   });
 }

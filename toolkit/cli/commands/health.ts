@@ -26,7 +26,7 @@ export default defineCommand({
       const all = answers.map((answer) => ({ ...answer, status: statusOf(answer) }));
       if (io.json) {
         const nodes = all.map((
-          { record: { name, version }, node: { id, address }, status, ms, error, failing },
+          { record: { name, version }, node: { id, address }, status, ms, error, failing, value },
         ) => ({
           service: name,
           version,
@@ -36,6 +36,7 @@ export default defineCommand({
           ms: Math.round(ms * 10) / 10,
           ...(status === "ok" || error === undefined ? {} : { error: error.detail }),
           ...(failing === undefined ? {} : { failing }),
+          ...(value?.warnings === undefined ? {} : { warnings: value.warnings }),
         }));
         io.out(`${jsonLine(nodes)}\n`);
       } else if (records.length === 0) io.out(nothingIn(await line.registry()));
@@ -60,7 +61,10 @@ export default defineCommand({
           { title: "MS", right: true },
         ];
         io.out(table(columns, rows, { io }));
-        for (const { record, node, failing } of all) {
+        for (const { record, node, failing, value } of all) {
+          for (const [subscription, warning] of Object.entries(Object(value?.warnings))) {
+            io.out(`${clean(`${record.name} ${ids.get(node)}, ${subscription}: ${warning}`)}\n`);
+          }
           if (failing === undefined) continue;
           io.out(`${clean(`${record.name} ${ids.get(node)} is not ready: ${failingText(failing)}`)}\n`);
         }
@@ -74,6 +78,7 @@ function statusOf(answer: HealthAnswer): string {
   const status: unknown = answer.value?.status;
   if (status === "ok" && answer.failing !== undefined) return "not ready";
   if (status === "ok" && answer.value?.deaf !== undefined) return "receives no events";
+  if (status === "ok" && answer.value?.warnings !== undefined) return "needs attention";
   // A node of another kind may say anything: it answers.
   return typeof status === "string" ? status : "ok";
 }
