@@ -21,13 +21,18 @@ export function parseUrls(
   flag: StoreKind["kind"],
 ): ReadonlyMap<string, string> {
   const urls = new Map<string, string>();
-  for (const part of partsOf(context.setting(flag, null)?.split(SEPARATOR) ?? [])) {
+  const setting = context.setting(flag, null);
+  for (const [at, part] of partsOf(setting?.split(SEPARATOR) ?? []).entries()) {
     const [, bucket = "", url = ""] = /^(?:([\w.-]+)=)?(.*)$/s.exec(part.trim())!;
     if (url === "" || urls.has(bucket)) {
-      // After a comma in a password, the part begins with the rest of that password.
-      const shown = redact(part).replace(/^[^:]*@/, "…@");
+      // After a comma in a password, the part is a piece of that password.
+      const mayHavePassword = /[@?]|password/i.test(setting!);
+      const shown = mayHavePassword ? `its part ${at + 1}` : `"${redact(part)}"`;
+      const hint = mayHavePassword ? '. Write "," in a password as %2C' : "";
       const problem = url === "" ? "has no URL" : "is set twice";
-      throw new TypeError(`--${flag} must be a URL, or BUCKET=URL for some buckets: "${shown}" ${problem}`);
+      throw new TypeError(
+        `--${flag} must be a URL, or BUCKET=URL for some buckets: ${shown} ${problem}${hint}`,
+      );
     }
     urls.set(bucket, storeUrl(url));
   }
@@ -52,7 +57,9 @@ function partsOf(pieces: readonly string[]): string[] {
       !/[/?]/.test(address) && /^\w[\w.-]*(,\w[\w.-]*(:\d+)?)*[/?]/.test(rest) ||
       address.includes("?") && /^[^\s=/@.][^=/]*(&|$)/.test(piece)
     );
-    parts.push(continues ? `${parts.pop()},${piece}` : piece);
+    // Without an "@", what follows the colon would have to be a port.
+    const isInPassword = /^[^/?@:,[]*:(?!\d+(,|$))[^/?@]*$/.test(address ?? "") && /^[^/?]*@/.test(rest);
+    parts.push(continues || isInPassword ? `${parts.pop()},${piece}` : piece);
   }
   return parts;
 }
