@@ -86,6 +86,8 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   readonly details?: string;
   /** Lowest level that is logged unless a flag sets it. @default {"error"} */
   readonly logLevel?: "info" | "warn" | "error";
+  /** Whether it runs until it is stopped, so that SIGTERM is its ordinary end. @default {false} */
+  readonly serves?: boolean;
   /** What it opens. */
   readonly needs: "nothing" | "registry" | "mesh";
   /** Whether it changes something, so that guests need `--allow_changes`. @default {false} */
@@ -165,6 +167,9 @@ export function interrupted({ signal }: Pick<Io, "signal">): Promise<never> {
     else signal.addEventListener("abort", () => reject(signal.reason), { once: true });
   });
 }
+
+/** The reason of {@link Io.signal} after SIGTERM, with which a supervisor stops a server. */
+export class Terminated extends Error {}
 
 /** Splits the value of a flag at its commas. */
 export function listOf(text: string | undefined): readonly string[] {

@@ -16,7 +16,7 @@ import {
 } from "../process/command_line.ts";
 import type { MeshOptions } from "../../mod.ts";
 import type { OwnFlags, System } from "../../plugin.ts";
-import { checkCommonFlags, COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
+import { checkCommonFlags, COMMON_FLAGS, type Io, PROXY_FLAGS, Terminated, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
 import { bugOf, failureOf, writeFailure, writeNote } from "./errors.ts";
 import { type CommandFlags, globalTakesValue, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
@@ -113,7 +113,10 @@ async function run(
       const { runAtProxy } = await import("./proxy.ts");
       return await runAtProxy(io, line, { name, flags: own });
     },
-  ).catch((error) => fail(io, error, { name, flags: [...Object.keys(own), ...serviceFlags] }));
+  ).catch((error) => {
+    if (command.serves && error instanceof Terminated) return 0;
+    return fail(io, error, { name, flags: [...Object.keys(own), ...serviceFlags] });
+  });
 }
 
 function hasProxy(line: CommandLine): line is CommandLine<typeof PROXY_FLAGS> {

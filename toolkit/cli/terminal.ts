@@ -7,7 +7,7 @@
 import { writeSync } from "node:fs";
 import process from "node:process";
 import { isatty } from "node:tty";
-import type { Io } from "./command.ts";
+import { type Io, Terminated } from "./command.ts";
 
 /** How long a command has to end after Ctrl-C, in ms. */
 const PATIENCE = 2_000;
@@ -24,13 +24,13 @@ export function terminal(): Io {
   const isTerminal = isatty(1);
   const interrupt = new AbortController();
   let patience = PATIENCE;
-  const onSignal = () => {
+  const onSignal = (reason: Error) => {
     if (interrupt.signal.aborted) process.exit(130);
-    interrupt.abort(new Error("interrupted"));
+    interrupt.abort(reason);
     setTimeout(() => process.exit(130), patience).unref();
   };
-  process.on("SIGINT", onSignal);
-  process.on("SIGTERM", onSignal);
+  process.on("SIGINT", () => onSignal(new Error("interrupted")));
+  process.on("SIGTERM", () => onSignal(new Terminated("interrupted")));
   return {
     out: (text) => write(1, text),
     err: (text) => write(2, text),

@@ -78,6 +78,7 @@ export default defineCommand({
   },
   serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
   logLevel: "warn",
+  serves: true,
   needs: "mesh",
   async run(io, line) {
     const [extra] = line.words;

@@ -42,6 +42,7 @@ export default defineCommand({
   details: "In a chat, write  @muon health  or  @muon orders get id=o1.\n" +
     "Set tokens as variables: MUON_SLACK_TOKEN, MUON_SLACK_APP_TOKEN, MUON_DISCORD_TOKEN.",
   flags: FLAGS,
+  serves: true,
   needs: "mesh",
   async run(io, line) {
     const { flags, words: [extra], system: { clock } } = line;

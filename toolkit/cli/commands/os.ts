@@ -39,6 +39,7 @@ export default defineCommand({
     "insecure",
   ],
   logLevel: "warn",
+  serves: true,
   needs: "mesh",
   changes: true,
   async run(io, line) {

@@ -66,6 +66,7 @@ export default defineCommand({
     "tls_client_ca_file",
   ],
   logLevel: "warn",
+  serves: true,
   needs: "mesh",
   async run(io, line) {
     const { flags, words, afterDashes: command, system: { clock } } = line;

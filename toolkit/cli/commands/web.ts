@@ -36,6 +36,7 @@ export default defineCommand({
     ...OPS_FLAGS,
   },
   serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
+  serves: true,
   needs: "mesh",
   async run(io, line) {
     const [extra] = line.words;
