@@ -60,15 +60,24 @@ export function weaknessOf(can: KvAbilities): string | undefined {
  * @throws {MuonError} `unimplemented`, if it is in one of muon's own buckets, and the store is not fit for those.
  */
 export function checkKeeps({ name, can }: Pick<Kv, "name" | "can">, key: string): void {
-  // Settings and outboxes have further buckets, whose names begin alike.
-  const bucket = /^muon\.\w+(?=[./])/.exec(key)?.[0] ?? "";
-  const weakness = Object.hasOwn(PARTS, bucket) && weaknessOf(can);
-  if (!weakness) return;
+  if (keeps({ can }, key)) return;
+  const bucket = partOf(key)!;
+  const weakness = weaknessOf(can);
   const chosenBy = bucket === "muon.jobs" ? "muon.locks" : bucket;
   const how = bucket === "muon.outbox" ? "the bucket that publishes" : `them: --kv ${chosenBy}=URL`;
   throw unimplemented(
     `The store ${name} ${weakness}, so it cannot keep ${PARTS[bucket]}. Choose ${COMPLETE} for ${how}`,
   );
+}
+
+/** Whether a store is fit for a key. */
+export function keeps({ can }: Pick<Kv, "can">, key: string): boolean {
+  return !Object.hasOwn(PARTS, partOf(key) ?? "") || weaknessOf(can) === undefined;
+}
+
+/** Returns the part of muon that a key belongs to. Settings and outboxes have further buckets, whose names begin alike. */
+export function partOf(key: string): string | undefined {
+  return /^muon\.\w+(?=[./])/.exec(key)?.[0];
 }
 
 /** Returns the store, or if it is not fit for muon's own buckets, one that refuses their keys. */

@@ -169,6 +169,13 @@ export interface Kv extends AsyncDisposable {
    */
   dump?(options?: KvOptions): AsyncIterable<KvDumped>;
   /**
+   * Whether the store's file, tables or indexes exist. It creates nothing, so that `muon store` leaves nothing behind if a
+   * store is named wrongly.
+   *
+   * @default {reading creates nothing}
+   */
+  isCreated?(options?: KvOptions): Promise<boolean>;
+  /**
    * Converts the stored data to the newest format, for `muon store migrate`. Nothing else may change the format of a
    * store that exists. Running processes of this release must go on, and older ones must fail without damage. It must be
    * safe to run it again, also after it was interrupted.

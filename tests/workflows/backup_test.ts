@@ -59,7 +59,7 @@ test("runs in a Redis of their own continue in SQLite, although the backup lacks
   assert.deepEqual(charged, ["a", "b"]);
 });
 
-test("a target that cannot keep workflows is refused before any write, and --workflows divides the entries", async () => {
+test("a target that cannot keep workflows is refused before any write, and --buckets divides the entries", async () => {
   const source = `sqlite:${folder}/all.db`;
   {
     await using shop = await startShop(source);
@@ -77,12 +77,12 @@ test("a target that cannot keep workflows is refused before any write, and --wor
   };
   const plain = { plugins: [definePlugin({ kind: "kv", name: "plain", create })] };
   const copy = `copy ${source} plain: --allow_lower_tokens`;
-  assert.match(await muon(copy, plain), /cannot keep workflows.*--workflows skip/);
+  assert.match(await muon(copy, plain), /cannot keep workflows.*--except muon.flow/);
   assert.deepEqual(written, []);
-  await muon(`${copy} --workflows skip`, plain);
+  await muon(`${copy} --except muon.flow`, plain);
   assert.deepEqual([written.includes("carts"), written.includes("muon.flow")], [true, false]);
 
-  assert.match(await muon(`copy ${source} sqlite:${folder}/own.db --workflows only`), /^\d+ entries/);
+  assert.match(await muon(`copy ${source} sqlite:${folder}/own.db --buckets muon.flow`), /^\d+ entries/);
   await using shop = await startShop(`sqlite:${folder}/own.db`);
   assert.equal(await shop.use(kv("carts", z.int())).get("ada"), undefined);
   await shop.order("a").send("go", "moved");

@@ -9,23 +9,65 @@ import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promi
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { fileReason } from "../process/file_error.ts";
+import { EVERYTHING, isChosen, isPartial, type Selection } from "./selection.ts";
 import { type Copied, refusal, type Source } from "./transfer.ts";
 
 const START = '{"muon_backup":';
+/** The format of a backup that has only some buckets. */
+const PARTIAL = 2;
 /** Number of bytes or characters that are read or written at a time. */
 const CHUNK = 2 ** 20;
+
+/** What the header of a backup says, and who is told of its progress. */
+export interface BackupOptions {
+  /** The store, for people. */
+  readonly store: string;
+  /** The time, for people, in ms since the epoch. */
+  readonly time: number;
+  /** The buckets that the source was limited to. @default {all} */
+  readonly selection?: Selection;
+  /** Receives the number of entries. */
+  readonly progress: (done: number) => void;
+}
+
+/** Passes a backup to `write` piece by piece, and returns the number of its entries. */
+export async function streamBackup(
+  write: (lines: string) => Promise<void> | void,
+  source: Source,
+  about: BackupOptions,
+): Promise<number> {
+  const hash = createHash("sha256");
+  const { store, time, selection = EVERYTHING } = about;
+  // An earlier release would take a partial backup for a whole one, and --replace would delete the other buckets.
+  const format = isPartial(selection) ? { muon_backup: PARTIAL, selection } : { muon_backup: 1 };
+  let lines = `${JSON.stringify({ ...format, store, time: new Date(time) })}\n`;
+  const flush = async () => {
+    hash.update(lines);
+    await write(lines);
+    lines = "";
+  };
+  let entries = 0;
+  for await (const entry of source.entries()) {
+    lines += lineOf(entry);
+    about.progress(++entries);
+    if (lines.length >= CHUNK) await flush();
+  }
+  lines += `${JSON.stringify({ entries, revision: await source.revision() })}\n`;
+  await flush();
+  await write(`${JSON.stringify({ sha256: toHex(hash.digest()) })}\n`);
+  return entries;
+}
 
 /**
  * Writes a backup that only this user can read. The file appears when it is complete, and on the disk.
  *
- * @param about `store` and `time` are for people. `progress` receives the number of entries.
  * @returns The number of entries.
  * @throws {MuonError} `failed_precondition`, if it cannot be written, or another kind of file is at the path.
  */
 export async function writeBackup(
   path: string,
   source: Source,
-  about: { readonly store: string; readonly time: number; readonly progress: (done: number) => void },
+  about: BackupOptions,
 ): Promise<number> {
   const failed = (error: NodeJS.ErrnoException): never => {
     throw refusal(`Cannot write ${path}: ${fileReason(error)}`);
@@ -37,22 +79,7 @@ export async function writeBackup(
   const partial = `${target}.${about.time}.partial`;
   const file = await open(partial, "wx", 0o600).catch(failed);
   try {
-    const hash = createHash("sha256");
-    let lines = `${START}1,${JSON.stringify({ store: about.store, time: new Date(about.time) }).slice(1)}\n`;
-    const flush = async () => {
-      hash.update(lines);
-      await file.appendFile(lines).catch(failed);
-      lines = "";
-    };
-    let entries = 0;
-    for await (const entry of source.entries()) {
-      lines += lineOf(entry);
-      about.progress(++entries);
-      if (lines.length >= CHUNK) await flush();
-    }
-    lines += `${JSON.stringify({ entries, revision: await source.revision() })}\n`;
-    await flush();
-    await file.appendFile(`${JSON.stringify({ sha256: toHex(hash.digest()) })}\n`).catch(failed);
+    const entries = await streamBackup((lines) => file.appendFile(lines).catch(failed), source, about);
     await file.sync().catch(failed);
     await rename(partial, target).catch(failed);
     return entries;
@@ -65,17 +92,21 @@ export async function writeBackup(
 /**
  * Opens a backup. Reading its entries fails with `failed_precondition` if it is damaged, at the latest after the last one.
  * Its revision is known after that.
+ *
+ * @param name What errors call the backup.
  */
-export function backupSource(path: string): Source {
+export function backupSource(path: string, name: string = path): Source {
+  let selection = EVERYTHING;
   let revision = 0;
   const unreadable = (error: NodeJS.ErrnoException): never => {
-    throw refusal(`Cannot read ${path}: ${fileReason(error)}`);
+    throw refusal(`Cannot read ${name}: ${fileReason(error)}`);
   };
   return {
     revision: () => Promise.resolve(revision),
+    covers: (key) => isChosen(selection, key),
     async *entries() {
       if (await startOf(path).catch(unreadable) !== START) {
-        throw refusal(`${path} is no backup of muon store`);
+        throw refusal(`${name} is no backup of muon store`);
       }
       const file = await open(path).catch(unreadable);
       try {
@@ -87,11 +118,12 @@ export function backupSource(path: string): Source {
           if (line === undefined || line.sha256 !== undefined && !whole) break;
           if (whole) continue;
           hash.update(bytes);
-          checkFormat(`the backup ${path}`, line.muon_backup);
+          checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL);
+          selection = line.selection ?? selection;
           if (line.entry !== undefined) yield line.entry;
           else revision = line.revision ?? revision;
         }
-        if (!whole) throw refusal(`The backup ${path} is damaged or incomplete`);
+        if (!whole) throw refusal(`The backup ${name} is damaged or incomplete`);
       } finally {
         await file.close();
       }
@@ -116,6 +148,7 @@ function lineOf({ key, value, revision, expires }: Copied): string {
 
 interface Line {
   readonly muon_backup?: number;
+  readonly selection?: Selection;
   readonly entry?: Copied;
   readonly revision?: number;
   readonly sha256?: string;
@@ -136,7 +169,7 @@ function parseLine(bytes: Uint8Array): Line | undefined {
 
 async function startOf(path: string): Promise<string> {
   // To open a pipe would wait for its other end.
-  if (path === "-" || !(await stat(path)).isFile()) throw new Error("a backup must be a regular file");
+  if (!(await stat(path)).isFile()) throw new Error("a backup must be a file or a pipe");
   const file = await open(path);
   try {
     const { buffer, bytesRead } = await file.read(new Uint8Array(START.length), 0, START.length, 0);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkKeeps, weaknessOf } from "../../os/store/abilities.ts";
+import { keeps, weaknessOf } from "../../os/store/abilities.ts";
 import { LOCKS } from "../../os/store/fence.ts";
 import type { Kv, KvDumped, KvStep } from "../../os/store/kv.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
@@ -14,6 +14,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
+import { groupOf } from "./selection.ts";
 
 /** The keys with which a store's revision is learned. */
 const PROBES = "muon.probe/";
@@ -44,6 +45,11 @@ export interface Source {
   entries(): AsyncIterable<Copied>;
   /** Returns a revision above all fencing tokens that it has granted. */
   revision(): Promise<number>;
+  /**
+   * Whether it stands for the bucket of a key, so that a transfer may refuse or delete that key in the target. Known after
+   * its entries were read. @default {it stands for all buckets}
+   */
+  readonly covers?: ((key: string) => boolean) | undefined;
 }
 
 /** An open store. */
@@ -138,16 +144,20 @@ export async function transfer(
       id: "muon.kv",
     });
   }
-  if (existing === "refuse") await checkEmpty(target, options);
+  const covers = (key: string): boolean => isData(key) && (source.covers?.(key) ?? true);
+  const unfit = new Set<string>();
   let total = 0;
   for await (const { key, value } of source.entries()) {
+    signal.throwIfAborted();
     total++;
-    checkKeeps(target.kv, key);
+    if (!keeps(target.kv, key)) unfit.add(groupOf(key));
     if (value.length <= target.kv.can.maxValue) continue;
     throw refusal(
       `The value of ${key} has ${value.length} bytes, and ${target.url} takes at most ${target.kv.can.maxValue}`,
     );
   }
+  if (unfit.size > 0) throw cannotKeep(target, [...unfit].sort().join());
+  if (existing === "refuse") await checkEmpty(target, options, covers);
   if (total === 0 && existing === "replace") {
     throw refusal(`The source has no entries: --replace would only empty ${target.url}`);
   }
@@ -177,23 +187,33 @@ export async function transfer(
     await writer.flush();
     if (existing !== "replace") return result;
     for await (const { key } of target.kv.list("", { signal })) {
-      if (!isData(key) || kept.has(key)) continue;
+      if (!covers(key) || kept.has(key)) continue;
       await writer.add({ key, value: null });
       result.deleted++;
     }
     await writer.flush();
     return result;
   } catch (cause) {
-    if (!(cause instanceof MuonError)) throw cause;
-    const message =
-      `${cause.detail}. ${target.url} has only a part of the entries: repeat the command with --force`;
-    throw new MuonError(cause.status, message, { id: "muon.kv", cause });
+    const advice = `${target.url} has only a part of the entries: repeat the command with --force`;
+    if (cause instanceof MuonError && !signal.aborted) {
+      throw new MuonError(cause.status, `${cause.detail}. ${advice}`, { id: "muon.kv", cause });
+    }
+    // The error of an interrupted command is not printed.
+    options.note(advice);
+    throw cause;
   }
+}
+
+function cannotKeep({ kv, url }: OpenStore, buckets: string): MuonError {
+  const message =
+    `${url} ${weaknessOf(kv.can)}, so it cannot keep ${buckets}. Add --except ${buckets}, and ` +
+    "write those entries to another store with --buckets";
+  return new MuonError("unimplemented", message, { id: "muon.kv" });
 }
 
 /** Whether a store has entries other than locks. */
 export async function hasEntries(store: OpenStore, context: TransferContext): Promise<boolean> {
-  return await firstKey(store, context) !== undefined;
+  return await firstKey(store, context, isData) !== undefined;
 }
 
 /** Returns how many locks are held in a store. */
@@ -232,19 +252,33 @@ class Writer {
   }
 }
 
-async function checkEmpty(target: OpenStore, context: TransferContext): Promise<void> {
-  const bucket = (await firstKey(target, context))?.split("/", 1)[0];
+async function checkEmpty(
+  target: OpenStore,
+  context: TransferContext,
+  covers: (key: string) => boolean,
+): Promise<void> {
+  const bucket = (await firstKey(target, context, covers))?.split("/", 1)[0];
   if (bucket === undefined) return;
   throw refusal(
     `${target.url} has entries already, such as in ${bucket}. --force overwrites those with the same keys; --replace also deletes the others`,
   );
 }
 
-function firstKey({ kv }: OpenStore, context: TransferContext): Promise<string | undefined> {
-  return inTime(context, async (signal) => {
-    for await (const { key } of kv.list("", { signal })) if (isData(key)) return key;
-    return undefined;
-  });
+/** The time limit is for each entry, as many may come before the first that counts. */
+async function firstKey(
+  { kv }: OpenStore,
+  context: TransferContext,
+  counts: (key: string) => boolean,
+): Promise<string | undefined> {
+  const entries = kv.list("", { signal: context.signal })[Symbol.asyncIterator]();
+  try {
+    for (;;) {
+      const { done, value } = await inTime(context, () => entries.next());
+      if (done || counts(value.key)) return value?.key;
+    }
+  } finally {
+    entries.return?.().catch(() => {});
+  }
 }
 
 async function checkTokens(granted: number, target: OpenStore, options: TransferOptions): Promise<void> {

@@ -152,7 +152,7 @@ test("lower tokens, lost expiries and values that do not fit are refused before 
   assert.match(world.notes.join(), /^Fencing tokens and revisions would go back/);
 });
 
-test("a backup goes through a link, and not into a pipe", async () => {
+test("a backup file is written through a link, and never replaces a pipe", async () => {
   await using world = setUp();
   const from = world.sqlite();
   const [file, link, pipe] = [await world.backUp(from), newPath(), newPath()];
@@ -161,6 +161,28 @@ test("a backup goes through a link, and not into a pipe", async () => {
   await world.backUp(from, link);
   assert.match(readFileSync(file, "utf8"), /a\/new/);
   execFileSync("mkfifo", [pipe]);
-  await assert.rejects(world.backUp(from, pipe), /must be a regular file/);
-  await assert.rejects(Array.fromAsync(backupSource(pipe).entries()), /must be a regular file/);
+  await assert.rejects(world.backUp(from, pipe), /must be a file or a pipe/);
+  await assert.rejects(Array.fromAsync(backupSource(pipe).entries()), /must be a file or a pipe/);
+});
+
+test("an interrupted transfer says that the target has only a part", async () => {
+  await using world = setUp();
+  const [from, to] = [world.sqlite(), world.sqlite()];
+  await from.kv.commit([one("a/1")]);
+  const interrupt = new AbortController();
+  const options = { ...world.options, signal: interrupt.signal, progress: () => interrupt.abort() };
+  await assert.rejects(transfer(world.sourceOf(from), to, options));
+  assert.deepEqual(world.notes, ["sqlite: has only a part of the entries: repeat the command with --force"]);
+});
+
+test("a target that keeps only tables names all that --except must leave out", async () => {
+  await using world = setUp();
+  const [from, to] = [world.sqlite(), world.sqlite()];
+  await from.kv.commit(["a/1", "muon.config/a", "muon.config.log/a", "muon.jobs/a"].map((key) => one(key)));
+  to.kv.can.watch = false;
+  await assert.rejects(
+    transfer(world.sourceOf(from), to, world.options),
+    /Add --except muon.config,muon.jobs, and/,
+  );
+  assert.deepEqual(await keysOf(to), []);
 });

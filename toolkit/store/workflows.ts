@@ -24,26 +24,19 @@ export interface TargetStore extends OpenStore {
   readonly store: Store;
 }
 
-/** Options of {@link transferWithWorkflows}. */
-export interface WorkflowTransferOptions extends TransferOptions {
-  /** Takes only the entries of workflows, or only the others. @default {all entries} */
-  readonly workflows?: "only" | "skip" | undefined;
-}
-
 /** As `transfer`, and leaves no run stuck. */
 export async function transferWithWorkflows(
   source: Source,
   target: TargetStore,
-  options: WorkflowTransferOptions,
+  options: TransferOptions,
 ): Promise<Transferred> {
-  const { system: { clock }, signal, note, workflows } = options;
+  const { system: { clock }, signal, note } = options;
   const found = new Map<string, Keys>();
-  const chosen: Source = {
-    revision: () => source.revision(),
+  const checked: Source = {
+    ...source,
     async *entries() {
       for await (const entry of source.entries()) {
         const [, service, member] = /^muon\.flow\/\w+\/([^/]+)\/([^/]+)\//.exec(entry.key) ?? [];
-        if (workflows === (service === undefined ? "only" : "skip")) continue;
         if (service !== undefined && !found.has(`${service} ${member}`)) {
           checkTarget(target);
           found.set(`${service} ${member}`, new Keys(service, idOf(member!)));
@@ -52,7 +45,7 @@ export async function transferWithWorkflows(
       }
     },
   };
-  const result = await transfer(chosen, target, options);
+  const result = await transfer(checked, target, options);
   for (const [name, keys] of found) {
     const repairs = await mendRuns(new RunStore(target.store, keys), {
       now: Math.floor(clock.wall()),
@@ -74,7 +67,7 @@ function checkTarget({ kv }: OpenStore): void {
     throw refusal(
       `${
         MuonError.from(error).detail
-      }. Write them there with --workflows only, and the rest here with --workflows skip`,
+      }. Write them there with --buckets muon.flow, and the rest here with --except muon.flow`,
     );
   }
 }

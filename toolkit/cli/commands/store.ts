@@ -1,25 +1,25 @@
 /** `muon store` */
-import { KIND as DB } from "../../../os/db/databases.ts";
-import { KV } from "../../../os/kv/kinds.ts";
 import { stores } from "../../../os/kv/stores.ts";
-import { parseUrls, storeUrl } from "../../../os/kv/urls.ts";
-import { type Mesh, MuonError, type Resource } from "../../../mod.ts";
+import { parseUrls } from "../../../os/kv/urls.ts";
+import { isName } from "../../../os/store/names.ts";
+import type { Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
 import { parseValue } from "../../process/command_line.ts";
-import { backupSource, writeBackup } from "../../store/backup_file.ts";
+import { type BackupOptions, backupSource, streamBackup, writeBackup } from "../../store/backup_file.ts";
+import { chosenSource } from "../../store/chosen_source.ts";
+import { OpenedStores } from "../../store/opened_stores.ts";
+import { isPipe, openPipe, spool } from "../../store/pipes.ts";
+import type { Selection } from "../../store/selection.ts";
 import {
   hasEntries,
   heldLocks,
   type OpenStore,
   refusal,
+  type Source,
   storeSource,
   type TransferContext,
 } from "../../store/transfer.ts";
-import {
-  type TargetStore,
-  transferWithWorkflows,
-  type WorkflowTransferOptions,
-} from "../../store/workflows.ts";
+import { transferWithWorkflows } from "../../store/workflows.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
@@ -57,7 +57,7 @@ export default defineCommand({
   ],
   details: "ACTION is backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE].\n" +
     "A store is a URL, as for --kv, which is the default. Entries keep their expiries; locks are left out.\n" +
-    "backup is safe while services run. Stop them before restore and copy.\n" +
+    "FILE may be - for stdout or stdin. backup is safe while services run. Stop them before restore and copy.\n" +
     "migrate converts a store to the newest format. Processes of earlier releases fail afterwards.",
   flags: {
     force: { type: "boolean", help: "Write over entries with the same keys; read an empty store" },
@@ -68,7 +68,8 @@ export default defineCommand({
       type: "string",
       help: "Namespace that copy reads, if it is not --namespace; empty: none",
     },
-    workflows: { type: "string", help: "only or skip: restore or copy only workflows, or all but them" },
+    buckets: { type: "string", help: "Only these buckets and tables, as orders,muon.*" },
+    except: { type: "string", help: "All buckets and tables but these" },
     dry_run: { type: "boolean", help: "Only show what migrate would do" },
   },
   needs: "mesh",
@@ -83,7 +84,7 @@ export default defineCommand({
     }
     const { flags, system } = line;
     if (flags.dry_run && action !== "migrate") throw wrongUse("Only migrate has --dry_run", HELP);
-    const workflows = partOf(action, flags);
+    const selection = selectionOf(action, flags);
     const { namespace = "" } = line.options;
     const { from_namespace: source = namespace } = flags;
     if (flags.from_namespace !== undefined && action !== "copy") {
@@ -96,8 +97,8 @@ export default defineCommand({
     const mesh = await line.mesh();
     const urls = await checked(() => mesh.use(chosen), HELP);
     await using opened = new OpenedStores(mesh);
-    const open = (url: string | undefined) => {
-      if (url !== undefined || urls.length === 1) return opened.open(url ?? urls[0]!, namespace);
+    const urlOf = (url: string | undefined): string => {
+      if (url !== undefined || urls.length === 1) return url ?? urls[0]!;
       throw wrongUse(
         "--kv and --db choose several stores: name one at a time",
         `muon store ${action} FILE STORE`,
@@ -107,37 +108,49 @@ export default defineCommand({
     const reading = { ...context, withoutExpiries: flags.without_expiries === true };
     const progress = progressTo(io, system.clock);
 
+    const choose = (all: Source): Source =>
+      chosenSource(all, selection, { ...context, allowsEmpty: flags.force === true });
     const sourceOf = async (store: OpenStore) => {
       if (flags.force || await hasEntries(store, context)) return storeSource(store, reading);
       throw refusal(`${store.url} ${EMPTY}, or add --force`);
     };
+    const openSource = async (url: string): Promise<OpenStore> => {
+      const store = await opened.inspect(url, source);
+      if (store.isCreated || flags.force) return await opened.open(url, source);
+      throw refusal(`${store.url} does not exist: check its address and namespace`);
+    };
     if (action === "migrate") {
       for (const url of words.length > 0 ? words : urls) {
-        const store = await open(url);
-        if (!await hasEntries(store, context)) context.note(`${store.url} ${EMPTY}`);
-        await migrate(io, store, { ...context, dryRun: flags.dry_run === true });
+        const store = await opened.inspect(url, namespace);
+        const hasFormat = store.isCreated && store.canList;
+        const open = hasFormat ? await opened.open(url, namespace) : undefined;
+        if (!store.isCreated || (open && !await hasEntries(open, context))) {
+          context.note(`${store.url} ${EMPTY}`);
+        }
+        await migrate(io, open ?? store, { ...context, dryRun: flags.dry_run === true });
       }
       return 0;
     }
     if (action === "backup") {
-      const store = await open(words[1]);
-      const about = { store: store.url, time: Math.round(system.clock.wall()), progress };
-      const entries = await writeBackup(words[0]!, await sourceOf(store), about);
-      return print(io, { from: store.url, to: words[0]!, entries });
+      const store = await openSource(urlOf(words[1]));
+      const about = { store: store.url, time: Math.round(system.clock.wall()), selection, progress };
+      return await backUp(io, choose(await sourceOf(store)), { ...about, to: words[0]! });
     }
-    const from = action === "copy" ? await opened.open(words[0]!, source) : undefined;
-    const to = await open(words[1]);
+    const from = action === "copy" ? await openSource(words[0]!) : undefined;
+    const to = await opened.open(urlOf(words[1]), namespace);
     if (from === to) {
       throw wrongUse("FROM and TO are the same store", "muon store copy sqlite: postgres://db/shop");
     }
+    await using piped = from === undefined && await isPipe(words[0]!)
+      ? await spool(words[0]!, io)
+      : undefined;
     const result = await transferWithWorkflows(
-      from === undefined ? backupSource(words[0]!) : await sourceOf(from),
+      choose(from === undefined ? backupSource(piped?.path ?? words[0]!, words[0]!) : await sourceOf(from)),
       to,
       {
         ...context,
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
         allowLowerTokens: flags.allow_lower_tokens === true,
-        workflows,
         progress,
       },
     );
@@ -146,67 +159,48 @@ export default defineCommand({
   },
 });
 
-/** Reads `--workflows`. `--replace` would delete the part of the target that the flag leaves out. */
-function partOf(
-  action: string,
-  { workflows, replace }: { readonly workflows?: string; readonly replace?: boolean },
-): WorkflowTransferOptions["workflows"] {
-  if (workflows === undefined) return undefined;
-  const writes = action === "restore" || action === "copy";
-  if (writes && !replace && (workflows === "only" || workflows === "skip")) return workflows;
-  throw wrongUse("--workflows is only or skip, for restore and copy without --replace", HELP);
+/** Reads `--buckets` and `--except`. An empty value, as of a variable that is not set, must not choose everything. */
+function selectionOf(action: string, flags: Partial<Record<keyof Selection, string>>): Selection {
+  const namesOf = (flag: keyof Selection): readonly string[] => {
+    const names = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
+    if (names.length > 0 && action === "migrate") throw wrongUse(`migrate has no --${flag}`, HELP);
+    if (names.every((name) => isName(name.replace(/\*$/, "")))) return names;
+    throw wrongUse(
+      `--${flag} takes names with commas between them, which may end in *`,
+      `--${flag} 'orders,muon.*'`,
+    );
+  };
+  return { buckets: namesOf("buckets"), except: namesOf("except") };
 }
 
-/** A store that is named wrongly is created, and so looks empty. */
+async function backUp(
+  io: Io,
+  source: Source,
+  { to, ...about }: BackupOptions & { readonly to: string },
+): Promise<0> {
+  const ends = { from: about.store, to };
+  if (!await isPipe(to)) return print(io, { ...ends, entries: await writeBackup(to, source, about) });
+  if (to === "-" && io.terminal) {
+    throw wrongUse(
+      "A backup has secrets, so it is not written to a terminal",
+      "muon store backup - | gzip > shop.jsonl.gz",
+    );
+  }
+  await using pipe = await openPipe(to, io);
+  // The pipe may be the standard output.
+  return print({ ...io, out: io.err }, { ...ends, entries: await streamBackup(pipe.write, source, about) });
+}
+
 const EMPTY = "has no entries: check its address and namespace";
 const IN_USE =
   "Locks are held in the source, so services may still use it. What they write from now on is not copied";
 
-/** The stores that the command has opened. It publishes none of their events: it may have another broker than the services. */
-class OpenedStores implements AsyncDisposable {
-  readonly #mesh: Mesh;
-  readonly #opened = new Map<string, TargetStore>();
-  readonly #closers: (() => Promise<void>)[] = [];
-
-  constructor(mesh: Mesh) {
-    this.#mesh = mesh;
-  }
-
-  async open(given: string, namespace: string): Promise<TargetStore> {
-    const url = storeUrl(given);
-    const key = `${namespace} ${url}`;
-    if (!this.#opened.has(key)) {
-      const name = url.split(":", 1)[0]!;
-      const kind = Object.hasOwn(DB.builtIn, name) && !Object.hasOwn(KV.builtIn, name) ? DB : KV;
-      const store = this.#mesh.use(stores).create(url, { ...kind, namespace });
-      this.#closers.push(() => store.close());
-      store.leaveEvents();
-      await store.ready();
-      const shown = namespace === "" ? store.url : `${store.url} (namespace ${namespace})`;
-      const kv = await store.open();
-      if (kv.can.list === false) {
-        throw new MuonError(
-          "unimplemented",
-          `${shown} cannot list its keys, so it cannot be backed up, restored, copied or migrated`,
-          { id: "muon.kv" },
-        );
-      }
-      this.#opened.set(key, { kv, url: shown, store });
-    }
-    return this.#opened.get(key)!;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all(this.#closers.map((close) => close()));
-  }
-}
-
 async function migrate(
   io: Io,
-  { kv, url }: OpenStore,
+  { kv, url }: Pick<OpenStore, "url"> & Partial<OpenStore>,
   { dryRun, signal, note }: TransferContext & { readonly dryRun: boolean },
 ): Promise<void> {
-  const { from, to } = await kv.migrate?.({ dryRun, signal, progress: note }) ?? { from: 1, to: 1 };
+  const { from, to } = await kv?.migrate?.({ dryRun, signal, progress: note }) ?? { from: 1, to: 1 };
   if (io.json) io.out(`${jsonLine({ store: url, from, to, migrated: from !== to && !dryRun })}\n`);
   else if (from === to) io.out(`${url} needs no migration\n`);
   else io.out(`${url} ${dryRun ? "would be" : "is"} migrated from format ${from} to ${to}\n`);

@@ -112,6 +112,10 @@ export class SqliteKv implements Db, WithOrigin {
     });
   }
 
+  async isCreated(): Promise<boolean> {
+    return await this.#system.platform.files!.stat(this.#path) !== undefined;
+  }
+
   async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
     using snapshot = await this.#snapshot();
     const now = this.#system.clock.wall();

@@ -1,0 +1,65 @@
+/**
+ * Backups that go to a pipe, or come from a pipe. The name `-` stands for the standard output or input.
+ *
+ * @module
+ */
+
+import { createReadStream } from "node:fs";
+import { appendFile, mkdtemp, open, rm, stat } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { untilAborted } from "../../runtime/util/async.ts";
+import { fileReason } from "../process/file_error.ts";
+import { refusal } from "./transfer.ts";
+
+/** The standard streams of a command. */
+export interface StandardStreams {
+  /** Writes to the standard output. */
+  out(text: string): void;
+  /** Reads the standard input. */
+  input(): AsyncIterable<Uint8Array>;
+  /** Aborted when the command is interrupted. */
+  readonly signal: AbortSignal;
+}
+
+/** Whether a name stands for something that can only be read or written from its beginning to its end. */
+export async function isPipe(name: string): Promise<boolean> {
+  return name === "-" ||
+    await stat(name).then((found) => found.isFIFO() || found.isCharacterDevice(), () => false);
+}
+
+/** Opens a pipe for writing. */
+export async function openPipe(
+  name: string,
+  streams: StandardStreams,
+): Promise<AsyncDisposable & { write(text: string): Promise<void> | void }> {
+  if (name === "-") return { write: (text) => streams.out(text), async [Symbol.asyncDispose]() {} };
+  const failed = (error: NodeJS.ErrnoException): never => {
+    throw refusal(`Cannot write ${name}: ${fileReason(error)}`);
+  };
+  const pipe = await open(name, "a").catch(failed);
+  return { write: (text) => pipe.appendFile(text).catch(failed), [Symbol.asyncDispose]: () => pipe.close() };
+}
+
+/** Copies a pipe to a temporary file that only this user can read: a restore reads its backup twice. */
+export async function spool(
+  name: string,
+  streams: StandardStreams,
+): Promise<AsyncDisposable & { readonly path: string }> {
+  const folder = await mkdtemp(join(tmpdir(), "muon-restore-"));
+  const remove = (): Promise<void> => rm(folder, { recursive: true, force: true });
+  const path = join(folder, "backup.jsonl");
+  const copy = async (): Promise<void> => {
+    await appendFile(path, "", { mode: 0o600 });
+    for await (const bytes of name === "-" ? streams.input() : createReadStream(name)) {
+      await appendFile(path, bytes);
+    }
+  };
+  try {
+    await untilAborted(copy(), streams.signal);
+    return { path, [Symbol.asyncDispose]: remove };
+  } catch (error) {
+    await remove();
+    throw refusal(`Cannot copy ${name} to ${tmpdir()}: ${fileReason(error as NodeJS.ErrnoException)}`);
+  }
+}
