@@ -1,0 +1,32 @@
+/** The types of events with `tombstones` and `raw`. */
+import * as z from "zod";
+import { type Context, createService, Subscribe, topic } from "../../mod.ts";
+
+const input = z.string();
+const names = topic("names", input);
+
+export class Feed {
+  @Subscribe(names, { tombstones: true })
+  @Subscribe("other", { input, tombstones: true })
+  changed(_name: string | null): void {}
+
+  @Subscribe("bytes", { raw: true })
+  bytes(_body: Uint8Array): void {}
+
+  // @ts-expect-error The handler must expect null.
+  @Subscribe(names, { tombstones: true })
+  forgetsNull(_name: string): void {}
+
+  // @ts-expect-error Without raw, the event is unknown.
+  @Subscribe("bytes")
+  forgetsRaw(_body: Uint8Array): void {}
+}
+
+export async function read(ctx: Context): Promise<void> {
+  for await (const { event } of ctx.read(names)) event.trim();
+  // @ts-expect-error The event may be null.
+  for await (const { event } of ctx.read(names, { tombstones: true })) event.trim();
+  createService().subscribe("bytes", (body) => body.byteLength, { raw: true })
+    // @ts-expect-error The event may be null.
+    .subscribe(names, (name) => name.trim(), { tombstones: true });
+}
