@@ -54,8 +54,12 @@ export class NetSocket implements ByteSocket {
   }
 }
 
+const UNIX = "unix://";
+/** After how long an idle connection is probed, in ms. NAT gateways forget connections that are quiet for minutes. */
+const KEEP_ALIVE = 30_000;
+
 /**
- * Connects to `host:port`.
+ * Connects to `host:port`, or to `unix:///path`.
  *
  * @throws {MuonError} `unavailable` with `notProcessed`, if that fails.
  * @throws The signal's reason, if it is aborted first.
@@ -67,7 +71,8 @@ export async function dialSocket(
   signal?.throwIfAborted();
   const net = process.getBuiltinModule("node:net");
   const colon = address.lastIndexOf(":");
-  const to = {
+  const isUnix = address.startsWith(UNIX);
+  const to = isUnix ? { host: "localhost", path: address.slice(UNIX.length) } : {
     host: address.slice(0, colon).replace(/^\[|\]$/g, ""),
     port: Number(address.slice(colon + 1)),
   };
@@ -80,12 +85,13 @@ export async function dialSocket(
     socket.once(tls === undefined ? "connect" : "secureConnect", resolve);
     socket.on(
       "error",
-      (error) => reject(noConnection(`${tls === undefined ? "tcp" : "tls"}://${address}`, error)),
+      (error) =>
+        reject(noConnection(isUnix ? address : `${tls === undefined ? "tcp" : "tls"}://${address}`, error)),
     );
   });
   await untilAborted(connected, signal).catch((error) => {
     socket.destroy();
     throw error;
   });
-  return new NetSocket(socket.setNoDelay(true));
+  return new NetSocket(socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE));
 }

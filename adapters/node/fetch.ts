@@ -36,7 +36,10 @@ const NO_BODY: ReadonlySet<number> = new Set([204, 205, 304]);
 const MAX_STATUS = 599;
 
 type Fetch = typeof globalThis.fetch;
-type Agents = Readonly<Record<"http:" | "https:", Agent>> & { readonly background: boolean };
+type Agents = Readonly<Record<"http:" | "https:", Agent>> & {
+  readonly background: boolean;
+  readonly socket: string | undefined;
+};
 
 /** Cached by certificates, so that connections are reused. */
 const made = new Map<string, Fetch>();
@@ -49,7 +52,8 @@ const made = new Map<string, Fetch>();
  * It does not ask for compression by itself, and decompresses only gzip.
  *
  * @param tls `ca`: authorities to trust instead of the system's. `cert` and `key`: identify this client.
- * @param how `background`: once a response has begun, its connection does not keep the process alive.
+ * @param how `background`: once a response has begun, its connection does not keep the process alive. `socket`: the
+ * path of a Unix socket that gets all requests.
  *
  * @example
  * ```ts
@@ -59,9 +63,9 @@ const made = new Map<string, Fetch>();
  */
 export function fetchWithNode(
   { ca, cert, key, serverNames = [] }: PeerTlsOptions,
-  { background = false }: { readonly background?: boolean } = {},
+  { background = false, socket }: { readonly background?: boolean; readonly socket?: string } = {},
 ): Fetch {
-  const name = JSON.stringify([ca, cert, key, serverNames, background]);
+  const name = JSON.stringify([ca, cert, key, serverNames, background, socket]);
   let fetch = made.get(name);
   if (fetch === undefined) {
     const options: AgentOptions = {
@@ -78,7 +82,7 @@ export function fetchWithNode(
         "https:": createHttpsAgent(options, { ca, cert, key, serverNames }),
       };
       for (const agent of Object.values(agents)) agent.getName = nameOf;
-      return { ...agents, background };
+      return { ...agents, background, socket };
     };
     fetch = (input, init) => fetchBy(agents ??= create(), input, init);
     made.set(name, fetch);
@@ -168,6 +172,7 @@ class ClientStream {
     this.#name = nameOf(address);
     const options: RequestOptions = {
       ...address,
+      socketPath: agents.socket,
       agent: this.#agent,
       path: pathname + search,
       method: init.method ?? "GET",

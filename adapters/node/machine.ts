@@ -113,6 +113,7 @@ function machinePlatform(
       own.fetchWith === undefined || tls.serverNames?.length
         ? lazyFetch(tls, { background: false })
         : own.fetchWith(tls),
+    socketFetchWith: (socket, tls) => lazyFetch(tls, { socket }),
     backgroundFetchWith: (tls) => lazyFetch(tls, { background: true }),
     // Getters, because on Deno each value needs a permission.
     get hostname() {
@@ -191,7 +192,10 @@ function machinePlatform(
 }
 
 /** Returns a `fetch` over `node:http`, which is loaded with its first request. */
-function lazyFetch(tls: PeerTlsOptions, how: { readonly background: boolean }): typeof globalThis.fetch {
+function lazyFetch(
+  tls: PeerTlsOptions,
+  how: { readonly background?: boolean; readonly socket?: string },
+): typeof globalThis.fetch {
   let fetch: typeof globalThis.fetch | undefined;
   return async (input, init) => {
     fetch ??= (await import("./fetch.ts")).fetchWithNode(tls, how);

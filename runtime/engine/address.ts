@@ -22,6 +22,8 @@ export interface AddressForm {
    * @default {false}
    */
   readonly urls?: boolean;
+  /** Whether an address may be `unix://user:password@/path/of/socket?option=value`. @default {false} */
+  readonly sockets?: boolean;
   /** The paths that mean something, without their first slash. @default {none} */
   readonly path?: RegExp;
   /** The options after `?`, each with the values that it takes. `"any"`: the engine checks them. @default {none} */
@@ -36,6 +38,8 @@ export interface Server {
   readonly port: number;
   /** Whether it must be reached over TLS. One without a scheme must if any other server of the list must. */
   readonly secure: boolean;
+  /** The path of its Unix socket, in place of the host and the port. @default {it is reached over TCP} */
+  readonly socket?: string | undefined;
 }
 
 /** An address, with its escapes decoded. */
@@ -64,6 +68,7 @@ export const BOOLEAN = /^(true|false)$/;
 export const COUNT = /^\d{1,15}$/;
 
 const URL_PARTS = /^(?:([a-z][a-z\d+.-]*):\/\/)?(?:([^/?#]*)@)?([^/?#]*)(?:\/([^?#]*))?(?:\?([^#]*))?$/is;
+const SOCKET_PARTS = /^unix:(?:\/\/([^/?#]*@)?)?(\/[^/?#@][^?#@]*)(\?[^#]*)?$/is;
 const SERVER = /^(\[[^\]]+\]|[^:\s\\]+)(?::(\d*))?$/;
 
 /** What is wrong with an address. Its message has no part of the address. */
@@ -82,7 +87,7 @@ class Problem extends Error {}
  */
 export function parseAddress(address: string, form: AddressForm): Address {
   try {
-    return parse(address, form);
+    return form.sockets && /^\s*unix:\//i.test(address) ? parseSocket(address, form) : parse(address, form);
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
     const why = error.message === "" ? "" : `. ${error.message}`;
@@ -90,8 +95,9 @@ export function parseAddress(address: string, form: AddressForm): Address {
   }
 }
 
-/** Returns a server as `host:port`, with brackets around an IPv6 address. */
-export function hostAndPort({ host, port }: Pick<Server, "host" | "port">): string {
+/** Returns a server as `host:port`, with brackets around an IPv6 address, or as `unix://` and the path of its socket. */
+export function hostAndPort({ host, port, socket }: Pick<Server, "host" | "port" | "socket">): string {
+  if (socket !== undefined) return `unix://${socket}`;
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
@@ -128,6 +134,17 @@ function parse(address: string, form: AddressForm): Address {
     options: parseOptions(urls.at(-1)!.query, form),
     text: servers.map(hostAndPort).join(", "),
   };
+}
+
+function parseSocket(address: string, form: AddressForm): Address {
+  const [, login = "", path, query = ""] = SOCKET_PARTS.exec(address.trim()) ?? [];
+  if (path === undefined) {
+    throw new Problem('Write a socket as unix:///absolute/path, with "@" in its path as %40');
+  }
+  // A client that ignored the socket must not reach another server, so the host is a name that never resolves.
+  const parsed = parse(`${login}socket.invalid${query}`, { ...form, urls: false });
+  const server = { ...parsed.servers[0]!, socket: decode(path) };
+  return { ...parsed, servers: [server], text: hostAndPort(server) };
 }
 
 function parseServer(server: string, usual: number): Pick<Server, "host" | "port"> {

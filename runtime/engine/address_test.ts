@@ -110,3 +110,22 @@ test("an error shows no secret, whatever it contains unescaped", () => {
     );
   }
 });
+
+test("an address may name a Unix socket if its form allows that", () => {
+  const form = { engine: "X", usage: "x", port: 1, schemes: {}, sockets: true, options: { db: /\d/ } };
+  const { servers: [{ socket }], user, password, options, text } = parseAddress(
+    "unix://a:b,c@/run/x%40.sock?db=2",
+    form,
+  );
+  assert.deepEqual([socket, user, password, options.get("db")], ["/run/x@.sock", "a", "b,c", "2"]);
+  assert.equal(text, "unix:///run/x@.sock");
+  assert.equal(parseAddress("unix:/run/x", form).text, "unix:///run/x");
+  assert.equal(parseAddress("unix:7", form).text, "unix:7");
+  for (const wrong of ["unix://run/x", "unix:///", "unix://a:/secret@/run/x", "unix://a:b@/secret@/run/x"]) {
+    assert.throws(
+      () => parseAddress(wrong, form),
+      ({ message }) => /absolute/.test(message) && !/secret/.test(message),
+    );
+  }
+  assert.throws(() => parseAddress("unix:///run/x", { ...form, sockets: false }), TypeError);
+});

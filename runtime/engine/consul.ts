@@ -19,10 +19,12 @@ const CONNECTIONS = 4;
 
 const FORM: AddressForm = {
   engine: "Consul",
-  usage: "host:port or https://host:port, with a token in CONSUL_HTTP_TOKEN",
+  usage: "host:port, https://host:port/path or unix:///path, with a token in CONSUL_HTTP_TOKEN",
   port: 8500,
   schemes: { http: { secure: false, port: 80 }, https: { secure: true, port: 443 } },
   urls: true,
+  sockets: true,
+  path: /^[\w.~/-]+$/,
 };
 
 /** Returns the parts of an address, or of `CONSUL_HTTP_ADDR` without one. */
@@ -59,6 +61,8 @@ export interface ConsulResponse<T> {
 
 interface Setup {
   readonly servers: readonly Server[];
+  /** The path below which a proxy serves Consul, with its first slash; `""`: none. */
+  readonly base: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly token: () => Promise<string | undefined>;
   readonly concurrency: number;
@@ -75,11 +79,12 @@ export class ConsulClient {
   readonly #setup: Setup;
 
   private constructor(setup: Setup) {
-    const { servers, concurrency, fetch, clock } = this.#setup = setup;
+    const { servers, base, concurrency, fetch, clock } = this.#setup = setup;
     this.options = setup.options;
     this.#cluster = new HttpCluster({
       engine: "Consul",
       servers,
+      base,
       ping: "/v1/status/leader",
       judge,
       concurrency,
@@ -116,7 +121,17 @@ export class ConsulClient {
     const serverName = platform.env("CONSUL_TLS_SERVER_NAME");
     const fetch = fetchOf(platform, serverName ? withServerNames(certificates, [serverName]) : certificates);
     const concurrency = Number(parsed.options.get("connections") ?? options.connections ?? CONNECTIONS);
-    return new ConsulClient({ servers, headers, token, concurrency, options: parsed.options, fetch, clock });
+    const base = `/${parsed.path}`.replace(/\/+$/, "");
+    return new ConsulClient({
+      servers,
+      base,
+      headers,
+      token,
+      concurrency,
+      options: parsed.options,
+      fetch,
+      clock,
+    });
   }
 
   /** The agents' URLs, for messages. */

@@ -81,6 +81,13 @@ export function failureOf(error: unknown): Failure | undefined {
   return error instanceof MuonError ? (error as Partial<EngineError>).failure : undefined;
 }
 
+/** Returns advice for an error of a TLS connection, or `""`. The alert with which a server refuses a client is often lost. */
+export function certificateAdvice(error: unknown): string {
+  const { code, cause } = Object(error);
+  const isCut = ["EPROTO", "EPIPE", "ECONNRESET"].includes(code ?? cause?.code);
+  return isCut ? " (the server may demand a client certificate: --tls_cert_file)" : "";
+}
+
 /** Returns the message of an error's cause, if it has one: the errors of `fetch` say little themselves. */
 export function reasonOf(error: unknown): string {
   const cause: unknown = Object(error).cause;

@@ -17,7 +17,8 @@ const DEFAULT_SERVER = "127.0.0.1:2379";
 
 const FORM: AddressForm = {
   engine: "etcd",
-  usage: "host:port, or https://user:password@host:port for TLS",
+  usage: "host:port, or https://user:password@host:port for TLS, or unix:///path",
+  sockets: true,
   port: 2379,
   schemes: { http: { secure: false }, https: { secure: true } },
   urls: true,

@@ -9,7 +9,7 @@ import { neverConnected } from "../system/fetch.ts";
 import { untilAborted } from "../util/async.ts";
 import { utf8 } from "../util/bytes.ts";
 import { hostAndPort, type Server } from "./address.ts";
-import { EngineError, type Failure, failureOf, reasonOf } from "./errors.ts";
+import { certificateAdvice, EngineError, type Failure, failureOf, reasonOf } from "./errors.ts";
 
 /** How long a member may take to respond, in ms. */
 const TIMEOUT = 5_000;
@@ -54,6 +54,8 @@ export interface HttpClusterOptions {
   readonly engine: string;
   /** The members. */
   readonly servers: readonly Server[];
+  /** Comes before the path of each request, with its first slash. @default {""} */
+  readonly base?: string;
   /** Path of a cheap `GET`. Any response to it shows that a member runs. */
   readonly ping: string;
   /**
@@ -90,8 +92,12 @@ export class HttpCluster {
 
   constructor(options: HttpClusterOptions) {
     this.#options = options;
-    this.#origins = options.servers.map((one) => `${one.secure ? "https" : "http"}://${hostAndPort(one)}`);
-    this.servers = this.#origins.join(",");
+    const { servers, base = "" } = options;
+    this.#origins = servers.map(({ host, port, secure }) =>
+      `${secure ? "https" : "http"}://${hostAndPort({ host, port })}${base}`
+    );
+    this.servers = servers.map((one, at) => one.socket === undefined ? this.#origins[at] : hostAndPort(one))
+      .join(",");
   }
 
   /** Sends a request that may run any number of times. */
@@ -295,6 +301,7 @@ export class HttpCluster {
     const type = lines === undefined ? "application/json" : "application/x-ndjson";
     const { clock, adviceIfClosed = "" } = this.#options;
     const fetch = request.fetch ?? this.#options.fetch;
+    const { socket, secure } = this.#options.servers[member]!;
     const late = new AbortController();
     const timer = clock.after(timeout, () => late.abort());
     try {
@@ -302,6 +309,7 @@ export class HttpCluster {
         method,
         headers: body === undefined ? { ...headers } : { "content-type": type, ...headers },
         ...(body === undefined ? {} : once ? streamed(body) : { body }),
+        ...(socket === undefined ? {} : { unix: socket }),
         redirect: "manual",
         signal: signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]),
       });
@@ -309,7 +317,7 @@ export class HttpCluster {
     } catch (error) {
       signal?.throwIfAborted();
       if (failureOf(error) !== undefined) throw error;
-      const advice = neverConnected(error) ? "" : adviceIfClosed;
+      const advice = (neverConnected(error) ? "" : adviceIfClosed) + (secure ? certificateAdvice(error) : "");
       const reason = late.signal.aborted
         ? `no response within ${timeout / 1_000} s`
         : reasonOf(error) + advice;

@@ -17,6 +17,7 @@ import { type Address, type AddressForm, BOOLEAN, hostAndPort, parseAddress, TEX
 import { EngineError, type Failure } from "./errors.ts";
 import type { Environment } from "./files.ts";
 import { type Authenticators, loginOf } from "./nats_login.ts";
+import { surviveEarlyAlerts } from "./early_alerts.ts";
 import { NatsSocket } from "./nats_socket.ts";
 
 /** What muon uses of the packages. */
@@ -349,6 +350,8 @@ async function open(
   const socket = over === "TCP"
     ? undefined
     : overWebSocket(address, { platform, tls: secure ? certificates : undefined });
+  // The server may demand TLS, whatever the address says.
+  if (over === "TCP" && platform?.runtime === "deno") surviveEarlyAlerts();
   const deadline = clock.now() + START;
   for (;;) {
     try {

@@ -11,7 +11,7 @@ import type { Logger } from "../system/log.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import { loadPackage, PackageError, rethrow } from "../system/packages.ts";
 import { hostAndPort } from "./address.ts";
-import { EngineError, type Failure } from "./errors.ts";
+import { certificateAdvice, EngineError, type Failure } from "./errors.ts";
 import { bufferOf } from "./node_streams.ts";
 import { RedisAddress } from "./redis_address.ts";
 import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./redis_primary.ts";
@@ -355,7 +355,11 @@ export class RedisLink implements AsyncDisposable {
   #explain(error: unknown): MuonError {
     if (error instanceof MuonError) return error;
     const [, failure = "unreachable", advice = ""] = adviceFor(error) ?? [];
-    return this.#error(failure, messageOf(error) + advice, error);
+    return this.#error(
+      failure,
+      messageOf(error) + advice + (this.#latest?.client.options.tls ? certificateAdvice(error) : ""),
+      error,
+    );
   }
 
   #error(failure: Failure, reason: string, cause?: unknown): EngineError {
@@ -370,7 +374,9 @@ export function infoOf(client: Redis, section: string): Promise<string> {
 
 async function connected(client: Redis): Promise<Redis> {
   let problem: unknown;
-  client.on("error", (error) => problem = error);
+  client.on("error", (error) => problem ??= error);
+  // `ioredis` listens for one error. Deno reports a second one if the server refuses the client after the handshake.
+  client.on("connect", () => client.stream.on("error", () => {}));
   try {
     await client.connect();
     return client;

@@ -20,7 +20,8 @@ import { isIpHost, nodeTlsOptions } from "./tls_options.ts";
 
 const FORM: AddressForm = {
   engine: "Redis",
-  usage: "host:port, or redis://user:password@host:port/database, with rediss: for TLS",
+  usage: "host:port, or redis://user:password@host:port/database, with rediss: for TLS, or unix:///path",
+  sockets: true,
   port: 6379,
   schemes: { redis: { secure: false }, rediss: { secure: true } },
   path: COUNT,
@@ -39,7 +40,7 @@ const FORM: AddressForm = {
 };
 
 /** Where a server listens. */
-export interface Node extends Pick<Server, "host" | "port"> {
+export interface Node extends Pick<Server, "host" | "port" | "socket"> {
   /** The name that a node of a cluster announces besides its IP address. @default {none} */
   readonly hostname?: string | undefined;
 }
@@ -80,7 +81,7 @@ export class RedisAddress {
 
   /** Returns the settings of `ioredis` for a server. Sentinels have a login of their own. */
   settingsFor(node: Node, role: "data" | "sentinel"): RedisOptions {
-    const { host, port } = node;
+    const { host, port, socket } = node;
     const { options, secure, ...login } = this.#address;
     const username = role === "data"
       ? login.user || options.get("username")
@@ -91,8 +92,7 @@ export class RedisAddress {
     const isSecure = secure || options.get("tls") === "true" || options.has("servername");
     const tls = withServerNames(this.#tls, this.#serverNamesOf(node));
     return {
-      host,
-      port,
+      ...(socket === undefined ? { host, port } : { path: socket }),
       ...(options.has("family") ? { family: Number(options.get("family")) } : {}),
       ...(username ? { username } : {}),
       ...(password ? { password } : {}),

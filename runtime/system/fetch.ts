@@ -21,7 +21,7 @@ import type { PeerTlsOptions, Platform } from "./platform.ts";
  * ```
  */
 export function fetchOf(
-  platform: Pick<Platform, "fetchWith">,
+  platform: Pick<Platform, "fetchWith" | "socketFetchWith">,
   tls: PeerTlsOptions = {},
 ): typeof globalThis.fetch {
   if (platform.fetchWith === undefined) {
@@ -30,7 +30,11 @@ export function fetchOf(
   let made: typeof globalThis.fetch | undefined;
   let cert: string | undefined;
   let ca: string | undefined;
-  return (input, init) => {
+  return (input, init?: RequestInit & { readonly unix?: string }) => {
+    // Bun's `fetch` has the same option.
+    if (init?.unix !== undefined && platform.socketFetchWith) {
+      return platform.socketFetchWith(init.unix, tls)(input, init);
+    }
     // Certificates may be renewed while the process runs.
     if (made === undefined || cert !== tls.cert || ca !== tls.ca) {
       made = platform.fetchWith!(tls);

@@ -363,7 +363,7 @@ export interface Platform {
    * checked.
    */
   tlsFaults?(tls: TlsMaterial, now: number): readonly TlsFault[];
-  /** Opens a TCP or TLS connection to `host:port`. Rejects with `unavailable`. @default {there are no sockets} */
+  /** Opens a TCP or TLS connection to `host:port`, or one to `unix:///path`. Rejects with `unavailable`. @default {there are no sockets} */
   dialSocket?(address: string, options: DialSocketOptions): Promise<ByteSocket>;
   /** Opens a WebSocket. Rejects if the server does not accept the subprotocol. */
   dialWebSocket(url: string, options: DialWebSocketOptions): Promise<MessageSocket>;
@@ -373,6 +373,8 @@ export interface Platform {
    * `fetch`.
    */
   fetchWith?(tls: PeerTlsOptions): typeof globalThis.fetch;
+  /** As {@link fetchWith}, but each request goes to a Unix socket, whatever host it names. @default {none} */
+  socketFetchWith?(socket: string, tls: PeerTlsOptions): typeof globalThis.fetch;
   /** As {@link fetchWith}, for watches: a response that stays open does not keep the process alive. @default {none} */
   backgroundFetchWith?(tls: PeerTlsOptions): typeof globalThis.fetch;
 }

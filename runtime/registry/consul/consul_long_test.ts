@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
 import { createServer, request } from "node:http";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";
@@ -371,5 +372,29 @@ describe("consul registry", { skip }, () => {
       await writer.deregister(greeter("1", "b"));
       await watch.sees("a");
     });
+  }
+});
+
+test("Consul is reached over a Unix socket, and below the path of an ingress", { skip }, async (t) => {
+  const path = join(tmpdir(), `muon-consul-${crypto.randomUUID()}.sock`);
+  const proxy = async (prefix, ...where) => {
+    const server = createServer((from, to) => {
+      if (!from.url.startsWith(`${prefix}/v1/`)) return to.writeHead(400).end();
+      const url = `http://${address}${from.url.slice(prefix.length)}`;
+      from.pipe(
+        request(url, { method: from.method }, (got) => got.pipe(to.writeHead(got.statusCode, got.headers))),
+      );
+    }).listen(...where);
+    t.after(() => void (server.closeAllConnections(), server.close()));
+    await once(server, "listening");
+    return server.address();
+  };
+  await proxy("", path);
+  const { port } = await proxy("/infra/consul", 0, "127.0.0.1");
+  await ask("PUT agent/service/register", { Name: "proxied", Address: "127.0.0.1", Port: 1 });
+  t.after(() => ask("PUT agent/service/deregister/proxied"));
+  for (const url of [`unix://${path}`, `http://127.0.0.1:${port}/infra/consul/`]) {
+    await using registry = await open(undefined, { variables: { CONSUL_HTTP_ADDR: url } });
+    assert.equal((await registry.getService("proxied")).length, 1, url);
   }
 });

@@ -23,7 +23,8 @@ import { MemcachedLink } from "./link.ts";
 
 const FORM: AddressForm = {
   engine: "memcached",
-  usage: "memcached://user:password@host:port,host:port, with ?tls=true for TLS",
+  usage: "memcached://user:password@host:port,host:port, with ?tls=true for TLS, or memcached:unix:///path",
+  sockets: true,
   port: 11_211,
   schemes: {},
   options: { tls: BOOLEAN, max_value: /^[1-9]\d{0,8}$/ },
