@@ -14,6 +14,8 @@ import { type History, NEW } from "./inbox.ts";
 const ATTEMPT = "Muon-Attempt";
 /** Header with the ids of the subscriptions that have received it, separated by spaces. Go Micro ignores it. */
 const TRIED = "Muon-Tried";
+/** Header with the key, on servers whose messages have none. Go Micro ignores it. */
+export const KEY = "Muon-Key";
 /** Headers that the broker sets itself. Values from publishers are dropped. */
 const OWN: ReadonlySet<string> = new Set(["micro-topic", "micro-id", "muon-attempt", "muon-tried"]);
 
@@ -27,6 +29,7 @@ export function encodeMessage(
   for (const [name, value] of Object.entries(message.header)) {
     if (!OWN.has(name.toLowerCase())) header[name] = value;
   }
+  if (message.key !== undefined) header[KEY] = message.key;
   header["Micro-Topic"] = topic;
   header["Micro-Id"] = message.id;
   if (attempt > 1) header[ATTEMPT] = `${attempt}`;
@@ -68,10 +71,11 @@ export function decodeMessage(body: Uint8Array): Delivered {
     const key = name.toLowerCase();
     if (key === "muon-attempt") attempt = /^[1-9]\d{0,5}$/.test(value) ? Number(value) : 1;
     else if (key === "muon-tried") tried = value.split(" ").filter((one) => one !== "");
-    else if (name !== "__proto__") header[name] = value;
+    else if (name !== "__proto__" && name !== KEY) header[name] = value;
     if (key === "micro-id") id = value;
   }
-  return { message: { id, header, body: bodyOf(Body) }, history: { attempt, tried } };
+  const keyed = came[KEY] === undefined ? {} : { key: came[KEY] as string };
+  return { message: { id, header, body: bodyOf(Body), ...keyed }, history: { attempt, tried } };
 }
 
 function headersOf(value: unknown): Readonly<Record<string, unknown>> {

@@ -8,7 +8,7 @@
 import { fromBase64, hasAt, text, utf8 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
 import { type Message, RefusedMessage, TOMBSTONE_HEADER } from "./broker.ts";
-import { decodeMessage, encodeMessage } from "./envelope.ts";
+import { decodeMessage, encodeMessage, KEY } from "./envelope.ts";
 import { OCCURRENCE_HEADER } from "./event_identity.ts";
 
 /** How messages are written. `micro`: as Go Micro's `{"Header":…,"Body":…}`. Both are always read. */
@@ -17,8 +17,6 @@ export type MessageFormat = "native" | "micro";
 /** The values of `?format=` in an address. */
 export const MESSAGE_FORMAT = /^(native|micro)$/;
 
-/** Header with the key, on servers whose messages have none. */
-const KEY = "Muon-Key";
 /** Header with the event as CBOR in base64. */
 const EXACT = "Muon-Event";
 /** Headers that are written from the message itself. Values from publishers are dropped. */
@@ -63,7 +61,9 @@ export function writeNative(topic: string, message: Message, options: WriteOptio
   const header: Record<string, string> = {};
   for (const name of Object.keys(message.header)) if (!OWN.test(name)) header[name] = message.header[name]!;
   if (message.key !== undefined && !options.hasKeys) header[KEY] = message.key;
-  if (options.format === "micro") return { header: {}, body: encodeMessage(topic, { ...message, header }) };
+  if (options.format === "micro") {
+    return { header: {}, body: encodeMessage(topic, { ...message, header, key: undefined }) };
+  }
   header["Micro-Topic"] = topic;
   header["Micro-Id"] = message.id;
   return { header, body: message.body };
@@ -71,9 +71,9 @@ export function writeNative(topic: string, message: Message, options: WriteOptio
 
 /** Reads a message of any publisher, in either format. One without a content type is JSON. It never throws. */
 export function readNative(topic: string, received: Received): Message {
-  const { header: came, body } = unwrap(received);
+  const { header: came, body, key: wrappedKey } = unwrap(received);
   const header: Record<string, string> = {};
-  let { key } = received;
+  let key = received.key ?? wrappedKey;
   let id = "";
   let typed = false;
   for (const name of Object.keys(came)) {
@@ -93,7 +93,7 @@ export function readNative(topic: string, received: Received): Message {
 }
 
 /** An event may look like an envelope. It is none if it has native headers of muon or Go Micro, or other fields. */
-function unwrap(received: Received): NativeMessage {
+function unwrap(received: Received): Received {
   const { header, body } = received;
   if (!hasAt(body, 0, ENVELOPE, ENVELOPE.length) || header["Micro-Topic"] !== undefined) return received;
   try {

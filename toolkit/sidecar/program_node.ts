@@ -144,13 +144,16 @@ interface Delivery {
 /** @throws {MuonError} Unless the program responds with 2xx. */
 async function post(
   url: URL,
-  { event, context: { metadata, eventId = "", uniqueEventId = "", endpoint, signal, values } }: Delivery,
+  { event, context: { metadata, eventId = "", eventKey, uniqueEventId = "", endpoint, signal, values } }:
+    Delivery,
 ): Promise<void> {
   const headers = new Headers({ "content-type": "application/json" });
   const about = { "muon-topic": endpoint, "muon-event-id": eventId, "muon-unique-event-id": uniqueEventId };
   for (const [key, value] of metadata.with(about)) {
     if (!isTransport(key)) headers.set(key, encodeValue(value));
   }
+  headers.delete("muon-event-key");
+  if (eventKey !== undefined) headers.set("muon-event-key", encodeURIComponent(eventKey.toWellFormed()));
   const carried = values.get(CARRIED);
   if (carried !== undefined) headers.set(ACCOUNT_HEADER, carried.account);
   const body = JSON_CODEC.encode(event).slice();

@@ -201,7 +201,7 @@ describe("a program", () => {
     await sidecar.printed(/ready/);
     Object.assign(app.statuses, { "/health": 503, "/jobs": 500 });
     await sidecar.printed(/unhealthy {2}py.flaky gets no calls: GET \/health returned HTTP 503/);
-    const { id } = await world.mesh.publish("job", {}, { metadata: { tenant: "a" } });
+    const { id } = await world.mesh.publish("job", {}, { key: "é 1", metadata: { tenant: "a" } });
     assert.equal(await isListed("py.flaky"), false);
     assert.match(await send(`${await sidecar.printed(URL_PRINTED)}/health`), /^503 /);
     assert.equal(app.requests.length, 0);
@@ -210,6 +210,7 @@ describe("a program", () => {
     app.statuses["/jobs"] = 200;
     const { headers } = await eventually(() => app.requests[1]);
     assert.deepEqual([headers["muon-event-id"], headers["muon-topic"], headers.tenant], [id, "job", "a"]);
+    assert.equal(headers["muon-event-key"], "%C3%A9%201");
     assert.match(headers["muon-unique-event-id"], /^[0-9a-f]{32}$/);
     assert.equal(await isListed("py.flaky"), true);
   });

@@ -10,9 +10,6 @@ import { encodeMessage } from "../envelope.ts";
 import { occurrenceOf, withOccurrence } from "../event_identity.ts";
 import { readMessage } from "../nats/message.ts";
 
-/** Header with the event's key. */
-const KEY = "Muon-Key";
-
 /** Room for the headers of NATS, which count toward the size of a message, in bytes. */
 export const HEADERS = 512;
 
@@ -26,9 +23,7 @@ export interface StoredContent {
 
 /** Encodes an event. `before`: number of deliveries that it has had. */
 export function encodeStored(topic: string, { message, before }: StoredContent): Uint8Array {
-  const { key, header } = message;
-  const keyed = key === undefined ? message : { ...message, header: { ...header, [KEY]: key } };
-  return encodeMessage(topic, keyed, { attempt: before + 1, tried: [] });
+  return encodeMessage(topic, message, { attempt: before + 1, tried: [] });
 }
 
 /**
@@ -44,12 +39,10 @@ export function readStored(
   nanos?: bigint | string,
 ): StoredContent {
   const { message, history } = readMessage(stored);
-  // Most events are complete as they are, and need no copy.
-  if (message.id !== "" && message.header[KEY] === undefined) return { message, before: history.attempt - 1 };
-  const { [KEY]: key, ...header } = message.header;
   const before = history.attempt - 1;
-  const named = { id: message.id || id, header, body: message.body, ...(key === undefined ? {} : { key }) };
-  if (message.id !== "" || nanos === undefined) return { message: named, before };
+  if (message.id !== "") return { message, before };
+  const named = { ...message, id };
+  if (nanos === undefined) return { message: named, before };
   const time = Number(BigInt(nanos) / 1_000_000n);
   return { message: withOccurrence(named, occurrenceOf(time, String(nanos))), before };
 }

@@ -6,7 +6,7 @@
 
 import type { Msg, MsgHdrs, NatsConnection } from "@nats-io/transport-node";
 import { RefusedMessage } from "../broker.ts";
-import { decodeMessage, type Delivered } from "../envelope.ts";
+import { decodeMessage, type Delivered, KEY } from "../envelope.ts";
 import { NEW } from "../inbox.ts";
 
 /** The beginning of Go Micro's JSON for messages. */
@@ -51,10 +51,15 @@ export function readMessage(
   { subject, data, headers }: Pick<Msg, "subject" | "data" | "headers">,
 ): Delivered {
   if (ENVELOPE.every((byte, i) => data[i] === byte)) return decodeMessage(data);
-  const header = headers === undefined ? {} : headerOf(headers);
-  if (header["Content-Type"] === undefined) header["Content-Type"] = "application/json";
+  const { [KEY]: key, ...header } = headers === undefined ? {} : headerOf(headers);
+  if (!Object.keys(header).some((name) => name.toLowerCase() === "content-type")) {
+    header["Content-Type"] = "application/json";
+  }
   if (header["Micro-Topic"] === undefined) header["Micro-Topic"] = subject;
-  return { message: { id: header["Micro-Id"] ?? "", header, body: data }, history: NEW };
+  return {
+    message: { id: header["Micro-Id"] ?? "", header, body: data, ...key !== undefined && { key } },
+    history: NEW,
+  };
 }
 
 function headerOf(headers: MsgHdrs): Record<string, string> {

@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
+import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { aborted, acceptedBy, collect, ids, messageOf, type Run, sorted, TOPIC, until } from "./harness.ts";
 import { notApplicable } from "../not_applicable.ts";
 
@@ -30,6 +31,22 @@ export function testDelivery(run: Run): void {
     assert.equal(signal.aborted, false);
     assert.deepEqual(new Uint8Array(message.body), body);
     assert.deepEqual({ ...message.header }, { ...messageOf("m-1").header });
+  });
+
+  run("the key of a message arrives, also if it stands for bytes that are no text", async (harness) => {
+    const got = await collect(harness.there, TOPIC);
+    const keys = ["customer-7", textOfBytes(Uint8Array.of(254)), textOfBytes(Uint8Array.of(255))];
+    for (const [id, key] of keys.entries()) await harness.here.publish(TOPIC, { ...messageOf(`${id}`), key });
+    await until(harness, () => got.length === keys.length);
+    assert.deepEqual(got.map(({ message }) => message.key).sort(), keys.sort());
+  });
+
+  run("subscriptions can be added at the same time", async (harness) => {
+    const queues = ["a", "b", "c", undefined];
+    const all = await Promise.all(queues.map((queue) => collect(harness.there, TOPIC, { queue })));
+    await harness.here.publish(TOPIC, messageOf("1"));
+    await until(harness, () => all.every((got) => got.length > 0));
+    assert.deepEqual(all.map(ids), queues.map(() => ["1"]));
   });
 
   run("headers of as many bytes as a call's metadata may have arrive", async (harness) => {

@@ -37,15 +37,17 @@ export default defineCommand({
       ops: false,
     });
     let count = 0;
-    const show = (event: unknown, { eventId: id, endpoint }: Context) => {
+    const show = (event: unknown, { eventId: id, eventKey: key, endpoint }: Context) => {
       if (count >= first) return;
       io.out(
-        io.json ? `${jsonLine({ id, topic: endpoint, event })}\n` : `${clean(endpoint)} ${jsonLine(event)}\n`,
+        io.json
+          ? `${jsonLine({ id, topic: endpoint, ...key !== undefined && { key }, event })}\n`
+          : `${clean(endpoint)} ${jsonLine(event)}\n`,
       );
       if (++count >= first) ended.resolve();
     };
     await checked(async () => {
-      service.subscribe(topic, show, queue === undefined ? {} : { queue });
+      service.subscribe(topic, show, { tombstones: true, ...queue !== undefined && { queue } });
       io.signal.throwIfAborted();
       await service.start();
     }, "muon help subscribe");
