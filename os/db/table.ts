@@ -21,6 +21,7 @@ import {
 import { LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { checkName, isField } from "../store/names.ts";
+import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
 import { checkQuery } from "../store/query_abilities.ts";
 import { databases, searchable } from "./databases.ts";
@@ -197,7 +198,7 @@ export class TableCore extends BucketCore {
       const entries = await this.#use("find", async (db, options) => {
         this.#check(db, page);
         const began = now();
-        const found = await db.find(page, options);
+        const found = await db.find(db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES }, options);
         // The service muon.db takes no larger pages.
         if (db.name !== "muon" && isWorthGrowing(found, now() - began)) size = 2 * found.length;
         return found;
@@ -210,7 +211,7 @@ export class TableCore extends BucketCore {
         yield { ...row, cursor: cursorOf(after, compiled) };
         await this.#shared.store.loop.next();
       }
-      if (entries.length < page.limit) return;
+      if (entries.length < page.limit && bytesIn(entries) < PAGE_BYTES) return;
       this.#call?.signal.throwIfAborted();
     }
   }
@@ -257,5 +258,5 @@ export class TableCore extends BucketCore {
 
 function isWorthGrowing(page: readonly KvEntry[], took: number): boolean {
   return took >= GROWTH.slow && took <= GROWTH.limit && page.length < GROWTH.rows &&
-    page.reduce((bytes, { value }) => bytes + value.length, 0) < GROWTH.bytes;
+    bytesIn(page) < GROWTH.bytes;
 }

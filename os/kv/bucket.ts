@@ -124,7 +124,11 @@ export class BucketCore implements Bucket<unknown> {
   #read(key: string): Promise<KvEntry | undefined> {
     const full = this.#key(key);
     // Without a signal, which is expensive: a read after the timeout does no harm.
-    return this.#options.store.use((kv) => kv.get(full), this.#call, `get ${this.#options.name}`);
+    return this.#options.store.use(
+      (kv, { progressed }) => kv.get(full, { progressed }),
+      this.#call,
+      `get ${this.#options.name}`,
+    );
   }
 
   set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {

@@ -47,3 +47,14 @@ test("a queue fails 5 seconds after the store has fallen silent", async () => {
   await store.pass(9_000);
   assert.equal(await hanging, "unavailable after 8000");
 });
+
+test("an operation waits while its transfer goes on, but not beyond its call", async () => {
+  await using store = await busyStore();
+  const transfer = async (_, { progressed }) => {
+    for (let second = 0; second < 8; second++) await sleep(store.clock, 1_000).then(progressed);
+    await new Promise(() => {});
+  };
+  const outcomes = [store.ask(transfer), store.ask(transfer, { remaining: () => 7_000 })];
+  await store.pass(14_000);
+  assert.deepEqual(await Promise.all(outcomes), ["unavailable after 13000", "unavailable after 7000"]);
+});

@@ -50,6 +50,7 @@ export type StoreCall = Context & Partial<Parent>;
 interface Waiting {
   readonly url: string;
   readonly wheel: TimerWheel;
+  readonly now: () => number;
   /** The last operation that has succeeded after waiting in a queue. */
   served: { readonly began: number; readonly ended: number } | undefined;
 }
@@ -61,6 +62,7 @@ class Operation extends WheelTimer implements KvOptions {
   readonly #began: number;
   readonly #remaining: number;
   readonly #late: (error: MuonError) => void;
+  #progressedAt = -Infinity;
   /** As in {@link Store.use}. */
   name: string | undefined;
 
@@ -91,12 +93,16 @@ class Operation extends WheelTimer implements KvOptions {
     return this.#controller?.signal.aborted === true;
   }
 
+  get progressed(): () => void {
+    return () => void (this.#progressedAt = this.#store.now());
+  }
+
   fire(): void {
     const { url, wheel, served } = this.#store;
-    if (served !== undefined && served.began <= this.#began + QUEUED) {
-      const later = Math.min(served.ended + PATIENCE, this.#began + this.#remaining);
-      if (later > this.at) return wheel.set(this, later);
-    }
+    const isQueued = served !== undefined && served.began <= this.#began + QUEUED;
+    const heard = Math.max(this.#progressedAt, isQueued ? served.ended : -Infinity);
+    const later = Math.min(heard + PATIENCE, this.#began + this.#remaining);
+    if (later > this.at) return wheel.set(this, later);
     const doubt = READS.test(this.name ?? "") ? "" : ". If this was a write, it may still happen";
     const message = `The store ${url} has not responded within ${
       Math.round(this.at - this.#began)
@@ -134,7 +140,12 @@ export class Store {
     this.url = redact(url);
     this.turns = new Turns(context.system, () => this.#kv?.can.durable === true, context.isolate);
     this.loop = new FairLoop(context.system.platform);
-    this.#waiting = { url: this.url, wheel: new TimerWheel(context.system.clock), served: undefined };
+    this.#waiting = {
+      url: this.url,
+      wheel: new TimerWheel(context.system.clock),
+      now: () => context.system.clock.now(),
+      served: undefined,
+    };
     this.#run = captureContext(context.system.platform);
     this.#outbox = new StoreOutbox(context, this);
   }
@@ -266,9 +277,14 @@ export class Store {
     { after, before, limit, call }: KvRange & { readonly call?: StoreCall | undefined } = {},
   ): AsyncGenerator<KvEntry, void> {
     let entries: AsyncIterator<KvEntry> | undefined;
-    const next = (kv: Kv) =>
-      (entries ??= kv.list(prefix, { after, before, limit, signal: call?.signal })[Symbol.asyncIterator]())
-        .next();
+    let current: KvOptions | undefined;
+    const progressed = (): void => current?.progressed?.();
+    const next = (kv: Kv, operation: KvOptions) => {
+      current = operation;
+      entries ??= kv.list(prefix, { after, before, limit, signal: call?.signal, progressed })
+        [Symbol.asyncIterator]();
+      return entries.next();
+    };
     try {
       let result = await this.use(next, call, `list ${bucketOf(prefix)}`);
       for (; !result.done; result = await this.use(next, call)) {

@@ -33,6 +33,8 @@ export interface DbQuery extends DbFilter {
   readonly after?: { readonly key: string; readonly value: DbValue } | undefined;
   /** Maximum number of entries. */
   readonly limit: number;
+  /** The store may end the page with the entry with which the values reach this many bytes. @default {it may not} */
+  readonly bytes?: number | undefined;
 }
 
 /** What a store that can search can do. It rejects other queries with `unimplemented`. */
@@ -49,7 +51,7 @@ export interface DbAbilities extends KvAbilities {
 export interface Db extends Kv {
   /** What it can do. */
   readonly can: DbAbilities;
-  /** Returns the first `limit` entries that match. Fewer mean that there are no more. */
+  /** Returns the first `limit` entries that match. Fewer mean that there are no more, unless they reach `bytes`. */
   find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]>;
   /** Returns the number of entries that match. */
   count(filter: DbFilter, options?: KvOptions): Promise<number>;

@@ -121,6 +121,8 @@ export interface KvOptions {
   readonly signal?: AbortSignal | undefined;
   /** Whether the signal is aborted. Reading `signal` may create it, which costs more. @default {ask the signal} */
   readonly aborted?: boolean;
+  /** A store may call this while a long transfer goes on, so that the caller keeps waiting. @default {nothing} */
+  readonly progressed?: (() => void) | undefined;
 }
 
 /** Options of {@link Kv.list}. */

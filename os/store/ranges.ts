@@ -4,10 +4,17 @@
  * @module
  */
 
-import { byUtf8, type KvEntry, type KvListOptions, LAST } from "./kv.ts";
+import { byUtf8, type KvEntry, type KvListOptions, type KvStep, LAST } from "./kv.ts";
 
 /** The most entries that one request to a store reads. */
 export const PAGE = 256;
+/** A page may end with the entry with which its values reach this size, in bytes. */
+export const PAGE_BYTES: number = 4 * 2 ** 20;
+
+/** Returns the size of the values of some entries or steps, in bytes. */
+export function bytesIn(entries: readonly Pick<KvStep, "value">[]): number {
+  return entries.reduce((bytes, { value }) => bytes + (value?.length ?? 0), 0);
+}
 
 /** Returns the key before which a list ends. */
 export function endOfRange(prefix: string, before: string | undefined): string {
@@ -18,17 +25,22 @@ export function endOfRange(prefix: string, before: string | undefined): string {
 /**
  * Reads a list page by page, and asks for no more entries than its `limit`.
  *
- * @param read Returns the first `size` entries after a key; `""`: from the beginning.
+ * @param read Returns the first `size` entries after a key; `""`: from the beginning. It may stop at {@link PAGE_BYTES}.
  */
-export async function* inPages<T extends Pick<KvEntry, "key">>(
+export async function* inPages<T extends Pick<KvEntry, "key" | "value">>(
   { after = "", limit = Infinity }: KvListOptions,
   read: (after: string, size: number) => Promise<readonly T[]>,
 ): AsyncGenerator<T, void> {
   let from = after;
-  for (let left = limit; left > 0; left -= PAGE) {
-    const page = await read(from, Math.min(PAGE, left));
+  let size = PAGE;
+  for (let left = limit; left > 0;) {
+    const page = await read(from, Math.min(size, left));
+    const isLast = page.length < size && bytesIn(page) < PAGE_BYTES;
     yield* page;
-    if (page.length < PAGE) return;
+    if (isLast) return;
+    left -= page.length;
+    // A server also works for the rows that it leaves out.
+    size = Math.min(PAGE, 2 * page.length);
     from = page.at(-1)!.key;
   }
 }

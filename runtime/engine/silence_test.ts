@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { VirtualClock } from "../../testing/virtual_clock.ts";
+import { afterSilence } from "./silence.ts";
+
+/** Returns when the silence is reported, and how often progress was, if bytes arrive for some time. */
+async function outcome({ receivesFor = 0, sends = 0 }): Promise<number[]> {
+  const clock = new VirtualClock();
+  const began = clock.now();
+  let reports = 0;
+  let ended = 0;
+  const hasReceived = () => clock.now() - began <= receivesFor;
+  afterSilence(clock, { timeout: 2_500, sends, hasReceived, progressed: () => reports++ }, () => {
+    ended = clock.now() - began;
+  });
+  await clock.advance(60_000);
+  return [ended, reports];
+}
+
+test("the timeout begins again while bytes arrive, or while a large request may be on its way", async () => {
+  assert.deepEqual(await outcome({}), [2_500, 0]);
+  // The first look may see the bytes of earlier responses.
+  assert.deepEqual(await outcome({ receivesFor: 1_000 }), [2_500, 0]);
+  assert.deepEqual(await outcome({ receivesFor: 20_000 }), [22_500, 19]);
+  assert.deepEqual(await outcome({ sends: 500_000 }), [7_500, 5]);
+});
