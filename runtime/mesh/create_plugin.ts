@@ -49,7 +49,7 @@ export type PartContext =
   & Partial<
     Pick<
       PluginContext,
-      "registry" | "advertised" | "codecs" | "chosen" | "caller" | "namespace" | "resources"
+      "registry" | "advertised" | "codecs" | "chosen" | "caller" | "namespace" | "resources" | "service"
     >
   >
   & {

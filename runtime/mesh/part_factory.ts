@@ -25,6 +25,8 @@ import { checkNamespaceOf, createPart } from "./create_plugin.ts";
 export interface PartOptions {
   /** Clock, random numbers and the machine. */
   readonly system: System;
+  /** The name of the service that they are for. @default {there is no service} */
+  readonly service?: string | undefined;
   /** How other processes reach this one. @default {they cannot} */
   readonly advertised?: Advertised | undefined;
   /** Says which flag or variable chose what, for errors. @default {code chose everything} */
@@ -71,9 +73,10 @@ export class PartFactory {
     this.#refuseAddress(kind, choice);
     let part: PluginKinds[K];
     if (isConfigured(choice)) {
-      const { system, advertised, signal } = this.#context;
+      const { system, service, advertised, signal } = this.#context;
       const created = await createPart(choice as ConfiguredPlugin<K>, {
         system,
+        service,
         log: this.log,
         namespace: this.#options.namespace,
         tls: this.#options.tls,

@@ -57,6 +57,8 @@ export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKi
   readonly address: string | undefined;
   /** As `--namespace` says: up to 32 lower-case letters, digits and `-`. @default {none} */
   readonly namespace?: string | undefined;
+  /** The name of the service, for a registry, broker or transport to tell its server. @default {there is no service} */
+  readonly service?: string | undefined;
   /** Values of the plugin's flags. */
   readonly options: OwnFlagValues<F>;
   /** The service's logger. */

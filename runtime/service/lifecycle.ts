@@ -133,6 +133,7 @@ export class Lifecycle {
     const halted = this.#halt.signal;
     const components = await assembler.assemble(options, {
       system,
+      service: handled[0]?.definition.name,
       advertised: {
         address: () => this.#parts?.address,
         secure: tls !== undefined,
