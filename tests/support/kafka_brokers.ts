@@ -6,16 +6,24 @@
 
 import { Buffer } from "node:buffer";
 import { randomUUID } from "node:crypto";
-import { Admin } from "@platformatic/kafka";
+import {
+  AclOperations,
+  AclPermissionTypes,
+  Admin,
+  ResourcePatternTypes,
+  ResourceTypes,
+} from "@platformatic/kafka";
 import { system as machine } from "../../mod.ts";
-import type { DeadLetter } from "../../runtime/broker/broker.ts";
+import type { Broker, DeadLetter, Message, SubscribeOptions } from "../../runtime/broker/broker.ts";
 import {
   createKafkaBroker,
   type KafkaBroker,
   type KafkaBrokerOptions,
 } from "../../runtime/broker/kafka/kafka.ts";
+import { lineLogger, type Logger } from "../../runtime/system/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
 import { breakableLink } from "./breakable_link.ts";
+import { until } from "./engines.ts";
 
 const system = await machine();
 
@@ -37,9 +45,81 @@ export async function administer<T>(address: string, work: (admin: Admin) => Pro
   }
 }
 
+/** Creates a topic as an operator, and waits until the node knows it. */
+export async function createTopic(
+  address: string,
+  topic: string,
+  { partitions = 1, settings = {} }: {
+    readonly partitions?: number;
+    readonly settings?: Record<string, string>;
+  } = {},
+): Promise<void> {
+  const configs = Object.entries(settings).map(([name, value]) => ({ name, value }));
+  await administer(
+    address,
+    (admin) => admin.createTopics({ topics: [topic], partitions, replicas: 1, configs }),
+  );
+  await until(() => administer(address, async (admin) => (await admin.listTopics()).includes(topic)));
+}
+
+/** Operations on a resource. A name that ends with `*` stands for all names that begin so. */
+export type Right = readonly [
+  type: "TOPIC" | "GROUP",
+  name: string,
+  ...operations: (keyof typeof AclOperations)[],
+];
+
+/** Grants rights as an operator, and waits until the node knows them. */
+export async function grant(address: string, user: string, rights: readonly Right[]): Promise<void> {
+  const creations = rights.flatMap(([type, name, ...operations]) =>
+    operations.map((operation) => ({
+      resourceType: ResourceTypes[type],
+      resourceName: name.replace(/\*$/, ""),
+      resourcePatternType: name.endsWith("*") ? ResourcePatternTypes.PREFIXED : ResourcePatternTypes.LITERAL,
+      principal: `User:${user}`,
+      host: "*",
+      operation: AclOperations[operation],
+      permissionType: AclPermissionTypes.ALLOW,
+    }))
+  );
+  await administer(address, async (admin) => {
+    await admin.createAcls({ creations });
+    await until(async () => (await admin.describeAcls({ filter: creations.at(-1)! })).length > 0);
+  });
+}
+
+/** Subscribes, and returns the list to which the messages are added. */
+export async function collect(
+  broker: Broker,
+  topic: string,
+  options: SubscribeOptions = {},
+): Promise<Message[]> {
+  const got: Message[] = [];
+  await broker.subscribe(topic, ({ message }) => void got.push(message), options);
+  return got;
+}
+
+/** Returns a logger, and the list to which its lines are added. */
+export function logged(): { readonly lines: string[]; readonly log: Logger } {
+  const lines: string[] = [];
+  return { lines, log: lineLogger((line) => lines.push(line), { time: false }) };
+}
+
+/** The account that the brokers of a harness use. */
+export interface Account {
+  /** The address at which the operator needs no login. */
+  readonly operator: string;
+  /** Adds the login to `host:port`. */
+  readonly urlOf: (address: string) => string;
+}
+
 /** Creates three brokers in a new namespace. */
-export async function kafkaHarness(port: number, { attempts }: BrokerSettings): Promise<BrokerHarness> {
-  const address = `127.0.0.1:${port}`;
+export async function kafkaHarness(
+  port: number,
+  { attempts }: BrokerSettings,
+  { operator, urlOf }: Account = { operator: `127.0.0.1:${port}`, urlOf: (address) => address },
+): Promise<BrokerHarness> {
+  const address = urlOf(`127.0.0.1:${port}`);
   const options = {
     namespace: `n${randomUUID().slice(0, 8)}`,
     retry: { attempts, backoff: 40, maxBackoff: 200 },
@@ -52,7 +132,7 @@ export async function kafkaHarness(port: number, { attempts }: BrokerSettings): 
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
   const empty = (): Promise<void> =>
-    administer(address, async (admin) => {
+    administer(operator, async (admin) => {
       const topics = (await admin.listTopics()).filter((topic) => topic.includes(options.namespace));
       if (topics.length > 0) await admin.deleteTopics({ topics });
     });
@@ -70,7 +150,7 @@ export async function kafkaHarness(port: number, { attempts }: BrokerSettings): 
         const own = advertised(port);
         for (let at; (at = data.indexOf(own)) >= 0;) advertised(proxy).copy(data, at);
       });
-      const broker = await open(link.address, {
+      const broker = await open(urlOf(link.address), {
         ...options,
         system: { ...system, clock: { ...system.clock } },
       });

@@ -5,7 +5,7 @@
  */
 
 import { execFileSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ServerKind, Setup } from "./kind.ts";
 
@@ -21,13 +21,13 @@ export interface KafkaOptions {
 
 /** Returns how to start a node that is both broker and controller. Its second port is the controller's. */
 export function kafka({ controllers, properties, format = [] }: KafkaOptions = {}): ServerKind {
-  const java = ({ program }: Setup): string[] => [
+  const java = ({ folder, program }: Setup): string[] => [
     ...["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"],
     ...[
       "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
       "-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info",
     ],
-    ...["-cp", join(program, "*")],
+    ...["-cp", `${folder}:${join(program, "*")}`],
   ];
   /** The output of earlier starts is in the same file. */
   const count = ({ folder }: Setup): number =>
@@ -58,8 +58,7 @@ export function kafka({ controllers, properties, format = [] }: KafkaOptions = {
         ),
         "offsets.topic.num.partitions=3",
         "transaction.state.log.num.partitions=1",
-        // Tests should not wait for groups to fill, and for members and nodes to expire.
-        "group.initial.rebalance.delay.ms=0",
+        // Tests should not wait long for members and nodes to expire.
         "group.min.session.timeout.ms=500",
         "broker.heartbeat.interval.ms=500",
         "broker.session.timeout.ms=6000",
@@ -89,6 +88,65 @@ export function kafka({ controllers, properties, format = [] }: KafkaOptions = {
       return [...java(setup), "kafka.Kafka", "server.properties"];
     },
     ready: (setup) => Promise.resolve(count(setup) > before.get(setup)!),
+  };
+}
+
+/** The limits of a hosted plan. Kafka takes such rules only as a class. */
+const POLICY = `
+import org.apache.kafka.common.errors.PolicyViolationException;
+
+public class HostedPolicy implements org.apache.kafka.server.policy.CreateTopicPolicy {
+  public void configure(java.util.Map<String, ?> settings) {}
+  public void close() {}
+  public void validate(RequestMetadata topic) {
+    if (Long.parseLong(topic.configs().getOrDefault("max.message.bytes", "0")) > 8388608) {
+      throw new PolicyViolationException("max.message.bytes must be at most 8388608");
+    }
+    if ("-1".equals(topic.configs().get("retention.bytes"))) {
+      throw new PolicyViolationException("retention.bytes must be limited");
+    }
+    if (topic.numPartitions() != null && topic.numPartitions() > 32) {
+      throw new PolicyViolationException("a topic has at most 32 partitions");
+    }
+  }
+}`;
+
+/**
+ * Returns how to start a node as a hosted plan runs it: with logins, ACLs, and a policy for new topics. Its first port is
+ * the operator's. At its third port, the users log in with PLAIN and the password `s3cret`, and have no rights at first.
+ */
+export function hostedKafka(users: readonly string[]): ServerKind {
+  const accounts = users.map((user) => `user_${user}="s3cret"`).join(" ");
+  const kind = kafka({
+    properties: ({ ports: [port, controller, login] }) => [
+      `listeners=PLAINTEXT://127.0.0.1:${port},CONTROLLER://127.0.0.1:${controller},SASL_PLAINTEXT://127.0.0.1:${login}`,
+      "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
+      "sasl.enabled.mechanisms=PLAIN",
+      "listener.name.sasl_plaintext.plain.sasl.jaas.config=" +
+      `org.apache.kafka.common.security.plain.PlainLoginModule required ${accounts};`,
+      "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+      "super.users=User:ANONYMOUS",
+      "auto.create.topics.enable=false",
+      "create.topic.policy.class.name=HostedPolicy",
+      "log.retention.hours=24",
+      "log.retention.bytes=1073741824",
+    ],
+  });
+  return {
+    ...kind,
+    ports: 3,
+    prepare(setup) {
+      const { folder, program } = setup;
+      const client = readdirSync(program).find((jar) => jar.startsWith("kafka-clients-"))!;
+      writeFileSync(join(folder, "HostedPolicy.java"), POLICY);
+      // The compiler is called as a module, because a Java runtime has no program javac.
+      const compiler = ["-m", "jdk.compiler/com.sun.tools.javac.Main"];
+      execFileSync("java", [...compiler, "-cp", join(program, client), "HostedPolicy.java"], {
+        cwd: folder,
+        stdio: "pipe",
+      });
+      kind.prepare!(setup);
+    },
   };
 }
 

@@ -17,6 +17,7 @@ import {
   type Node,
   TIMEOUT,
 } from "./connections.ts";
+import { type Plan, planTopic, type Shape } from "./topic_plan.ts";
 
 /** How long an operation is repeated, in ms. A cluster takes about 10 s to replace a leader. */
 export const PATIENCE = 20_000;
@@ -26,6 +27,10 @@ const FRESH = 30_000;
 export const READ_COMMITTED = 1;
 /** The "times" of the ends of a partition. */
 const ENDS = { first: -2, end: -1 };
+/** Errors that say that the cluster's rules do not allow such a topic. */
+const AGAINST_RULES = /^(POLICY_VIOLATION|INVALID_(CONFIG|REQUEST|PARTITIONS|REPLICATION_FACTOR))$/;
+/** Shortest time between two warnings of a quota, in ms. */
+const QUOTA_WARNING = 60_000;
 
 /** A topic of Kafka. */
 export interface Topic {
@@ -35,14 +40,8 @@ export interface Topic {
   readonly id: string;
   /** The leader of each partition. `undefined`: it has none at the moment. */
   readonly leaders: readonly (Node | undefined)[];
-}
-
-/** How a missing topic is created. */
-export interface Shape {
-  /** Number of partitions. */
-  readonly partitions: number;
-  /** Its settings, such as `retention.ms`. */
-  readonly configs: Readonly<Record<string, string>>;
+  /** The smallest number of replicas of its partitions. */
+  readonly replicas: number;
 }
 
 /** A Kafka cluster. */
@@ -55,21 +54,31 @@ export class Cluster {
   readonly clock: Clock;
   /** Log. */
   readonly log: Logger;
-  /** The connections for requests that do not wait. */
+  /** The connections for small requests that do not wait. */
   readonly shared: Connections;
+  /** The connections that write records. A quota stops a whole connection, so they carry nothing else. */
+  readonly writing: Connections;
+  /** The connections that read stored records and list groups, which must not delay a publisher. */
+  readonly reading: Connections;
+  /** The id of the cluster. It is known once a topic has been looked up. */
+  id = "";
   readonly #options: ConnectionsOptions;
   readonly #topics = new Map<string, { readonly topic: Topic; readonly at: number }>();
   readonly #closed = new AbortController();
+  readonly #warned = new Set<string>();
+  #quotaWarnedAt = -Infinity;
   #nodes: readonly Node[] = [];
   #turn = 0;
 
-  constructor(options: ConnectionsOptions, log: Logger) {
+  constructor(options: Omit<ConnectionsOptions, "throttled">, log: Logger) {
     this.kafka = options.kafka;
     this.address = options.address;
     this.clock = options.clock;
     this.log = log;
-    this.#options = options;
+    this.#options = { ...options, throttled: (ms) => this.#warnOfQuota(ms) };
     this.shared = this.connect();
+    this.writing = this.connect();
+    this.reading = this.connect();
   }
 
   /** Aborted when the broker closes. It ends subscriptions that could not leave because the server is silent. */
@@ -121,21 +130,25 @@ export class Cluster {
   async find(name: string, { fresh = false } = {}): Promise<Topic | undefined> {
     const known = this.#topics.get(name);
     if (!fresh && known !== undefined && this.clock.now() - known.at < FRESH) return known.topic;
-    const { brokers, topics } = await this.any((to) =>
+    const { brokers, topics, clusterId } = await this.any((to) =>
       this.kafka.metadataV12.api.async(to, [name], false, false)
     );
     const { errorCode, topicId, partitions } = topics[0]!;
     if (brokers.length > 0) this.#nodes = brokers;
+    this.id = clusterId ?? "";
     this.forget(name);
     try {
-      this.shared.check(errorCode, `use the topic "${name}"`);
+      this.shared.check(errorCode, `use the topic "${name}"`, {
+        right: "Read (to read) or Write (to write)",
+      });
     } catch (error) {
       if (kindOf(error) === "UNKNOWN_TOPIC_OR_PARTITION") return undefined;
       throw error;
     }
     const leaders = partitions.toSorted((a, b) => a.partitionIndex - b.partitionIndex)
       .map(({ leaderId }) => brokers.find(({ nodeId }) => nodeId === leaderId));
-    const topic = { name, id: topicId, leaders };
+    const replicas = Math.min(...partitions.map(({ replicaNodes }) => replicaNodes.length));
+    const topic = { name, id: topicId, leaders, replicas };
     if (!leaders.includes(undefined)) this.#topics.set(name, { topic, at: this.clock.now() });
     return topic;
   }
@@ -201,37 +214,86 @@ export class Cluster {
     return coordinators[0]!;
   }
 
+  /** Logs a warning unless this broker has logged it before. */
+  warnOnce(warning: string): void {
+    if (!this.#warned.has(warning)) this.log.warn(warning);
+    this.#warned.add(warning);
+  }
+
   /** Closes the shared connections, and repeats nothing any more. */
   close(): void {
     this.#closed.abort();
-    this.shared.close();
+    for (const connections of [this.shared, this.writing, this.reading]) connections.close();
   }
 
-  async #create(name: string, { partitions, configs }: Shape): Promise<void> {
-    const topic = {
-      name,
-      numPartitions: partitions,
-      replicationFactor: this.address.replicas ?? -1,
-      assignments: [] as never[],
-      configs: Object.entries(configs).map(([name, value]) => ({ name, value })),
-    };
-    const { topics } = await this.any((to) =>
-      this.kafka.createTopicsV7.api.async(to, [topic], TIMEOUT / 2, false)
-    );
-    const { errorCode, errorMessage, replicationFactor } = topics[0]!;
+  #warnOfQuota(ms: number): void {
+    if (this.clock.now() - this.#quotaWarnedAt < QUOTA_WARNING) return;
+    this.#quotaWarnedAt = this.clock.now();
+    this.log.warn("Kafka slows this client down, because it is over a quota", {
+      client: this.#options.clientId,
+      ms,
+    });
+  }
+
+  async #create(name: string, shape: Shape): Promise<void> {
+    const { createsTopics, replicas } = this.address;
+    const nodes = this.#nodes.length;
+    if (!createsTopics) {
+      const settings = Object.entries({ ...shape.wanted, ...shape.required }).map((pair) => pair.join("="));
+      throw this.shared.error(
+        "refused",
+        `the topic "${name}" does not exist, and the address has create_topics=false: create it with ${
+          settings.join(", ")
+        }`,
+      );
+    }
+    const validate = (plan: Plan): Promise<Omit<Plan, "partitions"> | undefined> =>
+      this.#submit(name, plan, { validateOnly: true }).catch((error): undefined => {
+        if (!AGAINST_RULES.test(kindOf(error) ?? "")) throw error;
+      });
     try {
-      this.shared.check(errorCode, `create the missing topic "${name}"`, errorMessage);
+      const plan = await planTopic(shape, { replicas, nodes, validate });
+      const created = await this.#submit(name, plan, { validateOnly: false });
+      if (plan.partitions !== shape.partitions[0]) {
+        this.log.warn("the cluster allows a new topic fewer partitions than usual", {
+          topic: name,
+          partitions: plan.partitions,
+        });
+      }
+      if (created.replicas === 1 && nodes > 1 && replicas === undefined) {
+        this.log.warn(
+          "a new topic is stored on one node only: set default.replication.factor, or ?replicas=3",
+          { topic: name },
+        );
+      }
     } catch (error) {
       if (kindOf(error) !== "TOPIC_ALREADY_EXISTS") throw error;
     }
-    if (replicationFactor === 1 && this.#nodes.length > 1 && this.address.replicas === undefined) {
-      this.log.warn(
-        "a new topic is stored on one node only: set default.replication.factor, or ?replicas=3",
-        {
-          topic: name,
-        },
-      );
-    }
+  }
+
+  /** Asks the cluster to create a topic. Returns the topic's replicas and settings, if this account may see them. */
+  async #submit(
+    name: string,
+    plan: Plan,
+    { validateOnly }: { readonly validateOnly: boolean },
+  ): Promise<Omit<Plan, "partitions">> {
+    const topic = {
+      name,
+      numPartitions: plan.partitions,
+      replicationFactor: plan.replicas,
+      assignments: [] as never[],
+      configs: Object.entries(plan.configs).map(([name, value]) => ({ name, value })),
+    };
+    const { topics } = await this.any((to) =>
+      this.kafka.createTopicsV7.api.async(to, [topic], TIMEOUT / 2, validateOnly)
+    );
+    const { errorCode, errorMessage, replicationFactor, configs } = topics[0]!;
+    this.shared.check(errorCode, `create the missing topic "${name}"`, {
+      detail: errorMessage,
+      right: "Create",
+    });
+    const settings = configs?.map(({ name, value }) => [name, value ?? ""]) ?? [];
+    return { replicas: replicationFactor, configs: Object.fromEntries(settings) };
   }
 }
 

@@ -4,8 +4,13 @@
  * @module
  */
 
+import type { offsetFetchV8 } from "@platformatic/kafka";
 import type { Cluster } from "./cluster.ts";
-import type { Connections, Node } from "./connections.ts";
+import { type Connections, type Node, unlessDenied } from "./connections.ts";
+import { isProgress } from "./progress.ts";
+
+/** For how many groups one request asks. */
+const GROUPS = 200;
 
 /** The commit of one partition. */
 export interface Commit {
@@ -36,11 +41,52 @@ export interface Committer {
 /** Returns the commits of a group, for all its topics. */
 export async function readCommits(cluster: Cluster, group: string): Promise<Commit[]> {
   const { kafka, shared } = cluster;
-  const { errorCode, topics } = await shared.send(
+  const response = await shared.send(
     await cluster.coordinator(group),
     (to) => kafka.offsetFetchV7.api.async(to, [{ groupId: group, topics: null }], true),
   );
-  const doing = `read the offsets of the group "${group}"`;
+  return commitsIn(cluster, { ...response, groupId: group });
+}
+
+/** Yields the commits of many groups that one node coordinates, without the groups that this account may not see. */
+export async function* readCommitsAt(
+  cluster: Cluster,
+  node: Node,
+  groups: readonly string[],
+): AsyncGenerator<readonly [group: string, commits: Commit[]], void> {
+  for (let from = 0; from < groups.length; from += GROUPS) {
+    const asked = groups.slice(from, from + GROUPS).map((groupId) => ({
+      groupId,
+      memberEpoch: -1,
+      topics: null as null,
+    }));
+    const response = await cluster.reading.send(
+      node,
+      (to) => cluster.kafka.offsetFetchV8.api.async(to, asked, false),
+    );
+    for (const group of response.groups) {
+      try {
+        yield [group.groupId, commitsIn(cluster, group)];
+      } catch (error) {
+        unlessDenied(error);
+      }
+    }
+  }
+}
+
+/**
+ * Leaves out the commits for deleted topics. Kafka deletes commits with their topic, but a member that has not noticed
+ * the deletion may commit to the next topic of that name. All other commits count, whoever has written them.
+ */
+export function withoutStale(commits: readonly Commit[], deletedIds: readonly string[]): Commit[] {
+  return commits.filter(({ metadata }) => !deletedIds.some((id) => isProgress(metadata, id)));
+}
+
+function commitsIn(
+  { shared }: Cluster,
+  { groupId, errorCode, topics }: offsetFetchV8.OffsetFetchResponseGroup,
+): Commit[] {
+  const doing = `read the offsets of the group "${groupId}"`;
   shared.check(errorCode, doing);
   return topics.flatMap(({ name: topic, partitions }) =>
     partitions.map(({ partitionIndex: index, committedOffset, metadata, errorCode }) => {

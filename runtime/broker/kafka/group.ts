@@ -10,17 +10,20 @@ import { sleep } from "../../system/clock.ts";
 import { Changes } from "../changes.ts";
 import type { Share } from "./assign.ts";
 import { type Cluster, PATIENCE, pauseAfter, type Topic } from "./cluster.ts";
-import { readCommits, writeCommits } from "./commits.ts";
+import { readCommits, withoutStale, writeCommits } from "./commits.ts";
 import { isPassing, kindOf, type Node } from "./connections.ts";
+import { OtherClients } from "./other_clients.ts";
 import type { Owner } from "./owner.ts";
 import { Partition } from "./partition.ts";
-import { readProgress } from "./progress.ts";
-import { type LateSuccess, rebalance, type Seat } from "./rebalance.ts";
+import { isCutOff, isProgress, readProgress } from "./progress.ts";
+import { type LateSuccess, leaveGroup, rebalance, type Seat } from "./rebalance.ts";
 
 /** How long results may wait for a commit that is needed anyway, in ms. */
 const LINGER = 20;
 /** How long requests may fail before that is a problem, in ms. */
 export const TOLERANCE = 3_000;
+/** Pause between the tries to join a group that other clients use, in ms. */
+const OCCUPIED = 1_000;
 /** Most late successes that are passed on. */
 const LATE = 1_024;
 /** Errors that ask a member to join. */
@@ -34,6 +37,10 @@ export interface GroupOptions {
   readonly topics: readonly Topic[];
   /** Where the partitions of the first topic begin if they have no commit. Others begin with their oldest event. */
   readonly start: readonly number[];
+  /** The ids of deleted topics that had the name of the first topic. */
+  readonly deletedIds: readonly string[];
+  /** Called after each commit. */
+  readonly committed: () => void;
   /** The session timeout, in ms. */
   readonly lease: number;
   /** Called when partitions, `paused` or `problem` have changed. */
@@ -49,6 +56,8 @@ export class GroupMember implements Owner {
   readonly #options: GroupOptions;
   readonly #seat: Seat;
   readonly #work: Changes;
+  readonly #others: OtherClients;
+  readonly #deletedIds: string[];
   /** Pause between heartbeats, in ms. Their responses announce a rebalance. */
   readonly #pulse: number;
   readonly #stop = new AbortController();
@@ -74,6 +83,8 @@ export class GroupMember implements Owner {
     this.#options = options;
     this.#topics = topics;
     this.#seat = { group, lease, connections: cluster.connect(), member: "" };
+    this.#others = new OtherClients(cluster, this.#seat);
+    this.#deletedIds = [...options.deletedIds];
     this.#pulse = Math.min(500, lease / 10);
     this.#work = new Changes(cluster.clock, this.#pulse);
     this.#loop = this.#run();
@@ -84,7 +95,11 @@ export class GroupMember implements Owner {
     return !this.#mustJoin && this.#cluster.clock.now() - this.#lastBeat < this.#seat.lease / 2;
   }
 
-  /** Resolves when it has joined, and has committed where new partitions begin. */
+  get warnings(): readonly string[] {
+    return this.#others.warnings;
+  }
+
+  /** Resolves when it has joined and has committed where new partitions begin, or when it waits for other clients. */
   async ready(): Promise<void> {
     const { clock } = this.#cluster;
     for (const until = clock.now() + PATIENCE;;) {
@@ -97,6 +112,9 @@ export class GroupMember implements Owner {
   }
 
   update(topics: readonly Topic[]): void {
+    for (const { id } of this.#topics) {
+      if (!topics.some((topic) => topic.id === id)) this.#deletedIds.push(id);
+    }
     this.#topics = topics;
     this.#mustJoin = true;
     this.#work.wake();
@@ -126,7 +144,6 @@ export class GroupMember implements Owner {
   }
 
   async leave(): Promise<void> {
-    const { group, connections } = this.#seat;
     this.#draining = true;
     for (const partition of this.partitions) partition.unclaim();
     try {
@@ -135,12 +152,12 @@ export class GroupMember implements Owner {
       this.close();
       await this.#loop;
     }
-    const { kafka, shared } = this.#cluster;
-    const members = [{ memberId: this.#seat.member }];
     if (this.#seat.member === "") return;
-    const node = this.#node ?? await this.#cluster.coordinator(group);
-    const { errorCode } = await shared.send(node, (to) => kafka.leaveGroupV4.api.async(to, group, members));
-    connections.check(errorCode, `leave the group "${group}"`);
+    await leaveGroup(
+      this.#cluster,
+      this.#seat,
+      this.#node ?? await this.#cluster.coordinator(this.#seat.group),
+    );
   }
 
   /** Stops without a word to the server. */
@@ -190,7 +207,7 @@ export class GroupMember implements Owner {
   async #step(node: Node): Promise<void> {
     const { kafka, clock } = this.#cluster;
     const { group, connections, member } = this.#seat;
-    if (this.#mustJoin) return await this.#join(node);
+    if (this.#mustJoin) return await this.#joinOrWait(node);
     const now = clock.now();
     if (now < this.#nextBeat) return await this.#commit(node);
     const { errorCode } = await connections.send(
@@ -221,9 +238,18 @@ export class GroupMember implements Owner {
       partition.dirty = false;
       return { topic: partition.topic.name, index: partition.index, ...partition.checkpoint() };
     });
+    if (commits.some(({ metadata }) => isCutOff(metadata))) {
+      this.#cluster.warnOnce(
+        `a commit of the group "${this.#seat.group}" has no room for all events that wait: if their partition moves ` +
+          "meanwhile, finished events behind them come again",
+      );
+    }
     try {
       const by = { ...this.#seat, node, generation: this.#generation };
-      if (commits.length > 0) await writeCommits(this.#cluster, commits, by);
+      if (commits.length > 0) {
+        await writeCommits(this.#cluster, commits, by);
+        this.#options.committed();
+      }
       for (const { resolve } of waiting) resolve();
     } catch (error) {
       for (const partition of dirty) partition.dirty = true;
@@ -232,6 +258,13 @@ export class GroupMember implements Owner {
       this.#commitBy = 0;
       throw error;
     }
+  }
+
+  async #joinOrWait(node: Node): Promise<void> {
+    if (await this.#others.tryJoin(node, () => this.#join(node))) return;
+    this.#lose();
+    for (const { resolve } of this.#waiting.splice(0)) resolve();
+    await sleep(this.#cluster.clock, OCCUPIED, { signal: this.#stop.signal });
   }
 
   async #join(node: Node): Promise<void> {
@@ -281,16 +314,19 @@ export class GroupMember implements Owner {
     const cluster = this.#cluster;
     const { topics: [first], start } = this.#options;
     const partitions: Partition[] = [];
+    // A topic also seems deleted while a right is missing, and then comes back with its id.
+    const deletedIds = this.#deletedIds.filter((id) => !topics.some((topic) => topic.id === id));
     let commits;
     for (const { topic: name, index, yielding } of shares) {
       const topic = topics.find((topic) => topic.name === name)!;
       let partition = kept.find((one) => one.topic.id === topic.id && one.index === index);
       if (partition === undefined) {
-        commits ??= await readCommits(cluster, this.#seat.group);
+        commits ??= withoutStale(await readCommits(cluster, this.#seat.group), deletedIds);
         const commit = commits.find((one) => one.topic === name && one.index === index);
         const runs = commit && readProgress(topic.id, commit.offset, commit.metadata);
-        const next = runs ? commit!.offset : (topic.id === first!.id ? start[index] : 0) ?? 0;
-        partition = Object.assign(new Partition({ topic, index, next }, runs), { dirty: runs === undefined });
+        const next = commit?.offset ?? (topic.id === first!.id ? start[index] : 0) ?? 0;
+        partition = new Partition({ topic, index, next }, runs);
+        partition.dirty = commit === undefined || !isProgress(commit.metadata, topic.id);
       }
       partitions.push(Object.assign(partition, { yielding }));
     }

@@ -11,31 +11,34 @@ import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
 import { untilAborted } from "../../util/async.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
-import type { Broker, DeadLetters, RetryPolicy } from "../broker.ts";
+import { type Broker, type DeadLetters, type RetryPolicy, TOMBSTONE_HEADER } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import type { JoinOptions, QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { writeNative } from "../native.ts";
 import { checkRetention, RETENTION_FLAG } from "../retention.ts";
-import { DEFAULT_ADDRESS, kafkaAddress } from "./address.ts";
-import { Cluster, type Shape, type Topic } from "./cluster.ts";
+import { DEFAULT_ADDRESS, type KafkaAddress, kafkaAddress } from "./address.ts";
+import { Births } from "./births.ts";
+import { Cluster, type Topic } from "./cluster.ts";
 import { loadKafka, unlessDenied } from "./connections.ts";
 import { GroupMember } from "./group.ts";
 import { KafkaLetters } from "./letters.ts";
 import { KafkaMember } from "./member.ts";
 import { Names } from "./names.ts";
+import { AccessTokens } from "./oauth.ts";
 import { SoleOwner } from "./owner.ts";
+import { listQueues } from "./queue_states.ts";
 import { Queues } from "./queues.ts";
 import { readTopic, startOf } from "./read.ts";
-import { ROOMY, TABLE, Table } from "./table.ts";
+import { Table } from "./table.ts";
+import { checkTopics } from "./topic_checks.ts";
+import { BIRTHS, eventShape, LETTERS, REDRIVE, type Shape } from "./topic_plan.ts";
 import { Writer } from "./writer.ts";
 
 /** The default session timeout, in ms. Kafka refuses less than 6 s by default. */
 const LEASE = 10_000;
 /** How long the start waits for the cluster, in ms. */
 const START = 15_000;
-/** The topic from which a queue gets its dead letters again. */
-const REDRIVE: Shape = { partitions: 1, configs: ROOMY };
 
 /** Options of {@link createKafkaBroker}. */
 export interface KafkaBrokerOptions {
@@ -47,6 +50,14 @@ export interface KafkaBrokerOptions {
   readonly address?: string | undefined;
   /** Keeps its topics apart from those of other namespaces. @default {none} */
   readonly namespace?: string | undefined;
+  /** Kafka's `client.id`, unless the address has `?client_id=`. @default {"muon"} */
+  readonly clientId?: string | undefined;
+  /**
+   * Returns an access token for `?mechanism=oauthbearer`. It is called at each login of a connection.
+   *
+   * @default {tokens come from the `?oauth_url=` of the address}
+   */
+  readonly token?: (() => string | Promise<string>) | undefined;
   /** Certificates for `kafkas://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
   /** Clock, random numbers, ids, and the end of the turn. */
@@ -91,8 +102,10 @@ export interface KafkaBroker extends Broker {
 export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<KafkaBroker> {
   const { tls, system, log = SILENT, retry, maxMessage } = options;
   const address = kafkaAddress(options.address ?? DEFAULT_ADDRESS);
+  const clientId = address.clientId ?? options.clientId ?? "muon";
+  const token = tokenSource(address, options);
   const kafka = await loadKafka();
-  const cluster = new Cluster({ kafka, address, tls, clock: system.clock }, log);
+  const cluster = new Cluster({ kafka, address, tls, clientId, token, clock: system.clock }, log);
   const names = new Names(options.namespace, address.plainGroups);
   const driver = kafkaDriver(cluster, names, options);
   try {
@@ -106,15 +119,32 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
   return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as KafkaBroker;
 }
 
+function tokenSource(
+  { login, text }: KafkaAddress,
+  { token, system }: KafkaBrokerOptions,
+): KafkaBrokerOptions["token"] {
+  if (login?.mechanism !== "OAUTHBEARER") {
+    if (token === undefined) return undefined;
+    throw new TypeError("The option token of the kafka broker needs ?mechanism=oauthbearer in the address");
+  }
+  if ((login.client === undefined) === (token === undefined)) {
+    throw new TypeError(
+      "A login at Kafka with OAuth needs either ?oauth_url= in the address, or the option token",
+    );
+  }
+  return token ?? new AccessTokens(login.client!, { clock: system.clock, servers: text, fetch }).get;
+}
+
 function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions): QueueDriver {
   const { namespace, system: { platform, random, entropy }, retention } = options;
-  const { partitions, format } = cluster.address;
+  const { format } = cluster.address;
   const lease = Math.ceil(checkLease(options.lease ?? LEASE));
   const keep = retention === undefined ? undefined : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
-  const events: Shape = { partitions, configs: keep === undefined ? {} : { "retention.ms": `${keep}` } };
+  const events = eventShape(cluster.address, keep);
   const writers = new Map<string, Writer>();
-  const queues = new Queues(cluster, names, tableOf(names.queues));
-  const letters = new KafkaLetters(tableOf(names.letters), async (place, message) => {
+  const births = new Births(cluster, tableOf(names.queues, BIRTHS));
+  const queues = new Queues(cluster, names, births);
+  const letters = new KafkaLetters(tableOf(names.letters, LETTERS), cluster.clock, async (place, message) => {
     if (!await queues.has(place)) return false;
     const record = { ...writeNative(place.topic, message, { hasKeys: true }), key: message.key };
     return await writerOf(names.redrive(place), REDRIVE).write(record).then(() => true);
@@ -128,8 +158,8 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     return writer;
   }
 
-  function tableOf(name: string): Table {
-    return new Table(cluster, name, writerOf(name, TABLE));
+  function tableOf(name: string, shape: Shape): Table {
+    return new Table(cluster, name, writerOf(name, shape));
   }
 
   /** Returns the topic with the events and, once a dead letter was sent again, the queue's own. */
@@ -145,10 +175,9 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
   async function join(topic: string, { queue, from }: JoinOptions): Promise<KafkaMember> {
     const topics = await cluster.patiently(() => topicsOf(topic, queue));
     const first = topics[0]!;
-    const start =
-      await (queue === undefined
-        ? startOf(cluster, first, from)
-        : queues.open({ topic, queue }, first, from));
+    const opened = queue === undefined ? undefined : await queues.open({ topic, queue }, first, from);
+    const start = opened?.start ?? await startOf(cluster, first, from);
+    const redrive = queue === undefined ? undefined : names.redrive({ topic, queue });
     const reader = queue ?? uuid(entropy);
     let group: GroupMember | undefined;
     const member = new KafkaMember(cluster, {
@@ -157,12 +186,13 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
       lease,
       topics,
       look: () => topicsOf(topic, queue),
+      check: () => checkTopics(cluster, { events: first.name, letters: names.letters, redrive }),
       own: (notify) => {
         if (queue === undefined) return new SoleOwner(first, start);
         return group = new GroupMember(cluster, {
           group: names.group({ topic, queue }),
           topics,
-          start,
+          ...opened!,
           lease,
           notify,
         });
@@ -170,7 +200,7 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
       bury: (source, letter) => letters.add(`${source}/${reader}`, letter),
     });
     try {
-      await group?.ready();
+      await Promise.all([group?.ready(), member.check()]);
       return member;
     } catch (error) {
       group!.close();
@@ -189,15 +219,17 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     checkTopic: (topic) => names.check(topic),
     async publish(topic, message, { signal }) {
       const { header, body } = writeNative(topic, message, { format, hasKeys: true });
+      const isTombstone = body.length === 0 && TOMBSTONE_HEADER in header;
+      const record = { key: message.key, header, body: isTombstone ? undefined : body };
       await untilAborted(
-        writerOf(names.topic(topic), events).write({ key: message.key, header, body }, signal),
+        writerOf(names.topic(topic), events).write(record, signal),
         signal,
       );
       return 1;
     },
     read: (topic, { from = "first", follow = false, signal }) =>
       readTopic(cluster, names.topic(topic), { topic, from, follow, signal }),
-    queues: () => queues.list(),
+    queues: () => listQueues(cluster, names, births),
     deleteQueue: (topic, queue) => queues.delete({ topic, queue }),
     [Symbol.asyncDispose]() {
       cluster.close();
@@ -215,12 +247,13 @@ export default definePlugin({
     broker_retention: RETENTION_FLAG,
     broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace(/5s$/, "10s") },
   },
-  create: ({ address, namespace, options, system, log, limits, tls }) =>
+  create: ({ address, namespace, service, options, system, log, limits, tls }) =>
     createKafkaBroker({
       address,
       tls,
       namespace,
       system,
+      clientId: service,
       log,
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,

@@ -12,10 +12,9 @@ import {
 import { connect, SILENT } from "../../../mod.ts";
 import { BrokerHistory } from "../../../os/event/broker_history.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
-import { administer, open } from "../../../tests/support/kafka_brokers.ts";
+import { administer, collect, createTopic, logged, open } from "../../../tests/support/kafka_brokers.ts";
 import { until } from "../../../tests/support/engines.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
-import { lineLogger } from "../../system/log.ts";
 import { text } from "../../util/bytes.ts";
 
 const { skip, address, url } = await serverOrSkip("kafka");
@@ -27,21 +26,7 @@ async function produce(messages): Promise<void> {
   await producer.send({ messages, compression: "gzip" }).finally(() => producer.close());
 }
 
-async function create(topic: string, partitions: number): Promise<void> {
-  await administer(address, (admin) => admin.createTopics({ topics: [topic], partitions, replicas: 1 }));
-  await until(() => administer(address, async (admin) => (await admin.listTopics()).includes(topic)));
-}
-
-async function collect(broker, topic: string, options = {}) {
-  const got = [];
-  await broker.subscribe(topic, ({ message }) => void got.push(message), options);
-  return got;
-}
-
-function logged() {
-  const lines: string[] = [];
-  return { lines, log: lineLogger((line) => lines.push(line), { time: false }) };
-}
+const create = (topic: string, partitions: number) => createTopic(address, topic, { partitions });
 
 describe("kafka broker", { skip }, () => {
   test("another consumer reads the body, the headers and the key, in Java's partition", async () => {
@@ -66,7 +51,7 @@ describe("kafka broker", { skip }, () => {
     assert.equal(JSON.parse(got.find(({ key }) => !key).value).Header["Micro-Id"], "wrapped");
   });
 
-  test("records of other producers arrive; a tombstone and Avro are dead letters", async () => {
+  test("records of other producers arrive, also a tombstone and Avro", async () => {
     await create("in", 1);
     await using broker = await open(url);
     const got = await collect(broker, "in", { queue: "q" });
@@ -77,15 +62,27 @@ describe("kafka broker", { skip }, () => {
     await produce(
       ["1", envelope, undefined, "\0\0\0\0\x01a"].map((value) => ({ topic: "in", key: "k", value })),
     );
-    await until(() => got.length === 2 && broker.deadLetters.size === 2);
-    assert.deepEqual(got.map(({ id, key, body }) => [id, key, text(body)]), [["0-0", "k", "1"], [
-      "go",
-      "k",
-      "2",
-    ]]);
-    const [tombstone, avro] = await Array.fromAsync(broker.deadLetters);
-    assert.match(`${tombstone.reason} ${avro.reason}`, /tombstone.*Avro/);
+    await until(() => got.length === 4);
+    assert.deepEqual(
+      got.map(({ id, key, body, header }) => [id, key, text(body), header["Micro-Tombstone"]]),
+      [
+        ["0-0", "k", "1", undefined],
+        ["go", "k", "2", undefined],
+        ["0-2", "k", "", "true"],
+        ["0-3", "k", "\0\0\0\0\x01a", undefined],
+      ],
+    );
   });
+
+  for (const compression of ["gzip", "snappy", "lz4", "zstd"]) {
+    test(`${compression} makes an event fit that is larger than its topic allows`, async () => {
+      await using broker = await open(`${url}?compression=${compression}&partitions=1`);
+      const body = "x".repeat(2_000_000);
+      await broker.publish(compression, messageOf("1", body));
+      const [{ message }] = await Array.fromAsync(broker.read(compression, {}));
+      assert.ok(text(message.body) === body);
+    });
+  }
 
   test("only committed transactions are delivered and read", async () => {
     await create("tx", 1);
@@ -138,7 +135,7 @@ describe("kafka broker", { skip }, () => {
     await until(() => got.length > 0);
     await sleep(200);
     assert.deepEqual(got.map(({ id }) => id), ["meanwhile"]);
-    assert.match(lines.join("\n"), /dropped the offsets/);
+    assert.match(lines.join("\n"), /offsets of this queue are gone, because its group was deleted or/);
   });
 
   test("partitions that are added are read from their beginning", async () => {

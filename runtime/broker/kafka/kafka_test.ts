@@ -8,7 +8,7 @@ import { assign } from "./assign.ts";
 import { Names } from "./names.ts";
 import { Partition } from "./partition.ts";
 import { readPosition, writePosition } from "./position.ts";
-import { readProgress, UNTOUCHED, writeProgress } from "./progress.ts";
+import { isCutOff, readProgress, UNTOUCHED, writeProgress } from "./progress.ts";
 import { committed, messageFrom } from "./records.ts";
 
 const topic = { name: "t", id: "0123abcd-0000" };
@@ -52,6 +52,25 @@ describe("addresses of Kafka", () => {
   test("what would be ignored is refused", () => {
     for (const wrong of ["ann@a", "a?mechanism=plain", "a?partitions=0", "a/topic", "amqp://a", "a?acks=0"]) {
       assert.throws(() => kafkaAddress(wrong), TypeError, wrong);
+    }
+  });
+
+  test("a login with OAuth is complete or refused", () => {
+    const oauth = "mechanism=oauthbearer&oauth_url=https://id.test/token";
+    assert.deepEqual(kafkaAddress(`ann:pw@a?${oauth}&oauth_scope=a%20b&oauth_extensions=x=1,y=2`).login, {
+      mechanism: "OAUTHBEARER",
+      client: { url: "https://id.test/token", id: "ann", secret: "pw", scope: "a b" },
+      extensions: { x: "1", y: "2" },
+    });
+    for (
+      const wrong of [
+        `a?${oauth}`,
+        `ann@a?${oauth}`,
+        "ann:pw@a?mechanism=oauthbearer",
+        "ann:pw@a?oauth_scope=x",
+      ]
+    ) {
+      assert.throws(() => kafkaAddress(wrong), /oauth/, wrong);
     }
   });
 
@@ -118,7 +137,7 @@ describe("progress in the metadata of a commit", () => {
     const metadata = "muon1 0123abcd 1r2 3d 2w0 1w1@1700000000000";
     assert.equal(writeProgress(topic.id, runs), metadata);
     assert.deepEqual(readProgress(topic.id, 7, metadata), runs);
-    assert.equal(readProgress("ffffffff", 7, metadata), undefined, "an earlier topic of that name");
+    assert.deepEqual(readProgress("ffffffff", 7, metadata), [], "copied by a mirror");
     assert.deepEqual(readProgress(topic.id, 7, "of another program"), []);
   });
 
@@ -130,6 +149,7 @@ describe("progress in the metadata of a commit", () => {
     const metadata = writeProgress(topic.id, runs);
     const read = readProgress(topic.id, 0, metadata)!;
     assert.ok(metadata.length <= 4_096 && read.length > 1_000);
+    assert.deepEqual([metadata, writeProgress(topic.id, runs.slice(0, 1_000))].map(isCutOff), [true, false]);
     assert.deepEqual(read, runs.slice(0, read.length));
   });
 
@@ -158,6 +178,7 @@ describe("a partition", () => {
     const done: number[] = [];
     for (let now = 1; done.length < log.length; now++) {
       assert.ok(now < 20_000, "it is stuck");
+      assert.equal(partition.taken, running.length);
       const step = pick(20);
       if (step < 3) {
         const next = Math.min(80, partition.next + pick(15));
@@ -174,6 +195,7 @@ describe("a partition", () => {
       } else if (step < 19) {
         const [entry] = running.splice(pick(running.length), 1);
         if (entry === undefined) continue;
+        if (pick(4) === 0) partition.refuse(entry);
         if (pick(3) === 0) partition.postpone(entry, now + pick(30));
         else partition.finish(entry), done.push(entry.record.offset);
       } else {
@@ -239,6 +261,25 @@ describe("a partition", () => {
     assert.equal(partition.next, 10_000);
   });
 
+  test("refused events have bounds of their own, form one run, and resume together", () => {
+    for (const [size, most] of [[2, 100_000], [1_048_576, 32]]) {
+      const partition = new Partition({ topic, index: 0, next: 0 });
+      const value = new Uint8Array(size);
+      for (let next = 0; partition.hungry; next++) {
+        assert.equal(partition.stuck, false);
+        partition.add({ records: [{ ...record(next), value }], next: next + 1 });
+        const entry = partition.take(5)!;
+        partition.refuse(entry);
+        partition.postpone(entry, 9_000 + next);
+      }
+      assert.deepEqual([partition.next, partition.stuck, partition.take(5)], [most, true, undefined]);
+      assert.deepEqual(partition.checkpoint(), { offset: 0, metadata: "muon1 0123abcd" });
+      partition.resumeRefused();
+      partition.finish(partition.take(5)!);
+      assert.deepEqual([partition.stuck, partition.checkpoint().offset], [false, 1]);
+    }
+  });
+
   test("a late success ends a retry, and an event that is not fetched yet", () => {
     const partition = new Partition({ topic, index: 0, next: 0 });
     partition.add({ records: [record(0, "k"), record(1, "k")], next: 2 });
@@ -289,17 +330,14 @@ describe("records of Kafka", () => {
     assert.deepEqual([records.map(({ offset, time }) => [offset, time]), next], [[[2, 6], [4, 9]], 6]);
   });
 
-  test("a foreign record is JSON with an id, unless it plainly is not", () => {
+  test("a foreign record is JSON with an id, and only one without a value is a tombstone", () => {
     const read = (value) =>
       messageFrom("t", { topic: { name: "t", id: "1" }, index: 2 }, { ...record(7), value });
-    const { message, unreadable } = read(utf8("{}"));
-    assert.deepEqual([message.id, message.header["Content-Type"], unreadable], [
-      "2-7",
-      "application/json",
+    const { id, header } = read(utf8("{}"));
+    assert.deepEqual([id, header["Content-Type"]], ["2-7", "application/json"]);
+    assert.deepEqual([undefined, utf8("")].map((value) => read(value).header["Micro-Tombstone"]), [
+      "true",
       undefined,
     ]);
-    assert.match(read(undefined).unreadable!, /tombstone/);
-    assert.match(read(utf8("")).unreadable!, /empty/);
-    assert.match(read(new Uint8Array([0, 0, 0, 0, 1, 2])).unreadable!, /Avro/);
   });
 });

@@ -5,25 +5,32 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
+import type { Clock } from "../../system/clock.ts";
 import { EMPTY } from "../../util/bytes.ts";
 import type { DeadLetter, Message } from "../broker.ts";
 import { readNative, writeNative } from "../native.ts";
 import type { LetterStore, StoredLetter } from "../stored_letters.ts";
+import { isRefusal, type KafkaError } from "./connections.ts";
 import type { Place } from "./names.ts";
 import { headerOf, type KafkaRecord } from "./records.ts";
 import type { Table } from "./table.ts";
 
 /** The header with topic, queue, attempts and reason, as JSON. */
 const LETTER = "Muon-Letter";
+/** For how long a refusal also holds for further letters, in ms. Thousands of letters must not each ask the server. */
+const REFUSAL_HOLDS = 1_000;
 
 /** The dead letters of all processes. */
 export class KafkaLetters implements LetterStore {
   readonly #table: Table;
   readonly #resend: (place: Place, message: Message) => Promise<boolean>;
+  readonly #clock: Clock;
+  #refusal: { readonly error: KafkaError; readonly until: number } | undefined;
 
   /** @param resend Sends a message to one queue. Returns `false` if the queue does not exist. */
-  constructor(table: Table, resend: (place: Place, message: Message) => Promise<boolean>) {
+  constructor(table: Table, clock: Clock, resend: (place: Place, message: Message) => Promise<boolean>) {
     this.#table = table;
+    this.#clock = clock;
     this.#resend = resend;
   }
 
@@ -32,10 +39,16 @@ export class KafkaLetters implements LetterStore {
   }
 
   /** Stores a letter. It replaces one with the same id. */
-  add(id: string, { topic, queue, attempts, reason, message }: DeadLetter): Promise<void> {
+  async add(id: string, { topic, queue, attempts, reason, message }: DeadLetter): Promise<void> {
+    if (this.#refusal !== undefined && this.#clock.now() < this.#refusal.until) throw this.#refusal.error;
     const { header, body } = writeNative(topic, message);
     const about = JSON.stringify({ topic, queue, attempts, reason });
-    return this.#table.put({ key: id, header: { ...header, [LETTER]: about }, body });
+    try {
+      await this.#table.put({ key: id, header: { ...header, [LETTER]: about }, body });
+    } catch (error) {
+      if (isRefusal(error)) this.#refusal = { error, until: this.#clock.now() + REFUSAL_HOLDS };
+      throw error;
+    }
   }
 
   async *list(): AsyncGenerator<StoredLetter, void> {

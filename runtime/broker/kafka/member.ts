@@ -6,10 +6,11 @@
 
 import type { Timer } from "../../system/clock.ts";
 import { untilAborted } from "../../util/async.ts";
-import type { DeadLetter } from "../broker.ts";
+import { type DeadLetter, RefusedMessage } from "../broker.ts";
 import { Changes } from "../changes.ts";
 import type { Member, Reserved } from "../member.ts";
 import type { Cluster, Topic } from "./cluster.ts";
+import { isRefusal } from "./connections.ts";
 import { Feed } from "./feed.ts";
 import type { Owner } from "./owner.ts";
 import type { Entry, Partition } from "./partition.ts";
@@ -17,6 +18,10 @@ import { messageFrom } from "./records.ts";
 
 /** Longest time between two looks for new partitions and topics, in ms. */
 const LOOK = 5_000;
+/** Every so many looks also check the settings of the topics. */
+const LOOKS_PER_CHECK = 6;
+/** How long a member that stops may go on with the events that later ones have overtaken, in ms. */
+const CATCH_UP = 3_000;
 
 /** Options of {@link KafkaMember}. */
 export interface MemberOptions {
@@ -30,6 +35,8 @@ export interface MemberOptions {
   readonly topics: readonly Topic[];
   /** Asks the server for them again. */
   readonly look: () => Promise<readonly Topic[]>;
+  /** Returns the settings of topics that an operator has to change. */
+  readonly check: () => Promise<readonly string[]>;
   /** Creates the owner of its partitions, which calls `notify` when they change. */
   readonly own: (notify: () => void) => Owner;
   /** Stores a dead letter. `source` is the same for each delivery of an event. */
@@ -39,6 +46,8 @@ export interface MemberOptions {
 /** A {@link Member} that reads partitions. */
 export class KafkaMember implements Member {
   readonly lease: number;
+  /** Another client may follow in a plain group, and would repeat all events after the oldest one that is not done. */
+  readonly retiresFromQueue: boolean;
   readonly #cluster: Cluster;
   readonly #options: MemberOptions;
   readonly #changes: Changes;
@@ -48,8 +57,12 @@ export class KafkaMember implements Member {
   #partitions: readonly Partition[] = [];
   /** The timer of the next look. `undefined`: one is under way, or it has left. */
   #timer: Timer | undefined;
-  /** Where the partitions ended when it retired. */
-  #ends: readonly number[] | undefined;
+  /** Once it has retired, the offsets before which events may still begin. */
+  #ends: Map<Partition, number> | undefined;
+  #catchUp: Timer | undefined;
+  #risks: readonly string[] = [];
+  #looks = 0;
+  #lettersRefused = false;
   #watched: AbortSignal | undefined;
   #closed = false;
   #turn = 0;
@@ -57,6 +70,7 @@ export class KafkaMember implements Member {
   constructor(cluster: Cluster, options: MemberOptions) {
     const { topic, queue, lease, topics } = options;
     this.lease = lease;
+    this.retiresFromQueue = cluster.address.plainGroups;
     this.#cluster = cluster;
     this.#options = options;
     this.#topics = topics;
@@ -75,6 +89,18 @@ export class KafkaMember implements Member {
     cluster.closed.addEventListener("abort", this.#close);
   }
 
+  get warnings(): readonly string[] {
+    const stuck = this.#owner.partitions.some(({ stuck }) => stuck)
+      ? ["a partition stands still, because too many of its events wait for dead letters that Kafka refuses"]
+      : [];
+    return [...this.#owner.warnings, ...this.#risks, ...stuck];
+  }
+
+  /** Checks the settings of its topics, for `warnings`. The feed reports a server that is away. */
+  async check(): Promise<void> {
+    this.#risks = await this.#options.check().catch(() => this.#risks);
+  }
+
   async take(count: number, signal: AbortSignal): Promise<readonly Reserved[]> {
     const { clock } = this.#cluster;
     const owner = this.#owner;
@@ -86,7 +112,10 @@ export class KafkaMember implements Member {
       const problem = owner.problem ?? this.#feed.problem;
       if (problem !== undefined) throw problem;
       const ends = this.#ends;
-      const behind = ({ hungry, next, index }: Partition): boolean => hungry && next < (ends![index] ?? 0);
+      const behind = (partition: Partition): boolean => {
+        const end = ends!.get(partition) ?? 0;
+        return owner.paused ? partition.countBefore(end) > 0 : partition.hungry && partition.next < end;
+      };
       if (ends === undefined ? waited : !owner.partitions.some(behind)) break;
       const open = owner.paused ? [] : owner.partitions.filter(({ closed }) => !closed);
       await this.#changes.after(seen, {
@@ -103,7 +132,18 @@ export class KafkaMember implements Member {
   }
 
   async retire(): Promise<void> {
-    this.#ends = await this.#cluster.offsets(this.#topics[0]!, "end");
+    const owner = this.#owner;
+    if (this.#options.queue === undefined) {
+      const ends = await this.#cluster.offsets(this.#topics[0]!, "end");
+      this.#ends = new Map(owner.partitions.map((partition) => [partition, ends[partition.index] ?? 0]));
+    } else if (this.#ends === undefined) {
+      this.#ends = new Map(owner.partitions.map((partition) => [partition, partition.begun]));
+      this.#catchUp = this.#cluster.clock.after(CATCH_UP, () => {
+        this.#ends!.clear();
+        owner.drain();
+        this.#changes.wake();
+      });
+    }
     this.#changes.wake();
   }
 
@@ -112,12 +152,13 @@ export class KafkaMember implements Member {
     this.#close();
     await this.#owner.leave();
     if (this.#options.queue !== undefined) return 0;
-    return partitions.reduce((sum, one) => sum + one.countBefore(this.#ends?.[one.index] ?? one.next), 0);
+    return partitions.reduce((sum, one) => sum + one.countBefore(this.#ends?.get(one) ?? one.next), 0);
   }
 
   readonly #close = (): void => {
     this.#cluster.closed.removeEventListener("abort", this.#close);
     this.#closed = true;
+    this.#catchUp?.cancel();
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#feed.close();
@@ -132,7 +173,7 @@ export class KafkaMember implements Member {
     while (picked.length < count && open.length > 0) {
       const at = this.#turn++ % open.length;
       const partition = open[at]!;
-      const entry = partition.take(now, this.#ends && (this.#ends[partition.index] ?? 0));
+      const entry = partition.take(now, this.#ends && (this.#ends.get(partition) ?? 0));
       if (entry === undefined) open.splice(at, 1);
       else picked.push([partition, entry]);
     }
@@ -164,11 +205,11 @@ export class KafkaMember implements Member {
   }
 
   #reservation(partition: Partition, entry: Entry): Reserved {
-    const { topic, queue, bury } = this.#options;
+    const { topic, queue } = this.#options;
     const { clock } = this.#cluster;
     const owner = this.#owner;
     const { record, attempts: before, interrupted: suspect } = entry;
-    const { message, unreadable } = messageFrom(topic, partition, record);
+    const message = messageFrom(topic, partition, record);
     const attempt = before + 1;
     const position = `${partition.topic.id}/${partition.index}/${record.offset}`;
     const count = (): void => {
@@ -183,6 +224,7 @@ export class KafkaMember implements Member {
       partition.postpone(entry, due);
       ended(false);
     };
+    let refused = false;
     if (!suspect) count();
     partition.dirty = true;
     return {
@@ -190,7 +232,6 @@ export class KafkaMember implements Member {
       message,
       attempt,
       position,
-      unreadable,
       begin: suspect ? () => (count(), owner.save()) : undefined,
       done: () => {
         partition.finish(entry);
@@ -208,9 +249,20 @@ export class KafkaMember implements Member {
         postpone(clock.wall() + delay);
       },
       giveUp: async (reason, attempts = Math.max(1, entry.attempts)) => {
-        if (partition.lost) return;
-        if (!entry.settled) {
-          await bury(position, { topic, queue, message, attempts, reason, time: clock.wall() });
+        // A refused letter must not pass for stored when its partition moves. The next owner writes it under the same key.
+        if (partition.lost && !refused) return;
+        try {
+          const letter = { topic, queue, message, attempts, reason, time: clock.wall() };
+          if (!entry.settled) await this.#bury(position, letter);
+        } catch (error) {
+          if (!refused && (isRefusal(error) || error instanceof RefusedMessage)) {
+            refused = true;
+            // If the attempt counted, the next delivery could store the letter without its reason.
+            entry.attempts = before;
+            partition.refuse(entry);
+            ended(false);
+          }
+          throw error;
         }
         partition.finish(entry);
         ended(true);
@@ -222,6 +274,19 @@ export class KafkaMember implements Member {
         postpone(0);
       },
     };
+  }
+
+  /** Stores a dead letter. The first success after a refusal brings back the events that were put off meanwhile. */
+  async #bury(position: string, letter: DeadLetter): Promise<void> {
+    try {
+      await this.#options.bury(position, letter);
+    } catch (error) {
+      this.#lettersRefused ||= isRefusal(error);
+      throw error;
+    }
+    if (!this.#lettersRefused) return;
+    this.#lettersRefused = false;
+    for (const partition of this.#owner.partitions) partition.resumeRefused();
   }
 
   #ownerChanged(): void {
@@ -257,6 +322,7 @@ export class KafkaMember implements Member {
       this.#owner.update(this.#topics = topics);
       this.#ownerChanged();
     }
+    if (++this.#looks % LOOKS_PER_CHECK === 0) void this.check();
     this.#lookLater();
   }
 }

@@ -70,7 +70,7 @@ export class Names {
 
   /** Whether a group can be a queue of this namespace. */
   mayBeGroup(group: string): boolean {
-    return group.startsWith(this.#prefix);
+    return group.startsWith(this.#prefix) && (this.#plainGroups || group.includes(".", this.#prefix.length));
   }
 
   /** Returns the queue that a group is for one of Kafka's topics, or `undefined` if it is none of this namespace. */

@@ -17,6 +17,8 @@ export interface Owner {
   readonly certain: boolean;
   /** Why it cannot keep its partitions. */
   readonly problem: Error | undefined;
+  /** What an operator has to change. */
+  readonly warnings: readonly string[];
   /** Tells it that topics were created, or have got more partitions. */
   update(topics: readonly Topic[]): void;
   /** Resolves when the state of all partitions is stored, or they are lost. */
@@ -35,6 +37,7 @@ export class SoleOwner implements Owner {
   readonly paused = false;
   readonly certain = true;
   readonly problem: undefined = undefined;
+  readonly warnings: readonly string[] = [];
 
   /** @param start The first offset of each partition. */
   constructor(topic: Topic, start: readonly number[]) {

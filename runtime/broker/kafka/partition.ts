@@ -11,6 +11,8 @@ import type { Cursor, Fetched, KafkaRecord } from "./records.ts";
 const READY = 256;
 /** Nothing is fetched while so many events, or bytes, wait for their key or a retry. */
 const [MOST, MOST_BYTES] = [10_000, 8_388_608];
+/** The same for the events whose dead letters the server refuses, which are counted apart. */
+const MOST_REFUSED = { events: 100_000, bytes: 33_554_432 };
 /** How many offsets are claimed ahead. After a crash, each of them needs a commit before it begins. */
 const AHEAD = 256;
 /** How long a partition that should move first holds back its events while handlers run, in ms. */
@@ -21,7 +23,7 @@ const CLAIMED: Attempts = { attempts: 0, interrupted: true, due: 0 };
 /** An event that is not done. */
 export interface Entry {
   /** Its record. */
-  readonly record: KafkaRecord;
+  record: KafkaRecord;
   /** Number of deliveries that have begun. */
   attempts: number;
   /** Whether the last one has no result. */
@@ -41,7 +43,7 @@ export class Partition implements Cursor {
   readonly topic: Cursor["topic"];
   readonly index: number;
   next: number;
-  /** Number of events that the subscription has. */
+  /** Number of events that the subscription has, without those whose dead letters are refused. */
   taken = 0;
   /** Whether {@link checkpoint} has changed since it was stored. */
   dirty = false;
@@ -51,11 +53,16 @@ export class Partition implements Cursor {
   lost = false;
   /** When the first retry is due, in ms since the epoch. */
   due = Infinity;
+  /** The offset after the newest event that has begun. */
+  begun: number;
   /** In the order of their offsets. */
   readonly #open = new Map<number, Entry>();
   /** The newest open event of each key. */
   readonly #last = new Map<string, Entry>();
   readonly #settled = new Set<number>();
+  /** The events whose dead letters the server has refused at their last delivery. */
+  readonly #refused = new Set<Entry>();
+  #refusedBytes = 0;
   #ready: Entry[] = [];
   #delayed: Entry[] = [];
   /** What earlier owners know of the offsets from `next` on. */
@@ -77,11 +84,22 @@ export class Partition implements Cursor {
     this.next = next;
     this.#inherited = [...inherited];
     this.#frontier = inherited.at(-1)?.to ?? next;
+    this.begun = inherited.findLast(({ open }) => open === undefined)?.to ?? next;
   }
 
   /** Whether more should be fetched. */
   get hungry(): boolean {
-    return !this.closed && this.#ready.length < READY && this.#open.size < MOST && this.#bytes < MOST_BYTES;
+    return !this.closed && this.#ready.length < READY && !this.#full;
+  }
+
+  /** Whether it stands still until the server takes its dead letters. */
+  get stuck(): boolean {
+    return this.#refused.size > 0 && this.#full && this.#ready.length === 0 && this.taken === 0;
+  }
+
+  get #full(): boolean {
+    return this.#open.size - this.#refused.size >= MOST || this.#bytes - this.#refusedBytes >= MOST_BYTES ||
+      this.#refused.size >= MOST_REFUSED.events || this.#refusedBytes >= MOST_REFUSED.bytes;
   }
 
   /** Whether no event may begin, so that its handlers run out and it can move. */
@@ -98,7 +116,9 @@ export class Partition implements Cursor {
     if (!this.yielding) this.#hold = HOLD;
     this.#closedAt = this.closed && this.taken > 0 ? this.#closedAt ?? now : undefined;
     if (this.#closedAt === undefined || now - this.#closedAt < this.#hold) return false;
-    for (const entry of this.#open.values()) if (entry.taken) this.#slow.add(entry);
+    for (const entry of this.#open.values()) {
+      if (entry.taken && !this.#refused.has(entry)) this.#slow.add(entry);
+    }
     this.#closedAt = undefined;
     this.#hold *= 2;
     return true;
@@ -141,7 +161,9 @@ export class Partition implements Cursor {
   /** Begins again at an offset, and forgets all events. */
   rewind(offset: number): void {
     for (const entry of this.#open.values()) this.#giveBack(entry);
-    for (const known of [this.#open, this.#last, this.#settled]) known.clear();
+    for (const known of [this.#open, this.#last, this.#settled, this.#refused]) known.clear();
+    this.#refusedBytes = 0;
+    this.begun = offset;
     [this.#ready, this.#delayed, this.#inherited, this.#bytes] = [[], [], [], 0];
     this.next = this.#frontier = offset;
     this.unclaim();
@@ -157,6 +179,8 @@ export class Partition implements Cursor {
     }
     for (let entry; (entry = this.#ready.shift()) !== undefined;) {
       if (entry.record.offset >= end) continue;
+      this.#forgetRefusal(entry);
+      this.begun = Math.max(this.begun, entry.record.offset + 1);
       entry.taken = true;
       this.taken++;
       this.#frontier = Math.max(this.#frontier, entry.record.offset + 1);
@@ -192,6 +216,7 @@ export class Partition implements Cursor {
   finish(entry: Entry): void {
     const { record, behind } = entry;
     if (!this.#giveBack(entry)) return;
+    this.#forgetRefusal(entry);
     this.#open.delete(record.offset);
     this.#bytes -= sizeOf(record);
     if (behind !== undefined) this.#offer(behind);
@@ -205,13 +230,29 @@ export class Partition implements Cursor {
     this.#offer(entry);
   }
 
+  /** Notes that the dead letter of a taken event was refused. It holds back its key, but lets the partition move. */
+  refuse(entry: Entry): void {
+    if (!entry.taken || this.#refused.has(entry)) return;
+    entry.record = copyOf(entry.record);
+    this.#refused.add(entry);
+    this.#refusedBytes += sizeOf(entry.record);
+    this.#slow.delete(entry);
+    this.taken--;
+    this.dirty = true;
+  }
+
+  /** Lets the refused events that were postponed begin at once. */
+  resumeRefused(): void {
+    for (const entry of this.#refused) this.#hasten(entry);
+  }
+
   /** Notes that another member has handled an event. */
   settle(offset: number): void {
     const entry = this.#open.get(offset);
     if (offset >= this.next) this.#settled.add(offset);
     if (entry === undefined) return;
     entry.settled = true;
-    if (entry.due > 0) entry.due = this.due = 1;
+    this.#hasten(entry);
   }
 
   /** Returns what to commit: the oldest offset that is not done, and what has happened after it. */
@@ -228,7 +269,7 @@ export class Partition implements Cursor {
       yield {
         from: offset,
         to: from = offset + 1,
-        open: open.attempts === 0 && open.due === 0 && offset < this.#claimed ? CLAIMED : open,
+        open: this.#storedStateOf(open),
       };
     }
     if (fetched > from) yield { from, to: fetched, open: undefined };
@@ -237,10 +278,27 @@ export class Partition implements Cursor {
     }
   }
 
+  #storedStateOf(entry: Entry): Attempts {
+    const { record, attempts, due } = entry;
+    // The next owner may have the missing right, so it does not wait. Without their times, neighbours form one run.
+    if (this.#refused.has(entry)) return { attempts, interrupted: false, due: 0 };
+    return attempts === 0 && due === 0 && record.offset < this.#claimed ? CLAIMED : entry;
+  }
+
+  #hasten(entry: Entry): void {
+    if (entry.due === 0) return;
+    entry.due = 1;
+    this.due = 1;
+  }
+
+  #forgetRefusal(entry: Entry): void {
+    if (this.#refused.delete(entry)) this.#refusedBytes -= sizeOf(entry.record);
+  }
+
   #giveBack(entry: Entry): boolean {
     if (!entry.taken) return false;
     entry.taken = false;
-    this.taken--;
+    if (!this.#refused.has(entry)) this.taken--;
     this.#slow.delete(entry);
     return this.dirty = true;
   }
@@ -254,4 +312,15 @@ export class Partition implements Cursor {
 
 function sizeOf({ value, headers }: KafkaRecord): number {
   return headers.reduce((size, [, value]) => size + (value?.length ?? 0), value?.length ?? 0);
+}
+
+/** The bytes of a fetched record keep its whole response in memory. */
+function copyOf(record: KafkaRecord): KafkaRecord {
+  return {
+    ...record,
+    value: record.value && new Uint8Array(record.value),
+    headers: record.headers.map((
+      [name, value],
+    ) => [name && new Uint8Array(name), value && new Uint8Array(value)]),
+  };
 }

@@ -54,14 +54,23 @@ export function writeProgress(topicId: string, runs: Iterable<Run>): string {
   return count === 0 || last === "w0" ? text : `${text} ${count}${last}`;
 }
 
+/** Whether runs may have been left out of this metadata. */
+export function isCutOff(metadata: string): boolean {
+  return metadata.length > LONGEST;
+}
+
+/** Whether muon has written the metadata of a commit: for the topic with this id, or else for any topic. */
+export function isProgress(metadata: string, topicId: string = ""): boolean {
+  return metadata.startsWith(headOf(topicId));
+}
+
 /**
- * Reads the metadata of a commit. That of another program has no runs. Returns `undefined` if the commit is for an
- * earlier topic of the same name.
+ * Reads the metadata of a commit. That of another program has no runs. Neither has that of a topic with another id,
+ * because a mirror translates only the offset.
  */
-export function readProgress(topicId: string, offset: number, metadata: string): Run[] | undefined {
-  const [version, id, ...words] = metadata.split(" ");
-  if (version !== "muon1" || id === undefined) return [];
-  if (`${version} ${id}` !== headOf(topicId)) return undefined;
+export function readProgress(topicId: string, offset: number, metadata: string): Run[] {
+  if (!isProgress(metadata, topicId)) return [];
+  const words = metadata.split(" ").slice(2);
   const runs: Run[] = [];
   for (const word of words) {
     const [, count, state, attempts, due = 0] = RUN.exec(word) ?? [];

@@ -44,6 +44,22 @@ export interface Seat {
   member: string;
 }
 
+/** A member has joined a group whose partitions the server divides, because others use `group.protocol=consumer`. */
+export class ServerAssignsError extends Error {}
+
+/** Takes a member out of its group. */
+export async function leaveGroup(
+  { kafka, shared }: Cluster,
+  { group, member }: Seat,
+  node: Node,
+): Promise<void> {
+  const { errorCode } = await shared.send(
+    node,
+    (to) => kafka.leaveGroupV4.api.async(to, group, [{ memberId: member }]),
+  );
+  shared.check(errorCode, `leave the group "${group}"`);
+}
+
 /** Takes part in a rebalance. It lasts until all members have joined, or their lease is over. */
 export async function rebalance(
   { kafka }: Cluster,
@@ -61,10 +77,11 @@ export async function rebalance(
   const joined = await connections.send(
     node,
     (to) => kafka.joinGroupV7.api.async(to, group, lease, lease, seat.member, null, "consumer", protocols),
-    lease + TIMEOUT,
+    { timeout: lease + TIMEOUT },
   );
   seat.member ||= joined.memberId;
   connections.check(joined.errorCode, doing);
+  if (!joined.leader) throw new ServerAssignsError();
 
   // Only the leader receives the members.
   const candidates = joined.members.map(({ memberId, metadata }) => ({
@@ -97,7 +114,7 @@ export async function rebalance(
         ASSIGNOR,
         assignments,
       ),
-    lease + TIMEOUT,
+    { timeout: lease + TIMEOUT },
   );
   connections.check(synced.errorCode, doing);
   const { userData } = kafka.decodeConsumerProtocolAssignment(synced.assignment);

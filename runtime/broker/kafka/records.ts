@@ -6,6 +6,7 @@
 
 import type { RecordsBatch } from "@platformatic/kafka";
 import { isError } from "../../model/errors.ts";
+import { textOfBytes } from "../../util/binary_text.ts";
 import { EMPTY, plainBytes } from "../../util/bytes.ts";
 import type { Message } from "../broker.ts";
 import { occurrenceOf } from "../event_identity.ts";
@@ -29,7 +30,7 @@ export interface KafkaRecord {
   /** Its value. `undefined`: it is a tombstone. */
   readonly value: Uint8Array | undefined;
   /** Its headers, as names and values. */
-  readonly headers: RecordsBatch["records"][number]["headers"];
+  readonly headers: readonly (readonly [Uint8Array | null, Uint8Array | null])[];
 }
 
 /** Where to fetch. */
@@ -107,7 +108,7 @@ export function fetchOne(cluster: Cluster, cursor: Cursor): Promise<Fetched> {
       throw cluster.shared.error("refused", `the topic "${cursor.topic.name}" was deleted while it was read`);
     }
     const leader = cluster.leaderOf(topic, cursor.index);
-    const [result] = await fetchFrom(cluster, [cursor], { leader, wait: 0, connections: cluster.shared });
+    const [result] = await fetchFrom(cluster, [cursor], { leader, wait: 0, connections: cluster.reading });
     if (isError(result)) throw result;
     return result!;
   });
@@ -142,7 +143,7 @@ export function committed(
       records.push({
         offset: first + offsetDelta,
         time: Number(attributes & APPEND_TIME ? batch.maxTimestamp : batch.firstTimestamp + timestampDelta),
-        key: key === null ? undefined : key.toString(),
+        key: key === null ? undefined : textOfBytes(key),
         value: value === null ? undefined : plainBytes(value),
         headers,
       });
@@ -154,31 +155,24 @@ export function committed(
 /** Returns the headers of a record as text. */
 export function headerOf({ headers }: KafkaRecord): Record<string, string> {
   const header: Record<string, string> = {};
-  for (const [name, value] of headers) header[name?.toString() ?? ""] = value?.toString() ?? "";
+  for (const [name, value] of headers) header[textOfBytes(name ?? EMPTY)] = textOfBytes(value ?? EMPTY);
   return header;
 }
 
-/** Returns a record of a partition as a message, and why no codec can read it if that is plain to see. */
+/** Returns a record of a partition as a message. */
 export function messageFrom(
   topic: string,
   partition: Pick<Cursor, "topic" | "index">,
   record: KafkaRecord,
-): { readonly message: Message; readonly unreadable: string | undefined } {
+): Message {
   const { key, value, offset, time } = record;
-  const header = headerOf(record);
-  const message = readNative(topic, {
-    header,
+  return readNative(topic, {
+    header: headerOf(record),
+    tombstone: value === undefined,
     body: value ?? EMPTY,
     key,
     id: `${partition.index}-${offset}`,
     // Offsets begin again in a topic that is created again, but that topic has another id.
     occurrence: occurrenceOf(time, partition.topic.id),
   });
-  if (value?.[0] || Object.keys(header).some((name) => /^(content-type|micro-id)$/i.test(name))) {
-    return { message, unreadable: undefined };
-  }
-  const unreadable = value?.length
-    ? "the record has no Content-Type and begins with a zero byte, as Avro or Protobuf of a schema registry does"
-    : `the record has ${value === undefined ? "no value: it is a tombstone" : "an empty value"}`;
-  return { message, unreadable };
 }

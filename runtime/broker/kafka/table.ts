@@ -4,15 +4,9 @@
  * @module
  */
 
-import type { Cluster, Shape, Topic } from "./cluster.ts";
+import type { Cluster, Topic } from "./cluster.ts";
 import { fetchOne, type KafkaRecord } from "./records.ts";
 import type { Outgoing, Writer } from "./writer.ts";
-
-/** Room for an event of the largest size that clusters commonly allow, with what a dead letter adds. */
-export const ROOMY: Readonly<Record<string, string>> = { "max.message.bytes": `${32 * 1_048_576}` };
-
-/** How such a topic is created. */
-export const TABLE: Shape = { partitions: 1, configs: { ...ROOMY, "cleanup.policy": "compact" } };
 
 /** Keeps the keys in memory, and reads values when they are asked for. */
 export class Table {
@@ -24,6 +18,8 @@ export class Table {
   #topic: Topic | undefined;
   /** How far each partition is read. */
   #read: number[] = [];
+  /** Where each partition began when it was last read. */
+  #firsts: readonly number[] = [];
   #reading: Promise<unknown> = Promise.resolve();
 
   constructor(cluster: Cluster, name: string, writer: Writer) {
@@ -35,6 +31,12 @@ export class Table {
   /** Number of keys, as far as this process knows. */
   get size(): number {
     return this.#rows.size;
+  }
+
+  /** Returns the keys. */
+  async keys(): Promise<string[]> {
+    await this.#refresh();
+    return [...this.#rows.keys()];
   }
 
   /** Returns the record of a key. */
@@ -86,8 +88,9 @@ export class Table {
       this.#read = [];
     }
     this.#topic = topic;
-    if (topic === undefined || ends.every((end, index) => end === this.#read[index])) return;
+    if (topic === undefined) return;
     const firsts = await cluster.patiently(() => cluster.offsets(topic, "first"));
+    this.#forgetBefore(firsts);
     for (const [index, end] of ends.entries()) {
       const from = Math.max(firsts[index]!, this.#read[index] ?? 0);
       for await (const { key, value, offset } of this.#scan(topic, index, [from, end])) {
@@ -96,6 +99,15 @@ export class Table {
         if (value !== undefined) this.#rows.set(key, { index, offset });
       }
       this.#read[index] = end;
+    }
+  }
+
+  /** An operator or the topic's retention may have deleted records. */
+  #forgetBefore(firsts: readonly number[]): void {
+    if (firsts.every((first, index) => first === this.#firsts[index])) return;
+    this.#firsts = firsts;
+    for (const [key, row] of this.#rows) {
+      if (row === undefined || row.offset < firsts[row.index]!) this.#rows.delete(key);
     }
   }
 

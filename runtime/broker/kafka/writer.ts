@@ -6,9 +6,11 @@
 
 import type { MessageRecord, produceV9 } from "@platformatic/kafka";
 import type { Platform } from "../../system/platform.ts";
+import { bytesOfText } from "../../util/binary_text.ts";
 import { RefusedMessage } from "../broker.ts";
-import { type Cluster, PATIENCE, type Shape, type Topic } from "./cluster.ts";
+import { type Cluster, PATIENCE, type Topic } from "./cluster.ts";
 import { isPassing, KafkaError, kindOf, type Node, TIMEOUT } from "./connections.ts";
+import type { Shape } from "./topic_plan.ts";
 
 /** Most bytes that are sent together. Kafka takes 1 MiB for a partition by default. */
 const SIZE = 900_000;
@@ -79,17 +81,17 @@ export class Writer {
    * @throws {RefusedMessage} If the topic does not take it.
    */
   write({ key, header, body }: Outgoing, signal?: AbortSignal): Promise<void> {
-    const { clock, kafka: { stringSerializer: bytesOf } } = this.#cluster;
+    const { clock } = this.#cluster;
     const headers = new Map<Uint8Array, Uint8Array>();
     let size = 32 + (body?.length ?? 0) + 3 * (key?.length ?? 0);
     for (const name of Object.keys(header)) {
-      const value = bytesOf(header[name])!;
-      headers.set(bytesOf(name)!, value);
+      const value = this.#bytesOf(header[name]!);
+      headers.set(this.#bytesOf(name), value);
       size += 8 + name.length + value.length;
     }
     const record = {
       topic: this.#options.name,
-      key: bytesOf(key),
+      key: key === undefined ? undefined : this.#bytesOf(key),
       value: body,
       headers,
       timestamp: BigInt(Math.floor(clock.wall())),
@@ -98,6 +100,16 @@ export class Writer {
     this.#waiting.push({ record, size, until: clock.now() + PATIENCE, signal, written, sent: false });
     if (!this.#busy) void this.#run();
     return written.promise;
+  }
+
+  /** Returns the bytes of a key or a header as a `Buffer`. The package's partitioner takes nothing else. */
+  #bytesOf(text: string): Uint8Array {
+    const buffer = this.#cluster.kafka.stringSerializer(text)!;
+    if (!text.startsWith("=")) return buffer;
+    // The text may stand for other bytes, which are never more than its own.
+    const bytes = bytesOfText(text);
+    buffer.set(bytes);
+    return buffer.subarray(0, bytes.length);
   }
 
   async #run(): Promise<void> {
@@ -123,7 +135,7 @@ export class Writer {
       await cluster.patiently(() => this.#attempt(open, refused), batch[0]!.until);
     } catch (error) {
       // The numbers of records that may have arrived cannot be used again.
-      this.#producer = undefined;
+      if (batch.some(({ sent }) => sent)) this.#producer = undefined;
       const late = this.#waiting.findLastIndex(({ until }) => until < cluster.clock.now());
       for (
         const { written, sent } of [
@@ -171,20 +183,25 @@ export class Writer {
       readonly refused: Pending[][];
     },
   ): Promise<void> {
-    const { kafka, shared } = this.#cluster;
+    const { kafka, writing, address: { compression } } = this.#cluster;
     const { name } = this.#options;
-    const { responses } = await shared.send(leader, (to) => {
+    const bytes = all.reduce((sum, { size }) => sum + size, 0);
+    writing.checkQuota(leader, all[0]!.until);
+    const { responses } = await writing.send(leader, (to) => {
       const records = all.map((pending) => (pending.sent = true, pending.record));
-      return kafka.produceV9.api.async(to, ALL, TIMEOUT / 2, records, producer) as Promise<
+      return kafka.produceV9.api.async(to, ALL, TIMEOUT / 2, records, {
+        ...producer,
+        compression,
+      }) as Promise<
         produceV9.ProduceResponse
       >;
-    });
+    }, { bytes });
     const byPartition = Map.groupBy(all, ({ record }) => record.partition!);
     let failure: unknown;
     for (const { index, errorCode, errorMessage } of responses[0]!.partitionResponses) {
       const batch = byPartition.get(index)!;
       try {
-        shared.check(errorCode, `write to the topic "${name}"`, errorMessage);
+        writing.check(errorCode, `write to the topic "${name}"`, { detail: errorMessage, right: "Write" });
         // Kafka's numbers begin again after 2^31 - 1.
         const place = `${name}:${index}`;
         producer.sequences.set(place, ((producer.sequences.get(place) ?? 0) + batch.length) % 2 ** 31);
@@ -218,7 +235,11 @@ export class Writer {
     const { errorCode, producerId, producerEpoch } = await this.#cluster.any((to) =>
       kafka.initProducerIdV4.api.async(to, null, 0, -1n, -1)
     );
-    shared.check(errorCode, `write to the topic "${this.#options.name}"`);
+    // Kafka gives an id to each account that may write to any topic.
+    const detail = errorCode === kafka.protocolErrors.CLUSTER_AUTHORIZATION_FAILED!.code
+      ? "grant this account Write on the topic"
+      : null;
+    shared.check(errorCode, `write to the topic "${this.#options.name}"`, { detail });
     return { producerId, producerEpoch, sequences: new kafka.NumericMap() };
   }
 }
