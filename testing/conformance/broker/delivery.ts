@@ -43,7 +43,7 @@ export function testDelivery(run: Run): void {
 
   run("subscriptions can be added at the same time", async (harness) => {
     const queues = ["a", "b", "c", undefined];
-    const all = await Promise.all(queues.map((queue) => collect(harness.there, TOPIC, { queue })));
+    const all = await Promise.all(queues.map((queue) => collect(harness.there, TOPIC, queue)));
     await harness.here.publish(TOPIC, messageOf("1"));
     await until(harness, () => all.every((got) => got.length > 0));
     assert.deepEqual(all.map(ids), queues.map(() => ["1"]));
