@@ -6,6 +6,7 @@
  * @module
  */
 
+import { BINLOG_ADVICE, needsRowLogging } from "../../runtime/engine/mysql_errors.ts";
 import { literal, NOW } from "../../runtime/engine/mysql_literal.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
@@ -268,7 +269,8 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
       return result;
     } catch (error) {
       connection.destroy();
-      throw error;
+      if (!needsRowLogging(error)) throw error;
+      throw new MuonError("failed_precondition", BINLOG_ADVICE, { id: "muon.outbox" });
     }
   }
 }

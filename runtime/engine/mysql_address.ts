@@ -9,10 +9,12 @@ import { parseAddress, TEXT } from "./address.ts";
 import { type Environment, readNamedFile } from "./files.ts";
 
 const USAGE = "mysql://user:password@host:port/database";
+/** The path of a Unix socket in the place of the host, as MySQL Shell takes it. */
+const SOCKET_AS_HOST = /^((?:\w+:\/\/)?[^/?#]*@)(%2f[^/?#@]*)(\/[^?#]*)(?:\?(.*))?$/is;
 
 /** A server, and how to log in there. */
 export interface MysqlAddress {
-  /** `host:port`, for errors. */
+  /** `host:port` or the path of a socket, for errors. */
   readonly text: string;
   /** Options of the package, with those for TLS unless it is turned off. */
   readonly client: Readonly<Record<string, unknown>>;
@@ -32,7 +34,8 @@ export async function readMysqlAddress(
   address: string,
   { platform, tls }: { readonly platform: Environment; readonly tls?: DialTlsOptions | undefined },
 ): Promise<MysqlAddress> {
-  const { servers: [server, other], user, password, path, options, text } = parseAddress(address, {
+  const url = address.replace(SOCKET_AS_HOST, "$1localhost$3?socket=$2&$4");
+  const { servers: [server, other], user, password, path, options, text: host } = parseAddress(url, {
     engine: "MySQL",
     usage: USAGE,
     port: 3306,
@@ -44,10 +47,15 @@ export async function readMysqlAddress(
       "ssl-cert": TEXT,
       "ssl-key": TEXT,
       "get-server-public-key": /^true$/,
+      socket: TEXT,
+      socketPath: TEXT,
       max: /^[1-9]\d{0,2}$/,
     },
   });
   const invalid = (why: string) => new TypeError(`Address of MySQL must be ${USAGE}: ${why}`);
+  if (options.has("socket") && options.has("socketPath")) throw invalid("name one socket");
+  const socketPath = options.get("socket") ?? options.get("socketPath");
+  const text = socketPath ?? host;
   if (other !== undefined) throw invalid("name one server, or a proxy that leads to the primary");
   if (user === "" || path === "") {
     throw invalid(`that of ${text} has no ${user === "" ? "user" : "database"}`);
@@ -66,14 +74,16 @@ export async function readMysqlAddress(
     if (named === undefined) return verifies ? tls?.[part] : undefined;
     return await readNamedFile(named, { setting: `ssl-${part}`, platform });
   };
-  const ssl = mode === "disabled" ? undefined : {
+  // The mysql client encrypts a socket only on demand, too.
+  const isPlain = mode === "disabled" || mode === "preferred" && socketPath !== undefined;
+  const ssl = isPlain ? undefined : {
     ...{ ca: await file("ca"), cert: await file("cert"), key: await file("key") },
     ...{ rejectUnauthorized: verifies, verifyIdentity: mode === "verify_identity" },
   };
   return {
     text,
     client: {
-      ...{ host: server!.host, port: server!.port, user, password, database: path, ssl },
+      ...{ host: server!.host, port: server!.port, socketPath, user, password, database: path, ssl },
       ...(options.has("get-server-public-key") && { allowPublicKeyRetrieval: true }),
     },
     allowsPlain: mode === "preferred",

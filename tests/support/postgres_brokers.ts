@@ -61,9 +61,13 @@ export async function empty(url: string): Promise<void> {
   );
 }
 
-/** Creates three brokers of an empty database. */
-export async function postgresHarness(url: string, { attempts }: BrokerSettings): Promise<BrokerHarness> {
-  await empty(url);
+/** Creates three brokers of a database, which `clear` empties first. */
+export async function postgresHarness(
+  url: string,
+  { attempts }: BrokerSettings,
+  clear = (): Promise<void> => empty(url),
+): Promise<BrokerHarness> {
+  await clear();
   const retry = { attempts, backoff: 40, maxBackoff: 200 };
   const [here, there, other] = await Promise.all([
     open(url, { retry, maxMessage: 50_000 }),
@@ -78,7 +82,7 @@ export async function postgresHarness(url: string, { attempts }: BrokerSettings)
     other,
     minute: 2 * LEASE,
     tooLarge: 50_001,
-    empty: () => empty(url),
+    empty: clear,
     async start() {
       const { host, port } = new URL(url);
       const link = await breakableLink(Number(port));

@@ -4,9 +4,12 @@
  * @module
  */
 
-import { loadMysql, type Mysql, MysqlLink, type Query } from "../../../../runtime/engine/mysql.ts";
+import { loadMysql, MysqlLink } from "../../../../runtime/engine/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../../../../runtime/engine/mysql_address.ts";
+import { Connector, type Mysql, type Query } from "../../../../runtime/engine/mysql_connection.ts";
 import { literal } from "../../../../runtime/engine/mysql_literal.ts";
+import { MysqlPool, type Workload } from "../../../../runtime/engine/mysql_pool.ts";
+import { MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
@@ -22,6 +25,8 @@ import {
 } from "../../kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches } from "../../watches.ts";
+import { Alterations } from "./alterations.ts";
+import { type ExpiringEntry, readEntries, readPage, type Select } from "./pages.ts";
 import { MysqlSearch } from "./search.ts";
 import {
   ALIVE,
@@ -36,7 +41,12 @@ import {
 } from "./table.ts";
 import { MysqlWatches } from "./watch.ts";
 import { becomeWriter, MysqlWriter } from "./writer.ts";
-import { endOfRange, PAGE } from "../../ranges.ts";
+import { endOfRange } from "../../ranges.ts";
+
+/** Begins a dump. Its session is idle for as long as the reader of the dump is busy. */
+const SNAPSHOT =
+  `SET wait_timeout = 86400 /*M! , idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0 */;
+SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT`;
 
 /** Options of {@link MysqlKv}. */
 export interface MysqlKvOptions {
@@ -56,8 +66,8 @@ export interface MysqlKvOptions {
 export class MysqlKv implements Db, WithOrigin {
   readonly name = "mysql";
   readonly #options: MysqlKvOptions;
-  /** Reads, writes, polls and builds of indexes have their own, so that no renewal of a lock waits behind a search. */
-  readonly #links = new Set<MysqlLink<unknown>>();
+  readonly #pool: MysqlPool;
+  readonly #closing = new AbortController();
   readonly #reader: MysqlLink<Limits>;
   readonly #writer: MysqlWriter;
   readonly #search: MysqlSearch;
@@ -80,13 +90,24 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   constructor(options: MysqlKvOptions) {
-    const { table, clock, address: { max } } = options;
+    const { mysql, table, clock, address } = options;
+    const connections = address.max;
     this.#options = options;
-    const reader = this.#reader = this.#link(max);
-    this.#writer = new MysqlWriter(table, this.#link(max, (query) => becomeWriter(query, table)), clock);
-    this.#search = new MysqlSearch(table, { reader, builder: this.#link(1) });
+    this.#pool = new MysqlPool(new Connector(mysql, address), clock);
+    const reader = this.#reader = this.#link({ connections });
+    const writer = this.#link({ connections }, (query) => becomeWriter(query, table));
+    const poller = this.#link({ connections: 1, session: "same" });
+    const warn = (warning: string): void => this.#warn(warning);
+    const alterations = new Alterations({
+      link: (workload) => this.#link(workload),
+      clock,
+      signal: this.#closing.signal,
+      warn,
+    });
+    this.#writer = new MysqlWriter(table, writer, { clock, warn });
+    this.#search = new MysqlSearch(table, reader, alterations);
     this.#watches = new Watches(clock, { keepsAlive: true });
-    this.#changes = new MysqlWatches(table, { reader, poller: this.#link(1), clock });
+    this.#changes = new MysqlWatches(table, { reader, poller, clock });
   }
 
   /** A request has a value as Base64, and its fields once more. */
@@ -107,9 +128,10 @@ export class MysqlKv implements Db, WithOrigin {
     return revision;
   }
 
-  async *list(prefix: string, { signal, ...range }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    const pages = this.#pages(prefix, range, (sql) => this.#reader.run((query) => query(sql), { signal }));
-    for await (const rows of pages) yield* rows.map(entryOf);
+  async *list(prefix: string, options?: KvListOptions): AsyncGenerator<KvEntry, void> {
+    for await (const { key, value, revision } of this.#entries(this.#reader, prefix, options)) {
+      yield { key, value, revision };
+    }
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
@@ -118,23 +140,15 @@ export class MysqlKv implements Db, WithOrigin {
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
     let snapshots = 0;
-    const link: MysqlLink<unknown> = this.#link(1, async (query) => {
-      if (snapshots++ > 0) throw link.error("unreachable", "the connection of a dump was lost");
-      await query(
-        "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT",
-      );
-      return {};
-    });
-    try {
-      for await (const rows of this.#pages("", {}, (sql) => link.run((query) => query(sql), options))) {
-        for (const row of rows) {
-          yield { ...entryOf(row), ttl: row.remaining === null ? undefined : row.remaining / 1_000 };
-        }
-      }
-    } finally {
-      this.#links.delete(link);
-      await link[Symbol.asyncDispose]();
-    }
+    await using link: MysqlLink<unknown> = this.#link(
+      { connections: 1, session: "exclusive" },
+      async (query) => {
+        if (snapshots++ > 0) throw link.error("unreachable", "the connection of a dump was lost");
+        await query(SNAPSHOT);
+        return {};
+      },
+    );
+    yield* this.#entries(link, "", options);
   }
 
   [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
@@ -142,7 +156,10 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
-    return (await this.#search.select<Row>(COLUMNS, query, options)).map(entryOf);
+    const { limit, bytes } = query;
+    const select: Select = (columns, limit) => this.#search.select(columns, { ...query, limit }, options);
+    const rows = await (bytes === undefined ? select<Row>(COLUMNS, limit) : readPage(select, limit, bytes));
+    return rows.map(entryOf);
   }
 
   async count({ table, where }: DbFilter, options?: KvOptions): Promise<number> {
@@ -162,46 +179,41 @@ export class MysqlKv implements Db, WithOrigin {
     return indexing;
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    await Promise.all([...this.#links].map((link) => link[Symbol.asyncDispose]()));
+    this.#closing.abort(new MuonError("canceled", "The store is closed", { id: "muon.mysql" }));
+    this.#pool[Symbol.dispose]();
+    return Promise.resolve();
   }
 
-  async *#pages(
+  #entries(
+    link: MysqlLink<unknown>,
     prefix: string,
-    { after = "", before, limit = Infinity }: KvListOptions,
-    read: (sql: string) => Promise<Row[]>,
-  ): AsyncGenerator<Row[], void> {
-    const end = endOfRange(prefix, before);
-    const range = `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(end)} AND ${ALIVE}`;
-    let from = literal(after);
-    for (let left = limit; left > 0; left -= PAGE) {
-      const rows = await read(
-        `SELECT ${COLUMNS} FROM ${this.#options.table} FORCE INDEX (PRIMARY)
-        WHERE ${KEY} > ${from} AND ${range} ORDER BY ${KEY} LIMIT ${Math.min(PAGE, left)}`,
-      );
-      yield rows;
-      if (rows.length < PAGE) return;
-      from = literal(rows.at(-1)!.key);
-    }
+    options: KvListOptions = {},
+  ): AsyncGenerator<ExpiringEntry, void> {
+    const { after, before, limit } = options;
+    const { table } = this.#options;
+    const where = `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(endOfRange(prefix, before))}`;
+    return readEntries((sql) => link.run((query) => query(sql), options), { table, where, after, limit });
   }
 
   #link<More extends object>(
-    connections: number,
+    workload: Workload,
     more?: (query: Query) => Promise<More>,
   ): MysqlLink<Limits & More> {
-    const { mysql, address, table, clock, log } = this.#options;
+    const { address, table, clock } = this.#options;
     const prepare = async (query: Query) => {
       const limits = await prepareTable(query, table, address.text);
-      for (const warning of limits.warnings.filter((warning) => !this.#warned.has(warning))) {
-        this.#warned.add(warning);
-        log.warn(warning, { store: "mysql", server: address.text });
-      }
+      for (const warning of limits.warnings) this.#warn(warning);
       return { ...limits, ...await more?.(query) } as Limits & More;
     };
-    const link = new MysqlLink({ mysql, address, connections, clock, prepare });
-    this.#links.add(link as MysqlLink<unknown>);
-    return link;
+    return new MysqlLink({ ...workload, pool: this.#pool, address, clock, prepare });
+  }
+
+  #warn(warning: string): void {
+    if (this.#warned.has(warning)) return;
+    this.#warned.add(warning);
+    this.#options.log.warn(warning, { store: "mysql", server: this.#options.address.text });
   }
 }
 

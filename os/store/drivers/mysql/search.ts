@@ -7,7 +7,8 @@
  * @module
  */
 
-import { codeOf, type MysqlLink } from "../../../../runtime/engine/mysql.ts";
+import type { MysqlLink } from "../../../../runtime/engine/mysql.ts";
+import { codeOf } from "../../../../runtime/engine/mysql_errors.ts";
 import { literal } from "../../../../runtime/engine/mysql_literal.ts";
 import { failureOf } from "../../../../runtime/engine/errors.ts";
 import { looseText, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
@@ -15,12 +16,11 @@ import type { DbFilter, DbQuery, DbValue } from "../../db.ts";
 import { type Dialect, inTable, searchSql } from "../../sql_search.ts";
 import type { KvOptions } from "../../kv.ts";
 import { isField } from "../../names.ts";
+import type { Alterations } from "./alterations.ts";
 import { ALIVE, KEY } from "./table.ts";
 
 /** How many bytes of a field an index has, and sorting looks at. That is more than any indexed text of a table has. */
 const PREFIX = 1_026;
-/** How long the creation of an index may take, in ms. */
-const INDEXING = 3_600_000;
 
 const bits = new DataView(new ArrayBuffer(8));
 
@@ -60,15 +60,14 @@ function expressionOf(field: string): string {
 export class MysqlSearch {
   readonly #table: string;
   readonly #reader: MysqlLink<unknown>;
-  readonly #builder: MysqlLink<unknown>;
+  readonly #alterations: Alterations;
   /** The generated columns that are known to have an index, by `table/field`. */
   readonly #columns = new Map<string, string>();
 
-  /** @param links `builder` has one connection, which nothing else uses. */
-  constructor(table: string, links: Readonly<Record<"reader" | "builder", MysqlLink<unknown>>>) {
+  constructor(table: string, reader: MysqlLink<unknown>, alterations: Alterations) {
     this.#table = table;
-    this.#reader = links.reader;
-    this.#builder = links.builder;
+    this.#reader = reader;
+    this.#alterations = alterations;
   }
 
   /** Returns some columns of the entries that match. */
@@ -154,16 +153,11 @@ export class MysqlSearch {
 
   async #alter(statements: readonly string[]): Promise<void> {
     for (const statement of statements) {
-      await this.#builder.run((query) =>
-        // A change that waits for its lock makes all later statements wait, too.
-        query(`SET lock_wait_timeout = 1; ${statement}`).catch((error) => {
-          // Another process has been faster.
-          if (!/^106[01]$/.test(codeOf(error))) throw error;
-        }), { timeout: INDEXING }).catch((error) => {
-          if (failureOf(error) !== "denied") throw error;
-          const reason = `this account may not create an index. Run as the owner: ${statements.join("; ")}`;
-          throw this.#builder.error("denied", reason);
-        });
+      await this.#alterations.run(statement).catch((error) => {
+        if (failureOf(error) !== "denied") throw error;
+        const reason = `this account may not create an index. Run as the owner: ${statements.join("; ")}`;
+        throw this.#reader.error("denied", reason);
+      });
     }
   }
 }

@@ -8,7 +8,8 @@
  */
 
 import { creationAdvice, MissingTablesError } from "../../../../runtime/engine/errors.ts";
-import { codeOf, type Query } from "../../../../runtime/engine/mysql.ts";
+import type { Query } from "../../../../runtime/engine/mysql_connection.ts";
+import { BINLOG_ADVICE, codeOf } from "../../../../runtime/engine/mysql_errors.ts";
 import { NOW } from "../../../../runtime/engine/mysql_literal.ts";
 import { checkFormat, markerIn } from "../../../../runtime/model/stored_format.ts";
 import { plainBytes, text } from "../../../../runtime/util/bytes.ts";
@@ -22,8 +23,10 @@ export const REMEMBERED = 600_000;
 export const KEY = "`key`";
 /** The condition for entries that are neither deleted nor expired. */
 export const ALIVE: string = `value IS NOT NULL AND (expires IS NULL OR expires > ${NOW})`;
+/** The column `remaining` of a {@link Row}. */
+export const REMAINING: string = `expires - ${NOW} AS remaining`;
 /** The columns of a {@link Row}. */
-export const COLUMNS: string = `${KEY}, value, revision, expires - ${NOW} AS remaining`;
+export const COLUMNS: string = `${KEY}, value, revision, ${REMAINING}`;
 
 /** The errors of an insert if another process was faster, or if the account or the server only reads. */
 const NOT_ADDED: readonly string[] = ["1062", "1142", "1290", "1792", "1836"];
@@ -68,14 +71,18 @@ export async function positionsIn(query: Query, table: string): Promise<Map<numb
 
 /** Checks the table, and creates it if it is missing. It checks first, so that an account needs no right to create. */
 export async function prepareTable(query: Query, table: string, server: string): Promise<Limits> {
-  const [found] = await query<{ comment: string | null; packet: number; flush: number }[]>(
-    `SELECT @@max_allowed_packet AS packet, @@innodb_flush_log_at_trx_commit AS flush, (SELECT table_comment
+  const [found] = await query<
+    { comment: string | null; packet: number; flush: number; statements: number }[]
+  >(
+    `SELECT @@max_allowed_packet AS packet, @@innodb_flush_log_at_trx_commit AS flush,
+      @@log_bin AND @@binlog_format = 'STATEMENT' AS statements, (SELECT table_comment
       FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${table}') AS comment`,
   );
-  const { comment, packet, flush } = found!;
+  const { comment, packet, flush, statements } = found!;
   const warnings = flush === 1
     ? []
     : ["innodb_flush_log_at_trx_commit is not 1: a crash can lose confirmed writes and locks"];
+  if (statements) warnings.push(BINLOG_ADVICE);
   if (comment !== null) {
     checkFormat(`the table ${table}`, markerIn(comment), VERSION);
     return { packet, warnings };

@@ -7,15 +7,18 @@
  * @module
  */
 
-import type { MysqlLink, Query } from "../../../../runtime/engine/mysql.ts";
+import type { MysqlLink } from "../../../../runtime/engine/mysql.ts";
+import type { Query } from "../../../../runtime/engine/mysql_connection.ts";
 import { literal } from "../../../../runtime/engine/mysql_literal.ts";
 import { type Clock, sleep } from "../../../../runtime/system/clock.ts";
 import { text } from "../../../../runtime/util/bytes.ts";
 import { LOCKS } from "../../fence.ts";
-import { type KvChange, LAST } from "../../kv.ts";
+import { type KvChange, type KvEntry, LAST } from "../../kv.ts";
+import { PAGE } from "../../ranges.ts";
 import { WatchSession } from "../../watches.ts";
 import { Feeds } from "../feeds.ts";
-import { ALIVE, COLUMNS, entryOf, KEY, positionsIn, REMEMBERED, type Row } from "./table.ts";
+import { readEntries } from "./pages.ts";
+import { KEY, positionsIn, REMEMBERED, type Row } from "./table.ts";
 
 /** Time between two polls, in ms: usually, and after a write of this process or a change of a lock. */
 const POLL = { usual: 100, quick: 10 } as const;
@@ -23,8 +26,6 @@ const POLL = { usual: 100, quick: 10 } as const;
 const QUICK = 20;
 /** With more changes in one poll, the watches read their entries again instead. */
 const MOST = 100_000;
-/** Number of entries that one statement reads. */
-const PAGE = 1_000;
 
 type Link = MysqlLink<unknown>;
 
@@ -37,7 +38,7 @@ export class MysqlWatches {
   readonly #feeds = new Feeds((_, signal) => this.#poll(signal), { single: true });
   #pause: WatchSession | undefined;
 
-  /** @param parts `poller` has one connection, which nothing else uses. */
+  /** @param parts `poller` keeps the same connection. */
   constructor(table: string, parts: { readonly reader: Link; readonly poller: Link; readonly clock: Clock }) {
     this.#table = table;
     this.#reader = parts.reader;
@@ -56,18 +57,14 @@ export class MysqlWatches {
     const revisions = new Map<string, number>();
     /** When to look whether an entry has expired. */
     const deadlines = new Map<string, number>();
-    const read = async (condition: string) => {
-      const rows = await this.#reader.run(
-        (query) =>
-          query<Row[]>(
-            `SELECT ${COLUMNS} FROM ${this.#table} WHERE ${condition} AND ${ALIVE} ORDER BY ${KEY}`,
-          ),
-        watch,
-      );
-      for (const { key, remaining } of rows) {
-        if (remaining !== null) deadlines.set(text(key), this.#clock.now() + Math.ceil(remaining / 1_000));
+    const run = <Result>(sql: string) => this.#reader.run((query) => query<Result>(sql), watch);
+    const read = async (where: string, limit?: number) => {
+      const found: KvEntry[] = [];
+      for await (const { ttl, ...entry } of readEntries(run, { table: this.#table, where, limit })) {
+        if (ttl !== undefined) deadlines.set(entry.key, this.#clock.now() + Math.ceil(ttl));
+        found.push(entry);
       }
-      return rows.map(entryOf);
+      return found;
     };
     const entries = await read(`${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(prefix + LAST)}`);
     for (const { key, revision } of entries) revisions.set(key, revision);
@@ -86,7 +83,7 @@ export class MysqlWatches {
       for (const left = [...due]; left.length > 0;) {
         const keys = left.splice(0, PAGE);
         const found = new Map(
-          (await read(`${KEY} IN (${keys.map(literal).join()})`)).map((one) => [one.key, one]),
+          (await read(`${KEY} IN (${keys.map(literal).join()})`, keys.length)).map((one) => [one.key, one]),
         );
         for (const key of keys) {
           const entry = found.get(key);

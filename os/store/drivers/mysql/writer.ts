@@ -4,10 +4,13 @@
  * @module
  */
 
-import type { MysqlLink, Query } from "../../../../runtime/engine/mysql.ts";
+import { failureOf } from "../../../../runtime/engine/errors.ts";
+import type { MysqlLink } from "../../../../runtime/engine/mysql.ts";
+import type { Query } from "../../../../runtime/engine/mysql_connection.ts";
 import { literal, NOW } from "../../../../runtime/engine/mysql_literal.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import { byUtf8, type KvOptions, type KvStep } from "../../kv.ts";
+import { bytesIn } from "../../ranges.ts";
 import { isTransient } from "../../transient_keys.ts";
 import { fieldsOf } from "./search.ts";
 import { ALIVE, KEY, type Limits, positionsIn, REMEMBERED } from "./table.ts";
@@ -52,20 +55,30 @@ export class MysqlWriter {
   readonly #table: string;
   readonly #link: MysqlLink<Writer>;
   readonly #clock: Clock;
+  readonly #warn: (warning: string) => void;
   /** By the number of a connection. */
   readonly #statements: Statements[] = [];
   /** The highest revision of this process. */
   #last = 0;
   #sweepAt = -Infinity;
 
-  constructor(table: string, link: MysqlLink<Writer>, clock: Clock) {
+  constructor(
+    table: string,
+    link: MysqlLink<Writer>,
+    { clock, warn }: { readonly clock: Clock; readonly warn: (warning: string) => void },
+  ) {
     this.#table = table;
     this.#link = link;
     this.#clock = clock;
+    this.#warn = warn;
   }
 
   /** As `Kv.commit`. */
-  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+  async commit(
+    steps: readonly KvStep[],
+    { signal, progressed }: KvOptions = {},
+  ): Promise<number | undefined> {
+    const sends = bytesIn(steps);
     const revision = await this.#link.run(async (query, { number, floor, packet }) => {
       const last = this.#last = Math.max(this.#last, floor);
       if (steps.length === 0) return last;
@@ -86,7 +99,7 @@ export class MysqlWriter {
       }
       this.#last = Math.max(this.#last, written ?? 0);
       return written;
-    }, { signal, writes: true });
+    }, { signal, progressed, sends, writes: true });
     if (this.#clock.now() >= this.#sweepAt) void this.#sweep();
     return revision;
   }
@@ -156,8 +169,14 @@ export class MysqlWriter {
       if (rows.length > 0) await query(`DELETE ${only} WHERE ${KEY} IN (${keys}) AND ${old}`);
       return rows.length === SWEEP.rows;
     };
-    // If it fails, the next one removes them.
-    while (await this.#link.run(page).catch(() => false));
+    try {
+      while (await this.#link.run(page));
+    } catch (error) {
+      // After any other failure, the next sweep removes the rows.
+      if (failureOf(error) === "denied") {
+        this.#warn(`deleted entries cannot be removed: grant DELETE on ${this.#table}`);
+      }
+    }
     this.#sweepAt = this.#clock.now() + SWEEP.every;
   }
 }
