@@ -309,6 +309,20 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       ]);
     });
 
+    test("indexes that are missing or invalid are built while a transaction is open, and writers go on", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", []);
+      await pool`DROP INDEX muon_outbox_marks`;
+      await pool`UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'muon_outbox_scheduled'::regclass`;
+      await pool.begin(async (open) => {
+        await open`LOCK muon_outbox IN ROW EXCLUSIVE MODE`;
+        const shop = await world.process("a");
+        await shop.write("a", "meanwhile");
+      });
+      const valid = "SELECT 1 FROM pg_index WHERE indrelid = 'muon_outbox'::regclass AND indisvalid";
+      await world.until(async () => (await world.column(valid)).length === 3);
+    });
+
     test("rows of an earlier release wait while that release holds its lock, and have the time of their insert", async () => {
       await using world = await start(() => storageIn(pool));
       const shop = await world.process("a");

@@ -58,6 +58,11 @@ export class PostgresConnection {
     await this.query(["SELECT", ...values], { changed: sql });
   }
 
+  /** Runs a statement that may be neither in a transaction nor in a block. */
+  async alone(sql: string): Promise<void> {
+    await this.#layer.run(this.#on as never, sql, []);
+  }
+
   /** Runs statements of PL/pgSQL, all or none. Some layers take each `$` for a parameter, so the block is in plain quotes. */
   async block(statements: readonly string[]): Promise<void> {
     await this.#layer.run(

@@ -9,11 +9,19 @@ import { checkFormat, markerIn } from "../../runtime/model/stored_format.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { LOCKS, type PostgresConnection } from "./postgres_query.ts";
 import { oddRows } from "./sql_outbox.ts";
-import { INDEXES, mayNotCreate, outboxTables, tableNames } from "./tables.ts";
+import { INDEXES, mayNotCreate, outboxTables, postgresIndexes, tableNames } from "./tables.ts";
 
 const schemaOf = (table: string): string =>
   `(pg_identify_object('pg_class'::regclass, to_regclass('${table}'), 0)).schema`;
 const NAMES = `'{${tableNames("postgres")}}'::text[]`;
+const OWN_INDEXES =
+  "pg_index WHERE indexrelid IN (to_regclass('muon_outbox_marks'), to_regclass('muon_outbox_scheduled'))";
+/** Size of `muon_outbox` up to which its indexes are built at once, while writers wait, in bytes. */
+const SMALL = 2 ** 19;
+/** `invalid`: what an interrupted build has left. `busy`: another process builds an index. */
+const INDEX_STATE = `SELECT pg_relation_size('muon_outbox') < ${SMALL} AS small,
+  ARRAY(SELECT indexrelid::regclass::text FROM ${OWN_INDEXES} AND NOT indisvalid) AS invalid,
+  EXISTS (SELECT FROM pg_stat_progress_create_index WHERE relid = 'muon_outbox'::regclass) AS busy`;
 
 /**
  * The columns of a {@link TableLocation}. Unlike a statement that uses a missing table, they never end a transaction. $1 is the
@@ -50,7 +58,7 @@ export interface Survey extends TableLocation {
  */
 const SURVEY = `SELECT location.*, quote_ident(current_schema()) AS first,
   obj_description(to_regclass('muon_outbox'), 'pg_class') AS comment,
-  to_regclass('muon_outbox_marks') IS NOT NULL AS indexed,
+  (SELECT count(*) = 2 FROM ${OWN_INDEXES} AND indisvalid) AS indexed,
   has_schema_privilege(to_regnamespace(location.schema), 'CREATE') AS "mayCreate",
   has_table_privilege(to_regclass('muon_handled'), 'UPDATE') AS "mayLockRows",
   (SELECT relnamespace::regnamespace::text FROM pg_class, pg_settings
@@ -97,10 +105,24 @@ export async function ensureTables(
   return await survey(on, options);
 }
 
-/** Adds the indexes to a table of an earlier release. Only its owner may, and writers must not wait long for that. */
+/**
+ * Adds the indexes to a table of an earlier release. Only its owner may. If the table is large or in use, the build goes on
+ * after this function has returned, and so do writers.
+ */
 export async function addIndexes(pool: PostgresConnection, log: Logger): Promise<void> {
-  await pool.block(["SET LOCAL lock_timeout = 500", ...INDEXES.postgres])
-    .catch((error) => log.debug("the outbox has no indexes yet", { error }));
+  const [state] = await pool.query([INDEX_STATE]);
+  if (state!.busy) return;
+  const invalid = state!.invalid as readonly string[];
+  const inBackground = (): void => {
+    buildConcurrently(pool, invalid).catch((error) => log.debug("the outbox has no indexes yet", { error }));
+  };
+  if (!state!.small || invalid.length > 0) return inBackground();
+  await pool.block(["SET LOCAL lock_timeout = 50", ...INDEXES.postgres]).catch(inBackground);
+}
+
+async function buildConcurrently(pool: PostgresConnection, invalid: readonly string[]): Promise<void> {
+  for (const name of invalid) await pool.alone(`DROP INDEX CONCURRENTLY IF EXISTS ${name}`);
+  for (const statement of postgresIndexes("CREATE INDEX CONCURRENTLY")) await pool.alone(statement);
 }
 
 /** Moves the sequence of positions past the rows, if the role may. Logical replication copies rows, but no sequences. */

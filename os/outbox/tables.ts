@@ -15,8 +15,7 @@ export const IS_SCHEDULED = "refused LIKE 'waits for % until %'";
 export const POSTGRES_MARK = 'refused COLLATE "C"';
 
 const MYSQL_OPTIONS = "ENGINE = InnoDB ROW_FORMAT = DYNAMIC";
-const SCHEDULED_INDEX =
-  `CREATE INDEX IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED}`;
+const SCHEDULED_INDEX = `IF NOT EXISTS muon_outbox_scheduled ON muon_outbox (id) WHERE ${IS_SCHEDULED}`;
 
 /** The definition of each table, by its name. */
 const TABLES: Readonly<Record<Dialect, Readonly<Record<string, string>>>> = {
@@ -52,13 +51,21 @@ const TABLES: Readonly<Record<Dialect, Readonly<Record<string, string>>>> = {
 
 /** The indexes of `muon_outbox` that are no part of its definition. */
 export const INDEXES: Readonly<Record<Dialect, readonly string[]>> = {
-  postgres: [
-    `CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (${POSTGRES_MARK}, position)`,
-    SCHEDULED_INDEX,
-  ],
+  postgres: postgresIndexes("CREATE INDEX"),
   mysql: [],
-  sqlite: ["CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (refused)", SCHEDULED_INDEX],
+  sqlite: [
+    "CREATE INDEX IF NOT EXISTS muon_outbox_marks ON muon_outbox (refused)",
+    `CREATE INDEX ${SCHEDULED_INDEX}`,
+  ],
 };
+
+/** Returns the statements that create the indexes of `muon_outbox` in PostgreSQL. */
+export function postgresIndexes(verb: "CREATE INDEX" | "CREATE INDEX CONCURRENTLY"): readonly string[] {
+  return [
+    `${verb} IF NOT EXISTS muon_outbox_marks ON muon_outbox (${POSTGRES_MARK}, position)`,
+    `${verb} ${SCHEDULED_INDEX}`,
+  ];
+}
 
 /** Returns the names of an outbox's tables. */
 export function tableNames(dialect: Dialect): readonly string[] {

@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { Sql } from "postgres";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import { redact } from "../system/log.ts";
@@ -12,16 +11,19 @@ import { loadPackage, rethrow } from "../system/packages.ts";
 import { untilAborted } from "../util/async.ts";
 import { EngineError, type Failure } from "./errors.ts";
 import type { PostgresAddress, PostgresServer } from "./postgres_address.ts";
+import { type Postgres, PostgresClient, TOO_MANY_CONNECTIONS } from "./postgres_client.ts";
+import { afterSilence, type TransferOptions } from "./silence.ts";
 
-/** The function that the package exports. */
-export type Postgres = (options: object) => Sql;
+export type { Postgres };
 
 /** How long a query waits for a connection, in ms. Less than an operation does, so that its error has the cause. */
 const PATIENCE = 4_000;
 /** Pause before the next attempt to connect, and before the next server is tried beside a silent one, in ms. */
 const RETRY = 200;
-/** How long the server may take to respond before the connections count as lost, in ms. */
+/** How long the server may be silent before the connections count as lost, in ms. */
 const SILENCE = 10_000;
+/** How much longer than the package muon waits for a connection, in ms. The package's error has the cause. */
+const GRACE = 500;
 
 /** Connections to one server. */
 export interface PostgresSession {
@@ -47,6 +49,8 @@ export interface PostgresOptions<State> {
   readonly address: PostgresAddress;
   /** Maximum number of connections. */
   readonly connections: number;
+  /** Options of the package that replace those of the address. @default {none} */
+  readonly settings?: Readonly<Record<string, unknown>>;
   /** Clock. */
   readonly clock: Clock;
   /** Runs before the first work, and again after a connection has closed. Its result is passed to the work. */
@@ -56,18 +60,20 @@ export interface PostgresOptions<State> {
 }
 
 /** Options of {@link PostgresLink.run}. */
-export interface RunOptions {
+export interface RunOptions extends TransferOptions {
   /** Ends the wait. */
   readonly signal?: AbortSignal | undefined;
   /** Whether the work must not be repeated if the server may have performed it. @default {false} */
   readonly writes?: boolean;
-  /** How long the work may take after earlier work has ended, in ms. @default {10_000} */
+  /** How long the server may be silent after earlier work has ended, in ms. @default {10_000} */
   readonly timeout?: number;
 }
 
 interface Pool<State> {
-  /** Every pool of the package that was created for it. */
-  readonly opened: Set<Sql>;
+  /** Every client that was created for it. */
+  readonly opened: Set<PostgresClient>;
+  /** Its work that has not ended. All of it may be waiting behind one transfer. */
+  readonly running: Set<TransferOptions>;
   /** Resolves when all its work so far has ended. */
   guarded: Promise<void>;
   /** Set when the server has not responded in time. The remaining work fails with it. */
@@ -106,7 +112,7 @@ export class PostgresLink<State> implements AsyncDisposable {
    */
   async run<T>(
     work: (session: PostgresSession, state: State) => Promise<T>,
-    { signal, writes = false, timeout = SILENCE }: RunOptions = {},
+    { signal, writes = false, timeout = SILENCE, sends, progressed }: RunOptions = {},
   ): Promise<T> {
     const { clock, address, prepare } = this.#options;
     const until = clock.now() + PATIENCE;
@@ -116,30 +122,35 @@ export class PostgresLink<State> implements AsyncDisposable {
           id: "muon.postgresql",
         });
       }
-      const pool = this.#pool ??= { opened: new Set(), guarded: Promise.resolve() };
+      const pool = this.#pool ??= { opened: new Set(), running: new Set(), guarded: Promise.resolve() };
       let sent = false;
       try {
         pool.session ??= this.#guard(
           pool,
           this.#connect(pool),
-          address.timeout + RETRY * (address.servers.length - 1),
+          { timeout: address.timeout + GRACE + RETRY * (address.servers.length - 1) },
         );
-        pool.state ??= pool.session.then((session) => this.#guard(pool, prepare(session), address.timeout));
+        pool.state ??= pool.session.then((session) =>
+          this.#guard(pool, prepare(session), { timeout: address.timeout + GRACE })
+        );
         const state = await untilAborted(pool.state, signal);
         const session = await pool.session;
         sent = true;
-        return await untilAborted(this.#guard(pool, work(session, state), timeout), signal);
+        return await untilAborted(
+          this.#guard(pool, work(session, state), { timeout, sends, progressed }),
+          signal,
+        );
       } catch (cause) {
         signal?.throwIfAborted();
-        if (!sent) void this.#drop(pool);
+        if (!sent) {
+          pool.state = undefined;
+          if (pool.opened.size === 0 || !KEEPS_CONNECTIONS.includes(codeOf(cause))) void this.#drop(pool);
+        }
         if (cause instanceof MuonError) throw cause;
         const failure = failureOf(cause);
         const unknown = writes && sent && failure === "unreachable" && !NOT_PERFORMED.test(codeOf(cause));
         if (failure === "unreachable" && !unknown && clock.now() < until) continue;
-        const reason = codeOf(cause) === "CONNECTION_DESTROYED"
-          ? "the connection was given up, as the server is silent or away"
-          : redact(messageOf(cause)) || codeOf(cause);
-        throw this.error(unknown ? "unknown" : failure, reason, cause);
+        throw this.error(unknown ? "unknown" : failure, reasonOf(cause), cause);
       }
     }
   }
@@ -167,7 +178,7 @@ export class PostgresLink<State> implements AsyncDisposable {
   /** Tries the servers in order. One that is silent delays the next only briefly. */
   async #connect(pool: Pool<State>): Promise<PostgresSession> {
     const { address: { servers }, clock } = this.#options;
-    const attempts: Promise<{ readonly sql: Sql; readonly session: PostgresSession }>[] = [];
+    const attempts: Promise<{ readonly client: PostgresClient; readonly session: PostgresSession }>[] = [];
     let found = false;
     for (const server of servers) {
       if (found || this.#pool !== pool) break;
@@ -176,12 +187,12 @@ export class PostgresLink<State> implements AsyncDisposable {
       if (attempts.length === servers.length) break;
       await Promise.race([attempt.then(() => found = true, () => {}), sleep(clock, RETRY)]);
     }
-    const { sql, session } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
+    const { client, session } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
       // A refused login says more than that another server is down.
       throw errors.find((error) => failureOf(error) !== "unreachable") ?? errors[0];
     });
     for (const other of pool.opened) {
-      if (other !== sql && pool.opened.delete(other)) void other.end({ timeout: 0 });
+      if (other !== client && pool.opened.delete(other)) void other.close();
     }
     return session;
   }
@@ -190,21 +201,23 @@ export class PostgresLink<State> implements AsyncDisposable {
     pool: Pool<State>,
     server: PostgresServer,
     attempt = 0,
-  ): Promise<{ readonly sql: Sql; readonly session: PostgresSession }> {
-    const { postgres, address, connections } = this.#options;
-    const sql = postgres({
-      ...server.attempts[attempt],
-      max: connections,
-      backoff: () => RETRY / 1_000,
-      fetch_types: false,
-      onnotice: () => {},
+  ): Promise<{ readonly client: PostgresClient; readonly session: PostgresSession }> {
+    const { postgres, address, connections, clock, settings } = this.#options;
+    const client = new PostgresClient({
+      postgres,
+      server: server.text,
+      settings: { ...server.attempts[attempt], ...settings },
+      connections,
+      clock,
       // The package keeps a query while it reconnects. That query must be the check, not a write that may time out.
-      onclose: (): unknown => pool.opened.has(sql) && (pool.state = undefined),
+      onClose: (): unknown => pool.opened.has(client) && (pool.state = undefined),
     });
-    pool.opened.add(sql);
+    pool.opened.add(client);
     try {
-      const result = await sql.unsafe(
+      const result = await client.query<{ pid: number; only: string }>(
         "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only",
+        [],
+        false,
       );
       const readOnly = result[0]!.only === "on";
       const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
@@ -212,20 +225,19 @@ export class PostgresLink<State> implements AsyncDisposable {
       // A pooler makes up the process id that it tells a client.
       const pooled = address.pooled || result[0]!.pid !== result.state.pid;
       // PgBouncer loses the response to a statement that is sent behind another on one connection.
-      const inTurn = pooled ? turns(connections) : undefined;
+      const inTurn = pooled ? turns(() => client.max) : undefined;
       const run = (prepare: boolean) => <Row>(statement: string, parameters: readonly unknown[] = []) => {
-        const send = () => sql.unsafe(statement, parameters as never[], { prepare }).execute();
-        return (inTurn?.(send) ?? send()) as Promise<unknown> as Promise<Row[]>;
+        const send = () => client.query<Row>(statement, parameters, prepare);
+        return inTurn?.(send) ?? send();
       };
-      const listen: PostgresSession["listen"] = (channel, notified) =>
-        sql.listen(channel, notified, () => notified());
+      const listen: PostgresSession["listen"] = (channel, notified) => client.listen(channel, notified);
       return {
-        sql,
+        client,
         session: { server: server.text, pooled, readOnly, query: run(false), prepared: run(!pooled), listen },
       };
     } catch (error) {
-      const isWanted = pool.opened.delete(sql);
-      void sql.end({ timeout: 0 });
+      const isWanted = pool.opened.delete(client);
+      void client.close();
       // pg_hba.conf can allow a user only with TLS, or only without.
       if (!isWanted || codeOf(error) !== "28000" || attempt + 1 === server.attempts.length) throw error;
       return await this.#open(pool, server, attempt + 1).catch((second) => {
@@ -238,12 +250,21 @@ export class PostgresLink<State> implements AsyncDisposable {
    * Drops the pool if a connection fails or stays silent, even if the caller no longer waits. Work may wait for its
    * connection behind earlier work, so its time begins when that has ended.
    */
-  async #guard<T>(pool: Pool<State>, work: Promise<T>, timeout: number): Promise<T> {
+  async #guard<T>(
+    pool: Pool<State>,
+    work: Promise<T>,
+    options: TransferOptions & { readonly timeout: number },
+  ): Promise<T> {
+    const { timeout, sends } = options;
+    pool.running.add(options);
     const silence = Promise.withResolvers<never>();
     const outcome = Promise.race([work, silence.promise]);
     pool.guarded = pool.guarded.then(async () => {
       if (pool.silence !== undefined) return silence.reject(pool.silence);
-      const timer = this.#options.clock.after(timeout, () => {
+      if (!pool.running.has(options)) return;
+      const hasReceived = (): boolean => [...pool.opened].some((client) => client.hasReceived());
+      const progressed = (): void => pool.running.forEach((other) => other.progressed?.());
+      const timer = afterSilence(this.#options.clock, { timeout, sends, hasReceived, progressed }, () => {
         pool.silence = new Error(`no response within ${timeout} ms`);
         silence.reject(pool.silence);
       });
@@ -253,8 +274,11 @@ export class PostgresLink<State> implements AsyncDisposable {
     try {
       return await outcome;
     } catch (error) {
-      if (!(error instanceof MuonError) && failureOf(error) === "unreachable") void this.#drop(pool);
+      const isLost = !(error instanceof MuonError) && failureOf(error) === "unreachable";
+      if (isLost && !KEEPS_CONNECTIONS.includes(codeOf(error))) void this.#drop(pool);
       throw error;
+    } finally {
+      pool.running.delete(options);
     }
   }
 
@@ -264,28 +288,34 @@ export class PostgresLink<State> implements AsyncDisposable {
     this.#options.dropped?.();
     const opened = [...pool.opened];
     pool.opened.clear();
-    await Promise.all(opened.map((sql) => sql.end({ timeout: 0 })));
+    await Promise.all(opened.map((client) => client.close()));
   }
 }
 
 /** Returns a function that runs work in the order of the calls, at most `most` at a time. */
-function turns(most: number): <T>(work: () => Promise<T>) => Promise<T> {
+function turns(most: () => number): <T>(work: () => Promise<T>) => Promise<T> {
   const waiting: (() => void)[] = [];
   let running = 0;
   return async (work) => {
-    if (running < most) running++;
+    if (running < most()) running++;
     else await new Promise<void>((resolve) => waiting.push(resolve));
     try {
       return await work();
     } finally {
-      if (waiting.length === 0) running--;
+      if (waiting.length === 0 || running > most()) running--;
       else waiting.shift()!();
     }
   };
 }
 
-/** Codes after which a write is certainly not committed: no connection, no tables, a replica, a conflict. */
-const NOT_PERFORMED = /^(ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03)$/;
+/** The server has ended a session while it was idle, so a statement that was on its way has not run. */
+const IDLE_SESSION = "57P05";
+/** Codes that leave the other statements of a pool alone. The last two are `statement_timeout` and `lock_timeout`. */
+const KEEPS_CONNECTIONS: readonly string[] = [TOO_MANY_CONNECTIONS, IDLE_SESSION, "57014", "55P03"];
+
+/** Codes after which a write is certainly not committed: no connection, no tables, a replica, a conflict, a timeout. */
+const NOT_PERFORMED =
+  /^(ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03|57014|57P05)$/;
 
 /** Source: {@link https://www.postgresql.org/docs/current/errcodes-appendix.html | PostgreSQL's error codes}. */
 const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
@@ -310,6 +340,16 @@ function failureOf(error: unknown): Failure | undefined {
   return found === undefined ? "unreachable" : found[1];
 }
 
+function reasonOf(error: unknown): string {
+  const code = codeOf(error);
+  if (code === "CONNECTION_DESTROYED") return "the connection was given up, as the server is silent or away";
+  const reason = redact(messageOf(error)) || code;
+  return code === TOO_MANY_CONNECTIONS
+    ? `${reason}. Raise that limit, or lower max in the addresses of other processes`
+    : reason;
+}
+
 function codeOf(error: unknown): string {
-  return String(Object(error).code ?? "");
+  const { code, cause } = Object(error);
+  return cause?.code === IDLE_SESSION ? IDLE_SESSION : String(code ?? "");
 }

@@ -1,14 +1,19 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:net";
 import { test } from "node:test";
 import { system } from "../../mod.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { sleep } from "../system/clock.ts";
 import { type Postgres, PostgresLink } from "./postgres.ts";
 import { readPostgresAddress } from "./postgres_address.ts";
+import { PostgresClient } from "./postgres_client.ts";
 
 /** A package that connects to nothing. */
 const postgres = (() => ({
-  unsafe: () => Promise.resolve(Object.assign([{ pid: 1, only: "off" }], { state: { pid: 1 } })),
+  unsafe: () => ({
+    execute: () => Promise.resolve(Object.assign([{ pid: 1, only: "off" }], { state: { pid: 1 } })),
+  }),
   end: () => Promise.resolve(),
 })) as unknown as Postgres;
 
@@ -34,4 +39,54 @@ test("work may wait long behind other work, and all work fails together when the
   assert.deepEqual(outcomes, ["done", "done", "done"]);
   await clock.advance(2_000);
   assert.deepEqual(outcomes.slice(3), ["unknown", "unknown"]);
+});
+
+/** A client whose package only records the options of its pools. The statement "refused" exceeds the role's limit. */
+function recordingClient() {
+  const clock = new VirtualClock();
+  const pools = [];
+  const postgres = (options) => {
+    pools.push(options);
+    const respond = (statement) =>
+      statement === "refused" ? Promise.reject({ code: "53300" }) : Promise.resolve({ state: { pid: 1 } });
+    return { unsafe: (statement) => ({ execute: () => respond(statement) }), end: () => Promise.resolve() };
+  };
+  const client = new PostgresClient({
+    postgres,
+    server: "db",
+    settings: {},
+    connections: 3,
+    clock,
+    onClose() {},
+  });
+  return { client, clock, pools };
+}
+
+test("a pool shrinks at the limit, and grows when its connection closes after a minute", async () => {
+  const { client, clock, pools } = recordingClient();
+  await assert.rejects(client.query("refused", [], false));
+  pools[1].onclose();
+  await clock.advance(60_000);
+  pools[0].onclose();
+  assert.equal(client.max, 1);
+  pools[1].onclose();
+  assert.deepEqual(pools.map(({ max }) => max), [3, 1, 3]);
+});
+
+test("a connection that completes statements does not hide the silence of another", async () => {
+  const { client, pools } = recordingClient();
+  const echo = createServer((socket) => socket.on("error", () => {}).pipe(socket)).listen(0, "127.0.0.1");
+  await once(echo, "listening");
+  try {
+    const socket = await pools[0].socket({ host: ["127.0.0.1"], port: [echo.address().port] });
+    for (const completes of [true, false]) {
+      socket.write("x");
+      await once(socket, "data");
+      if (completes) await client.query("SELECT", [], false);
+      assert.deepEqual([client.hasReceived(), client.hasReceived()], [!completes, false]);
+    }
+  } finally {
+    await client.close();
+    echo.close();
+  }
 });

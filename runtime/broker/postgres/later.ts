@@ -132,6 +132,7 @@ async function applyChanges(
     const method = statement === ADD ? "prepared" : "query";
     return await server.publisher.run((session) => session[method]<Name>(statement, parameters), {
       writes: true,
+      sends: parameters[1]!.length,
     });
   };
   const deleted = new Set((await write(CANCEL, changes.filter((change) => !("at" in change)))).map(keyOf));

@@ -5,6 +5,7 @@
  */
 
 import type { PostgresSession } from "../../engine/postgres.ts";
+import type { MuonError } from "../../model/errors.ts";
 import { sleep } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
@@ -13,6 +14,7 @@ import type { Member, Reserved } from "../member.ts";
 import { OrderedBatches } from "../ordered_batches.ts";
 import { deletedFrom, positionAt, startOf } from "./history.ts";
 import { headOf, MEMBER_TTL } from "./queue_sql.ts";
+import { type Result, storeResults } from "./results.ts";
 import { messageOf, type MessageRow, type Origin, type Server } from "./server.ts";
 import { msOf, STEP } from "./tables.ts";
 
@@ -58,15 +60,6 @@ interface Taken extends Omit<MessageRow, "header"> {
   readonly header: string | null;
 }
 
-/** An entry for `muon_broker_report`. With only a position, it is a success. */
-interface Result {
-  readonly position: string;
-  readonly attempt?: number;
-  readonly delay?: number;
-  readonly interrupted?: boolean;
-  readonly reason?: string;
-}
-
 /** The subscription's place on the server. It gets another if its queue is lost. */
 interface Place {
   readonly id: number;
@@ -74,7 +67,8 @@ interface Place {
   readonly origin: Origin;
   /** When it joined, in ms since the epoch by the server's clock. */
   readonly since: number;
-  readonly results: OrderedBatches<Result, void>;
+  /** Each result resolves with its error if the server refuses it. */
+  readonly results: OrderedBatches<Result, MuonError | undefined>;
   /** The last event that the queue is known to have started on. */
   next: number;
 }
@@ -138,24 +132,20 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
     }).finally(() => joining = undefined);
   }
 
-  async function report(at: Pick<Place, "id" | "queue">, results: readonly Result[]): Promise<() => void> {
-    const done = results.flatMap(({ position, attempt }): string | [] =>
-      attempt === undefined ? position : []
-    );
-    const others = results.filter(({ attempt }) => attempt !== undefined);
-    const [row] = await call<{ buried: number }>(
-      "SELECT muon_broker_report($1, $2, $3::text::bigint[], $4::text::json) AS buried",
-      [at.queue, at.id, `{${done}}`, JSON.stringify(others)],
-    );
-    options.buried(row!.buried);
-    return () => {};
+  async function report(
+    { id, queue }: Pick<Place, "id" | "queue">,
+    results: readonly Result[],
+  ): Promise<(result: Result) => MuonError | undefined> {
+    const refused = await storeResults(server, { id, queue, buried: options.buried }, results);
+    return (result) => refused.get(result);
   }
 
   function reserve(at: Place, row: Taken & MessageRow): Claimed {
     const { attempt, interrupted } = row;
     const position = row.position!;
     const message = messageOf(row);
-    const tell = (result: Omit<Result, "position">): Promise<void> => at.results.add({ position, ...result });
+    const tell = (result: Omit<Result, "position">): Promise<void> =>
+      at.results.add({ position, ...result }).then(throwRefusal);
     /** Looks again afterwards, as this event or the next one with its key may be due. */
     const settle = (result: Omit<Result, "position">): Promise<void> =>
       tell(result).then(() => changes.wake());
@@ -247,4 +237,8 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       return Number(row?.left ?? 0);
     },
   };
+}
+
+function throwRefusal(refusal: MuonError | undefined): void {
+  if (refusal !== undefined) throw refusal;
 }

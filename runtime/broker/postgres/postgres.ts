@@ -123,7 +123,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
         const appending = session.prepared<{ receivers: number }>(APPEND, [JSON.stringify(topics), json]);
         server.announce(session, topics);
         return appending;
-      }, { writes: true });
+      }, { writes: true, sends: json.length });
       return ({ topic }) => rows[topics.indexOf(topic)]!.receivers;
     },
   });

@@ -109,15 +109,19 @@ export class Sweeper implements Disposable {
     this.#running ??= this.#run();
     if (own === undefined || retained.has(topic)) return;
     retained.add(topic);
+    // A publish waits for these statements, so they must not wait behind a count or a list.
+    const link = role === "publisher" ? this.#server.publisher : this.#server.members;
+    const query = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
+      link.run((session) => session.query<Row>(statement, parameters));
     try {
-      const [found] = await this.#server.query<{ retention: number | null }>(
+      const [found] = await query<{ retention: number | null }>(
         "SELECT retention FROM muon_broker_topic WHERE name = $1",
         [topic],
       );
       const stored = found?.retention ?? undefined;
       const next = nextRetention(stored, { topic, role, own, usual: DISK_RETENTION, log });
       if (next === (stored ?? 0)) return;
-      await this.#server.query(
+      await query(
         "INSERT INTO muon_broker_topic VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET retention = excluded.retention",
         [topic, next],
       );

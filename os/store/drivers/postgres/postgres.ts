@@ -4,7 +4,12 @@
  * @module
  */
 
-import { loadPostgres, type Postgres, PostgresLink } from "../../../../runtime/engine/postgres.ts";
+import {
+  loadPostgres,
+  type Postgres,
+  PostgresLink,
+  type PostgresOptions,
+} from "../../../../runtime/engine/postgres.ts";
 import { type PostgresAddress, readPostgresAddress } from "../../../../runtime/engine/postgres_address.ts";
 import { schemaOf } from "../../../../runtime/engine/postgres_place.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
@@ -24,14 +29,20 @@ import {
 } from "../../kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches } from "../../watches.ts";
+import { dumpEntries } from "./dump.ts";
 import { indexField, type Link, migrate, missingIndex, prepareTables, readOrigin } from "./schema.ts";
 import { findRows } from "./search.ts";
-import { ALIVE, DIALECT } from "./sql.ts";
+import { ALIVE, DIALECT, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { PostgresWriter } from "./writer.ts";
-import { endOfRange, inPages, PAGE } from "../../ranges.ts";
+import { endOfRange, inPages, PAGE_BYTES } from "../../ranges.ts";
 
 const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
+/** A limit that the planner cannot read makes it prefer an index scan. A bitmap scan would visit removed rows again and again. */
+const LIST = withinBytes(
+  `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`,
+  PAGE_BYTES,
+);
 
 /** Options of {@link PostgresKv}. */
 export interface PostgresKvOptions {
@@ -62,7 +73,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly #reader: Link;
   /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
   readonly #writer: PostgresWriter;
-  /** Builds indexes, which may take minutes. */
+  /** Builds indexes, which may take minutes. Its connection closes soon afterwards. */
   readonly #builder: Link;
   readonly #watches: Watches;
   readonly #changes: PostgresWatches;
@@ -74,9 +85,9 @@ export class PostgresKv implements Db, WithOrigin {
   constructor(options: PostgresKvOptions) {
     const { clock } = options.system;
     this.#options = options;
-    this.#reader = this.#link(options.address.max, () => this.#changes.wake());
+    this.#reader = this.#link(options.address.max, { dropped: () => this.#changes.wake() });
     this.#writer = new PostgresWriter(this.#link(1), clock);
-    this.#builder = this.#link(1);
+    this.#builder = this.#link(1, { settings: { idle_timeout: 1 } });
     this.#watches = new Watches(clock, { keepsAlive: true });
     // Each commit deletes expired entries.
     this.#changes = new PostgresWatches(this.#reader, clock, (watch) => this.commit([], watch));
@@ -95,13 +106,11 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
-    // A limit that the planner cannot read makes it prefer an index scan. A bitmap scan would visit removed rows again and again.
-    const query = `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`;
-    const { before, signal } = options;
+    const { before } = options;
     return inPages(options, async (after, size) => {
       const rows = await this.#reader.run(
-        (session) => session.prepared<Row>(query, [after, prefix, endOfRange(prefix, before), size]),
-        { signal },
+        (session) => session.prepared<Row>(LIST, [after, prefix, endOfRange(prefix, before), size]),
+        options,
       );
       return rows.map(entryOf);
     });
@@ -112,24 +121,8 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    // If its connection is lost, the cursor is gone, so the dump fails instead of skipping rows.
-    await using link = this.#link(1);
-    const left = "extract(epoch FROM expires - clock_timestamp())::float8 * 1000";
-    const select = `SELECT key, value, revision, ${left} AS ttl FROM muon_kv WHERE ${ALIVE}`;
-    await link.run(
-      (session) => session.query(`BEGIN READ ONLY; DECLARE entries CURSOR FOR ${select}`),
-      options,
-    );
-    for (;;) {
-      const rows = await link.run(
-        (session) => session.query<Row & { ttl: number | null }>(`FETCH ${PAGE} entries`),
-        options,
-      );
-      for (const row of rows) {
-        if (row.ttl === null || row.ttl > 0) yield { ...entryOf(row), ttl: row.ttl ?? undefined };
-      }
-      if (rows.length < PAGE) return;
-    }
+    await using link = this.#link(1, { settings: { idle_timeout: 0, max_lifetime: null } });
+    yield* dumpEntries(link, options);
   }
 
   [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
@@ -178,10 +171,10 @@ export class PostgresKv implements Db, WithOrigin {
     this.#indexed.add(`${table}/${field}`);
   }
 
-  #link(connections: number, dropped?: () => void): Link {
+  #link(connections: number, more?: Pick<PostgresOptions<unknown>, "dropped" | "settings">): Link {
     const { postgres, address, schema, system: { clock }, log } = this.#options;
     return new PostgresLink({
-      ...{ postgres, address, connections, clock, dropped },
+      ...{ postgres, address, connections, clock, ...more },
       prepare: async (session) => {
         const tables = await prepareTables(session, { schema, servers: address.servers.length });
         for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {

@@ -26,6 +26,11 @@ const SMALL = 2 ** 19;
 const BUILDING = 500;
 /** A change of a table that waits for its lock makes all later statements wait, too. */
 const LOCK_TIMEOUT = "SET LOCAL lock_timeout = '1s'";
+/** A concurrent build waits for older transactions, and delays nobody. A timeout would leave an invalid index each time. */
+const NO_TIMEOUTS = `SELECT set_config(name, '0', false) FROM pg_settings
+  WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout')`;
+/** The errors of `lock_timeout` and `statement_timeout`. */
+const TIMEOUTS: readonly string[] = ["55P03", "57014"];
 
 const HEAD =
   `SELECT version, to_regclass('muon_kv_revisions') IS NOT NULL AND to_regproc('muon_kv_next') IS NOT NULL AND
@@ -172,6 +177,8 @@ async function buildIndex(
   },
 ): Promise<void> {
   const create = `CREATE INDEX CONCURRENTLY IF NOT EXISTS ${name} ${definition}`;
+  const atOnce =
+    `${SCHEMA_LOCK}; SET LOCAL lock_timeout = '50ms'; CREATE INDEX IF NOT EXISTS ${name} ${definition}`;
   const step = async (session: PostgresSession, { schema }: Tables): Promise<boolean> => {
     const [state] = await session.query<Record<"valid" | "owns" | "small" | "busy", boolean | null>>(
       INDEX_STATE,
@@ -185,12 +192,31 @@ async function buildIndex(
         `only the owner of muon_kv can create an index. Run as the owner: ${create}`,
       );
     }
-    if (small && valid === null) {
-      await session.query(`${SCHEMA_LOCK}; ${create.replace(" CONCURRENTLY", "")}`);
-    } else if (busy) await sleep(clock, BUILDING * random.next(), { signal });
+    if (small && valid === null && !busy && await finishes(session, atOnce)) return false;
+    if (busy) {
+      await sleep(clock, BUILDING * random.next(), { signal });
+      return false;
+    }
+    // Behind a pooler, the settings would stay in a session that other programs get.
+    if (!session.pooled) await session.query(NO_TIMEOUTS);
     // A build that was interrupted leaves an index that is not used.
-    else await session.query(valid === null ? create : `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`);
-    return false;
+    const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
+    if (await finishes(session, valid === null ? create : drop)) return false;
+    throw link.error(
+      "refused",
+      `the server has canceled the build of an index. Run without timeouts: ${drop}; ${create}`,
+    );
   };
   while (!await link.run(step, { signal, timeout: INDEXING }));
+}
+
+/** Runs statements. Returns `false` if a timeout of the server has ended them. */
+async function finishes(session: PostgresSession, statements: string): Promise<boolean> {
+  try {
+    await session.query(statements);
+    return true;
+  } catch (error) {
+    if (TIMEOUTS.includes(Object(error).code)) return false;
+    throw error;
+  }
 }

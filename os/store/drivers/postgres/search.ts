@@ -9,8 +9,9 @@
 
 import type { PostgresSession } from "../../../../runtime/engine/postgres.ts";
 import type { DbCondition, DbQuery } from "../../db.ts";
+import { bytesIn } from "../../ranges.ts";
 import { searchSql } from "../../sql_search.ts";
-import { ALIVE, DIALECT } from "./sql.ts";
+import { ALIVE, DIALECT, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
 
 /** How many rows a try reads: in the order of the query, and of one condition. */
@@ -45,24 +46,22 @@ export async function findRows(
     if (rows !== undefined) return rows;
   }
   const { sql, parameters } = searchSql(DIALECT, query);
-  return await session.query<Row>(`SELECT ${COLUMNS} FROM muon_kv WHERE ${ALIVE} AND ${sql}`, parameters);
+  const select = `SELECT ${COLUMNS} FROM muon_kv WHERE ${ALIVE} AND ${sql}`;
+  return await session.query<Row>(withinBytes(select, query.bytes), parameters);
 }
 
 /** Returns the page if the next rows in the order of the query fill it. */
 async function inOrder(session: PostgresSession, query: DbQuery): Promise<readonly Row[] | undefined> {
-  const { table, where, order, limit } = query;
+  const { table, where, order, limit, bytes } = query;
   const own = ({ field }: DbCondition) => field === order?.field;
   const { inner, outer, parameters } = nested(
     { ...query, where: where.filter(own), limit: TRY.ordered },
     { table, where: where.filter((condition) => !own(condition)) },
   );
-  const rows = await session.query<Row>(
-    `SELECT ${COLUMNS} FROM (SELECT * FROM muon_kv WHERE ${inner}) next WHERE ${ALIVE} AND ${outer} LIMIT ${
-      Number(limit)
-    }`,
-    parameters,
-  );
-  return rows.length === limit ? rows : undefined;
+  const select = `SELECT ${COLUMNS} FROM (SELECT * FROM muon_kv WHERE ${inner}) next
+    WHERE ${ALIVE} AND ${outer} LIMIT ${Number(limit)}`;
+  const rows = await session.query<Row>(withinBytes(select, bytes), parameters);
+  return rows.length === limit || bytesIn(rows) >= (bytes ?? Infinity) ? rows : undefined;
 }
 
 /** Returns the page if few rows meet a condition. */
@@ -79,10 +78,11 @@ async function ofCondition(
     { table, where: [condition], ...sorted },
     { ...query, where: where.filter((other) => other !== condition) },
   );
+  const page = withinBytes(`SELECT ${COLUMNS} FROM met WHERE few AND ${ALIVE} AND ${outer}`, query.bytes);
   const rows = await session.query<Row & { readonly few: boolean }>(
     `WITH met AS MATERIALIZED (SELECT * FROM muon_kv WHERE ${inner} ${isList ? `LIMIT ${TRY.condition}` : ""})
     SELECT few, page.* FROM (SELECT count(*) < ${TRY.condition} AS few FROM met) counted
-    LEFT JOIN LATERAL (SELECT ${COLUMNS} FROM met WHERE few AND ${ALIVE} AND ${outer}) page ON true`,
+    LEFT JOIN LATERAL (${page}) page ON true`,
     parameters,
   );
   return rows[0]!.few ? rows.filter(({ key }) => key !== null) : undefined;

@@ -25,6 +25,18 @@ export const WRITTEN = {
   index: "ON muon_kv(written) WHERE written IS NOT NULL",
 } as const;
 
+/** The size of the values in the rows before this row. The server knows a size without reading the value. */
+export const BYTES_BEFORE =
+  "coalesce(sum(octet_length(value)) OVER (ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0)";
+
+/** Returns a query that ends with the row of `select` with which the values reach a number of bytes. */
+export function withinBytes(select: string, bytes: number | undefined): string {
+  if (bytes === undefined) return select;
+  return `SELECT * FROM (SELECT *, ${BYTES_BEFORE} < ${
+    Number(bytes)
+  } AS fits FROM (${select}) found) sized WHERE fits`;
+}
+
 /** The wall clock in µs. */
 const MICROS = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
 /** How far revisions may lag behind the wall clock, in µs. */

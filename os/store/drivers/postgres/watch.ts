@@ -8,9 +8,10 @@ import type { PostgresSession } from "../../../../runtime/engine/postgres.ts";
 import { type Clock, sleep } from "../../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../../runtime/util/bytes.ts";
 import { bucketOf, byUtf8, type KvChange, type KvEntry, LAST } from "../../kv.ts";
+import { inPages, PAGE, PAGE_BYTES } from "../../ranges.ts";
 import type { WatchSession } from "../../watches.ts";
 import type { Link } from "./schema.ts";
-import { ALIVE, CHANNEL, type Format, FORMATS, REMEMBERED } from "./sql.ts";
+import { ALIVE, BYTES_BEFORE, CHANNEL, type Format, FORMATS, REMEMBERED, withinBytes } from "./sql.ts";
 
 /** How often a watch looks for changes if none is announced, in ms. A writer may die before it announces one. */
 const LOOK = 2_000;
@@ -38,6 +39,18 @@ interface Head {
   readonly expiry: number | null;
 }
 
+/** A row that a watch has read. It is alive and has no value if the response had no room for the value. */
+interface Changed extends Row {
+  readonly alive: boolean;
+}
+
+/** Reads up to $3 entries after the key $2, among the keys in $1. */
+const BY_KEYS = withinBytes(
+  `SELECT key, value, revision FROM muon_kv WHERE key = ANY(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb)))
+    AND key > $2 AND ${ALIVE} ORDER BY key LIMIT $3`,
+  PAGE_BYTES,
+);
+
 /** Returns what a watch reads, in one snapshot: the rows from the key $2 to $3 that meet a condition. There is always one row. */
 function changesSql({ position }: Format, condition: string): string {
   return `
@@ -45,7 +58,8 @@ SELECT head.version, pg_postmaster_start_time()::text || head.tableoid AS origin
   extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
   (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
     WHERE key >= $2 AND key < $3 AND value IS NOT NULL) AS expiry,
-  kv.key, kv.revision, CASE WHEN ${ALIVE} THEN value END AS value
+  kv.key, kv.revision, ${ALIVE} AS alive,
+  CASE WHEN ${ALIVE} AND ${BYTES_BEFORE} < ${PAGE_BYTES} THEN value END AS value
 FROM muon_kv_head head LEFT JOIN muon_kv kv ON kv.key >= $2 AND kv.key < $3 AND ${condition}
 ORDER BY kv.revision`;
 }
@@ -78,21 +92,22 @@ export class PostgresWatches {
     this.#listeners.add(listener);
     try {
       let seen: Head | undefined;
+      let ahead = new Map<string, number>();
       for (;;) {
         const rows = await this.#read(prefix, seen, watch);
         const head = rows[0];
         if (head === undefined) return;
+        const news = rows.filter(({ key, revision, alive }) =>
+          key !== null && !(alive && ahead.get(key) === Number(revision))
+        );
+        ahead = new Map();
+        const changes = this.#changesOf(news, ahead, watch);
         if (seen === undefined) {
-          const entries = rows.filter(({ value }) => value !== null).map(entryOf);
+          const entries: KvEntry[] = [];
+          for await (const change of changes) if (change.type === "set") entries.push(change.entry);
           yield { type: "sync", entries: entries.sort((a, b) => byUtf8(a.key, b.key)) };
         } else if (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2) return;
-        else {
-          for (const row of rows.filter(({ key }) => key !== null)) {
-            yield row.value === null
-              ? { type: "delete", key: row.key }
-              : { type: "set", entry: entryOf(row) };
-          }
-        }
+        else yield* changes;
         const left = (head.expiry ?? Infinity) - head.now;
         const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
         seen = head;
@@ -104,8 +119,45 @@ export class PostgresWatches {
     }
   }
 
+  /**
+   * Yields the changes that some rows stand for, and reads their missing values in pages. An entry that was deleted
+   * meanwhile is left out, as the next read reports that.
+   *
+   * @param ahead Gets the revisions of those pages. They may be newer than the rows, so the next read may find them again.
+   */
+  async *#changesOf(
+    rows: readonly Changed[],
+    ahead: Map<string, number>,
+    { signal }: WatchSession,
+  ): AsyncGenerator<KvChange, void> {
+    for (let start = 0; start < rows.length; start += PAGE) {
+      const some = rows.slice(start, start + PAGE);
+      const missing = some.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
+      const pages = inPages({ limit: missing.length }, async (after, size) => {
+        const parameters = [JSON.stringify(missing), after, size];
+        return (await this.#link.run((session) => session.query<Row>(BY_KEYS, parameters), { signal })).map(
+          entryOf,
+        );
+      });
+      const found = new Map<string, KvEntry>();
+      for await (const entry of pages) {
+        found.set(entry.key, entry);
+        ahead.set(entry.key, entry.revision);
+      }
+      for (const row of some) {
+        const entry = row.value === null ? found.get(row.key) : entryOf(row);
+        if (entry !== undefined) yield { type: "set", entry };
+        else if (!row.alive) yield { type: "delete", key: row.key };
+      }
+    }
+  }
+
   /** Returns no rows if the format has changed. */
-  #read(prefix: string, seen: Head | undefined, { signal }: WatchSession): Promise<readonly (Head & Row)[]> {
+  #read(
+    prefix: string,
+    seen: Head | undefined,
+    { signal }: WatchSession,
+  ): Promise<readonly (Head & Changed)[]> {
     return this.#link.run(async (session, { version }) => {
       if (seen !== undefined && seen.version !== version) return [];
       await this.#listen(session);
@@ -115,7 +167,7 @@ export class PostgresWatches {
         seen === undefined ? "$1::text = '' AND kv.value IS NOT NULL" : format.changed,
       );
       // Not prepared: whether the keys or the changes are fewer depends on the prefix.
-      const rows = await session.query<Head & Row>(sql, [seen?.position ?? "", prefix, prefix + LAST]);
+      const rows = await session.query<Head & Changed>(sql, [seen?.position ?? "", prefix, prefix + LAST]);
       if (rows[0]?.version === version) return rows;
       this.#link.forget();
       return [];
@@ -124,7 +176,11 @@ export class PostgresWatches {
 
   async #listen(session: PostgresSession): Promise<void> {
     if (session.pooled || session.readOnly) return void (this.#polling || this.#poll());
-    if (!this.#listening.has(session)) this.#listening.set(session, session.listen(CHANNEL, this.wake));
+    if (!this.#listening.has(session)) {
+      const listening = session.listen(CHANNEL, this.wake);
+      this.#listening.set(session, listening);
+      listening.catch(() => this.#listening.delete(session));
+    }
     await this.#listening.get(session);
   }
 

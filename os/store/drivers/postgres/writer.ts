@@ -11,6 +11,7 @@ import { untilAborted } from "../../../../runtime/util/async.ts";
 import { toBase64 } from "../../../../runtime/util/bytes.ts";
 import { LOCKS } from "../../fence.ts";
 import { bucketOf, isUnavailable, type KvOptions, type KvStep } from "../../kv.ts";
+import { bytesIn } from "../../ranges.ts";
 import { isTransient } from "../../transient_keys.ts";
 import type { Link } from "./schema.ts";
 import { CHANNEL, FORMATS, WRITE_ONE } from "./sql.ts";
@@ -51,9 +52,12 @@ export class PostgresWriter implements AsyncDisposable {
   }
 
   /** As `Kv.commit`. */
-  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+  async commit(
+    steps: readonly KvStep[],
+    { signal, progressed }: KvOptions = {},
+  ): Promise<number | undefined> {
     signal?.throwIfAborted();
-    const commit = { ...Promise.withResolvers<number | undefined>(), steps, signal };
+    const commit = { ...Promise.withResolvers<number | undefined>(), steps, signal, progressed };
     this.#waiting.add(commit);
     if (!this.#writing) void this.#flush();
     return await untilAborted(commit.promise, signal).finally(() => this.#waiting.delete(commit));
@@ -85,6 +89,8 @@ export class PostgresWriter implements AsyncDisposable {
   }
 
   async #send(batch: readonly Commit[]): Promise<void> {
+    const sends = batch.reduce((bytes, { steps }) => bytes + bytesIn(steps), 0);
+    const progressed = (): void => [...batch, ...this.#waiting].forEach((commit) => commit.progressed?.());
     try {
       await this.#link.run(async (session, { version }) => {
         const wanted = batch.filter(({ signal }) => !signal?.aborted);
@@ -99,7 +105,7 @@ export class PostgresWriter implements AsyncDisposable {
         const rows = await writing;
         wanted.forEach(({ resolve }, n) => resolve(rows[n]?.revision ? Number(rows[n].revision) : undefined));
         await removeTransient(wanted, session);
-      }, { writes: true });
+      }, { writes: true, sends, progressed });
     } catch (error) {
       for (const commit of batch) {
         // A commit that the server refuses must not fail the others.
