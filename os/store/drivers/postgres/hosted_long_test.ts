@@ -29,9 +29,12 @@ hostedTest("a write that meets the end of an idle session is repeated", async ({
   const link = await breakableLink(server.port);
   try {
     await using store = await openStore(
-      `${url.replace(server.address, link.address)}?idle_session_timeout=300`,
+      `${url.replace(server.address, link.address)}?idle_session_timeout=1000`,
     );
     await store.kv.commit(put("a"));
+    const busy = `SELECT FROM pg_stat_activity
+      WHERE usename = 'shop' AND (state <> 'idle' OR state_change > now() - interval '300 ms')`;
+    await until(async () => (await run(busy)).length === 0);
     link.freeze();
     await until(async () => (await run("SELECT FROM pg_stat_activity WHERE usename = 'shop'")).length === 0);
     const writing = store.kv.commit(put("b"));
