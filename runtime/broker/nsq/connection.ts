@@ -81,6 +81,8 @@ export interface Access {
   readonly library: Library;
   /** Its password is the secret for `AUTH`. */
   readonly address: Address;
+  /** Returns the nsqd to publish to, at least one: those of the address, or else those that nsqlookupd knows. */
+  readonly destinations: () => Promise<readonly Server[]>;
   /** Certificates, if TLS is demanded. */
   readonly tls: DialTlsOptions | undefined;
   /** Clock. */

@@ -20,7 +20,7 @@ const QUIET = 200;
 const MAX_LEFT = 1_000;
 
 /** Options of {@link NsqMember}. */
-export interface MemberOptions extends Omit<ReadersOptions, "receive"> {
+export interface MemberOptions extends Omit<ReadersOptions, "receive" | "aside"> {
   /** muon's names of the topic and the queue. */
   readonly about: Pick<DeadLetter, "topic" | "queue">;
   /** Stores a dead letter. */
@@ -33,6 +33,12 @@ interface Held extends Reserved {
   readonly touch: () => void;
 }
 
+/** The latest delivery of a message. */
+interface Reservation {
+  raw: NsqMessage;
+  from: Connection;
+}
+
 /** Receives the messages of a channel from all nsqd. */
 export class NsqMember implements Member<Held> {
   readonly lease: number;
@@ -42,6 +48,8 @@ export class NsqMember implements Member<Held> {
   readonly #readers: Readers;
   readonly #changes: Changes;
   readonly #arrived: Held[] = [];
+  /** The messages whose dead letter was refused, by their position. */
+  readonly #refused = new Map<string, Reservation>();
   #signal: AbortSignal | undefined;
   /** When it began to end, in ms since the epoch. Later messages are not for it, unless it has a queue. */
   #retired: number | undefined;
@@ -57,6 +65,7 @@ export class NsqMember implements Member<Held> {
     this.#readers = new Readers(access, {
       ...options,
       receive: (message, from) => this.#receive(message, from),
+      aside: (connection) => [...this.#refused.values()].filter(({ from }) => from === connection).length,
     });
   }
 
@@ -122,6 +131,12 @@ export class NsqMember implements Member<Held> {
   }
 
   #receive(raw: NsqMessage, from: Connection): void {
+    const refused = this.#refused.size === 0 ? undefined : this.#refused.get(positionOf(raw));
+    if (refused !== undefined) {
+      // Its reservation has reached --max-msg-timeout. Handling the message again would make a second letter.
+      Object.assign(refused, { raw, from });
+      return this.#readers.allow();
+    }
     if (this.#retired !== undefined && Number(raw.timestamp / 1_000_000n) > this.#retired) {
       return raw.finish();
     }
@@ -134,19 +149,32 @@ export class NsqMember implements Member<Held> {
   #hold(raw: NsqMessage, from: Connection): Held {
     const { about, bury } = this.#options;
     const { attempts } = raw;
-    const position = `${raw.id}-${raw.timestamp}`;
+    const position = positionOf(raw);
     const message = readNative(about.topic, { header: {}, body: plainBytes(raw.body), id: position });
-    const done = (): void => void (from.ended ?? raw.finish());
-    const retry = (delay: number): void => void (from.ended ?? raw.requeue(Math.ceil(delay), false));
+    const latest: Reservation = { raw, from };
+    const end = (respond: (raw: NsqMessage) => void): void => {
+      if (this.#refused.delete(position)) this.#readers.allow();
+      if (latest.from.ended === undefined) respond(latest.raw);
+    };
+    const done = (): void => end((raw) => raw.finish());
+    const retry = (delay: number): void => end((raw) => raw.requeue(Math.ceil(delay), false));
+    const setAside = (error: unknown): never => {
+      if (!this.#refused.has(position)) {
+        this.#refused.set(position, latest);
+        this.#readers.allow();
+      }
+      throw error;
+    };
     return {
       topic: about.topic,
       message,
       attempt: attempts,
       position,
-      touch: () => void (from.ended ?? raw.touch()),
+      touch: () => void (latest.from.ended ?? latest.raw.touch()),
       done,
       retry,
-      giveUp: (reason, made = attempts) => bury({ ...about, message, attempts: made, reason }).then(done),
+      giveUp: (reason, made = attempts) =>
+        bury({ ...about, message, attempts: made, reason }).then(done, setAside),
       release: async ({ begun }) => {
         if (about.queue !== undefined || !this.#signal?.aborted) return retry(0);
         const letter = { ...about, message, attempts: attempts - 1, reason: "its subscription was closed" };
@@ -155,4 +183,8 @@ export class NsqMember implements Member<Held> {
       },
     };
   }
+}
+
+function positionOf({ id, timestamp }: NsqMessage): string {
+  return `${id}-${timestamp}`;
 }

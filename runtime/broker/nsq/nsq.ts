@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type AddressForm, BOOLEAN, COUNT, parseAddress, TEXT } from "../../engine/address.ts";
+import { type Address, type AddressForm, BOOLEAN, COUNT, parseAddress, TEXT } from "../../engine/address.ts";
 import { failureOf } from "../../engine/errors.ts";
 import { messageOf } from "../../model/errors.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
@@ -15,13 +15,14 @@ import type { DialTlsOptions, Platform, System } from "../../system/platform.ts"
 import { StartError } from "../../system/start_error.ts";
 import { untilAborted } from "../../util/async.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
-import { type Broker, type DeadLetter, type Message, RefusedMessage, type RetryPolicy } from "../broker.ts";
+import { type Broker, type Message, RefusedMessage, type RetryPolicy } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import type { QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { writeNative } from "../native.ts";
 import { type Access, loadNsq } from "./connection.ts";
-import { lookUp } from "./lookup.ts";
+import { NsqLetters } from "./letters.ts";
+import { allNsqd, lookUp, type LookupOptions } from "./lookup.ts";
 import { NsqMember } from "./member.ts";
 import { Writer } from "./writer.ts";
 
@@ -30,8 +31,8 @@ const START = 15_000;
 /** nsqd's default `--max-msg-size`, in bytes. */
 const MAX_SIZE = 1_048_576;
 
-/** The topic of dead letters. */
-const DEAD = "muon.dead";
+/** The part of an address before its options, if it names nsqlookupd and no nsqd. */
+const WITHOUT_NSQD = /^(nsq:\/\/)?([^/?#]*@)?(?=\/?\?(.*&)?lookupd=)/i;
 
 const FORM: AddressForm = {
   engine: "NSQ",
@@ -53,7 +54,7 @@ const LOOKUPD: AddressForm = {
 export interface NsqBrokerOptions {
   /**
    * The nsqd to publish to: `host:port`, or `nsq://:secret@host:port,host:port`. Options after `?`: `lookupd`, `tls`,
-   * `format`, `max_msg_size`.
+   * `format`, `max_msg_size`. With `lookupd`, the nsqd can be left out.
    *
    * @default {"127.0.0.1:4150"}
    */
@@ -86,12 +87,17 @@ export interface NsqBrokerOptions {
  * ```
  */
 export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker> {
-  const { system: { clock } } = options;
-  const address = parseAddress(options.address ?? "127.0.0.1", FORM);
+  const { system: { clock, platform } } = options;
+  const address = parseNsqAddress(options.address ?? "127.0.0.1");
+  const lookupd = address.options.get("lookupd");
+  const servers = lookupd === undefined ? [] : parseAddress(lookupd, LOOKUPD).servers;
+  const lookup = { servers, fetch: fetchOf(platform, options.tls), clock };
+  const destinations: Access["destinations"] = async () =>
+    address.servers.length > 0 ? address.servers : await allNsqd(lookup);
   const tls = address.options.get("tls") === "true" ? options.tls ?? {} : undefined;
-  const access: Access = { library: await loadNsq(), address, tls, clock };
-  const writer = new Writer(access, Number(address.options.get("max_msg_size") ?? MAX_SIZE));
-  const driver = nsqDriver(access, { ...options, writer });
+  const access: Access = { library: await loadNsq(), address, destinations, tls, clock };
+  const writer = createWriter(access);
+  const driver = nsqDriver(access, { ...options, writer, lookup });
   await writer.connection(clock.now() + START).catch((cause) => {
     const advice = failureOf(cause) === "unreachable"
       ? "Start nsqd, or say where it is, as in --broker_address"
@@ -101,31 +107,35 @@ export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker
   return createBroker(driver, options);
 }
 
-function nsqDriver(access: Access, options: NsqBrokerOptions & { readonly writer: Writer }): QueueDriver {
-  const { address, clock } = access;
-  const { writer, namespace, system: { entropy, platform }, log = SILENT } = options;
+function parseNsqAddress(written: string): Address {
+  if (!WITHOUT_NSQD.test(written)) return parseAddress(written, FORM);
+  // The shared parser demands a host.
+  const address = parseAddress(written.replace(WITHOUT_NSQD, "$&nsqd"), FORM);
+  return { ...address, servers: [], text: parseAddress(address.options.get("lookupd")!, LOOKUPD).text };
+}
+
+function createWriter(access: Access): Writer {
+  return new Writer(access, Number(access.address.options.get("max_msg_size") ?? MAX_SIZE));
+}
+
+function nsqDriver(
+  access: Access,
+  options: NsqBrokerOptions & { readonly writer: Writer; readonly lookup: LookupOptions },
+): QueueDriver {
+  const { address } = access;
+  const { writer, lookup, namespace, system: { entropy }, log = SILENT } = options;
   const lease = checkLease(options.lease);
   if (lease < 1_000) {
     throw new RangeError(`On NSQ, lease (--broker_lease) must be at least 1 s: current value is ${lease} ms`);
   }
   const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
-  const lookupd = address.options.get("lookupd");
-  const servers = lookupd === undefined ? [] : parseAddress(lookupd, LOOKUPD).servers;
-  const lookup = { servers, fetch: fetchOf(platform, options.tls), clock };
   const encode = address.options.get("format") === "raw" ? rawBody : envelope;
-  const bury = async (
-    { topic, queue, message, attempts, reason }: Omit<DeadLetter, "time">,
-  ): Promise<void> => {
-    if (topic === DEAD) throw new RefusedMessage("it is a dead letter already, and would come back at once");
-    const about = JSON.stringify({ queue, attempts, reason, time: Math.floor(clock.wall()) });
-    const letter = { ...message, header: { ...message.header, "Muon-Letter": about } };
-    await writer.publish(prefix + DEAD, envelope(topic, letter));
-  };
+  const letters = new NsqLetters(access, { writer: createWriter(access), prefix });
   return {
     name: "nsq",
     can: BROKER_ABILITIES.nsq!,
     namespace,
-    address: lookupd ?? address.text,
+    address: address.options.get("lookupd") ?? address.text,
     checkTopic: (topic) => checkName("topic", prefix + topic),
 
     publish: (topic, message, { signal }) =>
@@ -137,17 +147,20 @@ function nsqDriver(access: Access, options: NsqBrokerOptions & { readonly writer
         topic: prefix + topic,
         channel: queue ?? `${uuid(entropy)}#ephemeral`,
         about: { topic, queue },
-        lookUp: (topic) => lookUp(topic, lookup),
+        // A new topic is on no nsqd yet, and its channel must exist before the first event.
+        lookUp: async (topic) => [writer.server!, ...await lookUp(topic, lookup)],
         concurrency,
         lease,
-        bury,
+        bury: (letter) => letters.bury(letter),
         log,
       });
       await member.start();
       return member;
     },
 
-    [Symbol.asyncDispose]: () => writer[Symbol.asyncDispose](),
+    async [Symbol.asyncDispose]() {
+      await Promise.all([writer[Symbol.asyncDispose](), letters[Symbol.asyncDispose]()]);
+    },
   };
 }
 

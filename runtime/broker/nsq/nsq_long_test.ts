@@ -26,6 +26,11 @@ const open = (address, options = {}) => createNsqBroker({ system, address, ...op
 const post = async (server, path, body = "") =>
   await (await fetch(`http://127.0.0.1:${server.setup.ports[1]}${path}`, { method: "POST", body })).text();
 
+function writeCertificate({ folder }) {
+  writeFileSync(join(folder, "cert.pem"), SERVER_CERT);
+  writeFileSync(join(folder, "key.pem"), SERVER_KEY);
+}
+
 async function harness({ attempts }) {
   const server = await startServer("nsq");
   // A topic without a channel would keep its events for the first one.
@@ -178,12 +183,7 @@ describe("nsq broker", { skip }, () => {
     const auth = `--auth-http-address=127.0.0.1:${authd.address().port}`;
     await using server = await startServer("nsq", {
       args: ["--tls-cert=cert.pem", "--tls-key=key.pem", "--tls-required=tcp-https", auth],
-      kind: {
-        prepare({ folder }) {
-          writeFileSync(join(folder, "cert.pem"), SERVER_CERT);
-          writeFileSync(join(folder, "key.pem"), SERVER_KEY);
-        },
-      },
+      kind: { prepare: writeCertificate },
     });
     const tls = { ca: CA_CERT };
     const address = (secret) => `nsq://:${secret}@${server.address}?tls=true`;
@@ -207,6 +207,75 @@ describe("nsq broker", { skip }, () => {
     await sleep(200);
     assert.ok(!secrets.includes("clear"));
     authd.close();
+  });
+
+  test("an address with only nsqlookupd publishes and subscribes, and turns to the next nsqd", async () => {
+    await using lookupd = await startServer("nsqlookupd");
+    const args = [`--lookupd-tcp-address=127.0.0.1:${lookupd.setup.ports[1]}`];
+    const broker = `nsq://?lookupd=${lookupd.address}`;
+    const got = [];
+    await using service = createService({ name: "s", registry: "memory", broker, log: SILENT })
+      .subscribe("t", (event) => void got.push(event), { queue: "q" });
+    const started = service.start();
+    await using first = await startServer("nsq", { args });
+    await started;
+    await service.publish("t", 1);
+    await until(() => got.length === 1);
+    await using _second = await startServer("nsq", { args });
+    await first.kill();
+    await service.publish("t", 2);
+    await until(() => got.length === 2);
+    await assert.rejects(open("nsq://?tls=true"), /Address of NSQ must be/);
+  });
+
+  test("refused dead letters stop no other event, and are stored when the right is granted", async () => {
+    const rights = { topic: "^mail$", channels: [".*"], permissions: ["publish", "subscribe"] };
+    let logins = 0;
+    const authd = createServer((_request, response) => {
+      logins++;
+      response.end(JSON.stringify({ ttl: 600, authorizations: [rights] }));
+    }).listen(0, "127.0.0.1").unref();
+    await once(authd, "listening");
+    await using server = await startServer("nsq", {
+      args: [`--auth-http-address=127.0.0.1:${authd.address().port}`, "--max-msg-timeout=2s"],
+    });
+    const stats = async (topic) =>
+      (await (await fetch(`http://127.0.0.1:${server.setup.ports[1]}/stats?format=json&topic=${topic}`))
+        .json()).topics[0];
+    await using broker = await open(`nsq://:secret@${server.address}`, { lease: 2_000 });
+    const got = [];
+    const subscription = await broker.subscribe("mail", ({ message: { id } }) => {
+      got.push(id);
+      return id === "good" ? undefined : { deadLetter: "no" };
+    }, { queue: "q", concurrency: 4 });
+    for (let i = 0; i < 30; i++) await broker.publish("mail", messageOf(`${i}`));
+    await broker.publish("mail", messageOf("good"));
+    await until(() => got.includes("good"));
+    assert.match(subscription.warnings.join(), /the permission "publish" for the topic "muon.dead"/);
+    assert.ok(logins < 15, `${logins} connections`);
+    await until(async () => (await stats("mail")).channels[0].timeout_count >= 60);
+    assert.equal(got.length, 31, "an event whose reservation has ended is not handled again");
+    rights.topic = ".*";
+    await until(() => subscription.warnings.length === 0);
+    // A letter that is stored just as its reservation ends is stored twice.
+    assert.ok((await stats("muon.dead")).message_count >= 30);
+    authd.close();
+  });
+
+  test("a server that demands a client certificate fails the start, and not the process", async () => {
+    await using server = await startServer("nsq", {
+      args: [
+        "--tls-cert=cert.pem",
+        "--tls-key=key.pem",
+        "--tls-required=tcp-https",
+        "--tls-client-auth-policy=require",
+      ],
+      kind: { prepare: writeCertificate },
+    });
+    await assert.rejects(
+      open(`${server.address}?tls=true`, { tls: { ca: CA_CERT } }),
+      /NSQ at .*cannot connect/,
+    );
   });
 
   test("a wrong address is named", async () => {

@@ -20,6 +20,8 @@ export interface ReadersOptions extends Subscribe {
   readonly concurrency: number;
   /** Returns the nsqd of a topic besides those of the address. */
   readonly lookUp: (topic: string) => Promise<readonly Server[]>;
+  /** Returns how many unfinished messages of a connection do not count for `concurrency`. */
+  readonly aside: (connection: Connection) => number;
   /** Logs servers that are lost. */
   readonly log: Logger;
 }
@@ -70,7 +72,10 @@ export class Readers {
   allow(concurrency: number = this.#concurrency): void {
     const open = this.#open();
     this.#concurrency = concurrency;
-    for (const connection of open) connection.ready(Math.ceil(concurrency / open.length));
+    const share = Math.ceil(concurrency / open.length);
+    for (const connection of open) {
+      connection.ready(share === 0 ? 0 : share + this.#options.aside(connection));
+    }
   }
 
   /** Closes all connections. */

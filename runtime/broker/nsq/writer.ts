@@ -1,9 +1,10 @@
 /**
- * Publishes to the first nsqd of the address that responds.
+ * Publishes to the first nsqd that responds.
  *
  * @module
  */
 
+import type { Server } from "../../engine/address.ts";
 import { EngineError, failureOf } from "../../engine/errors.ts";
 import { messageOf } from "../../model/errors.ts";
 import { sleep } from "../../system/clock.ts";
@@ -25,12 +26,18 @@ export class Writer implements AsyncDisposable {
   #opening: Promise<Connection> | undefined;
   /** Index of the server that is used. */
   #at = 0;
+  #server: Server | undefined;
   #closed = false;
 
   /** @param maxSize nsqd's `--max-msg-size`. It ends the connection at a larger message, perhaps without a word. */
   constructor(access: Access, maxSize: number) {
     this.#access = access;
     this.#maxSize = maxSize;
+  }
+
+  /** The nsqd that was connected last. */
+  get server(): Server | undefined {
+    return this.#server;
   }
 
   /** Returns the connection. If there is none, it tries the servers until a time of the clock. */
@@ -52,7 +59,7 @@ export class Writer implements AsyncDisposable {
    * @throws {RefusedMessage} If it is empty or too large.
    */
   async publish(topic: string, body: Uint8Array): Promise<void> {
-    const { clock, address: { servers, text } } = this.#access;
+    const { clock, address: { text } } = this.#access;
     const refusal = (why: string) =>
       new RefusedMessage(`the message for "${topic}" has ${body.length} bytes: ${why}`);
     if (body.length === 0 || body.length > this.#maxSize) {
@@ -70,7 +77,7 @@ export class Writer implements AsyncDisposable {
         // An error ends the connection, but only the message that has caused it gets that error.
         if (/^E_BAD_MESSAGE/.test(messageOf(cause))) throw refusal(messageOf(cause));
         if (failureIn(cause) !== "unreachable") {
-          throw nsqError(`publish to "${topic}"`, cause, servers[this.#at]!);
+          throw nsqError(`publish to "${topic}"`, cause, this.#server!);
         }
         const next = clock.now() < deadline &&
           await this.connection(deadline).catch((): undefined => undefined);
@@ -92,11 +99,14 @@ export class Writer implements AsyncDisposable {
   }
 
   async #open(): Promise<Connection> {
-    const { servers } = this.#access.address;
+    const servers = await this.#access.destinations();
     for (let tries = 1;; tries++) {
+      const server = servers[this.#at % servers.length]!;
       try {
-        if (this.#closed) throw nsqError("publish", "the broker is closed", servers[this.#at]!);
-        return this.#connection = await Connection.open(servers[this.#at]!, this.#access);
+        if (this.#closed) throw nsqError("publish", "the broker is closed", server);
+        this.#connection = await Connection.open(server, this.#access);
+        this.#server = server;
+        return this.#connection;
       } catch (error) {
         this.#at = (this.#at + 1) % servers.length;
         if (tries === servers.length) throw error;
