@@ -11,7 +11,7 @@ import type { Logger } from "../system/log.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
-import { type Address, type AddressForm, parseAddress, type Server } from "./address.ts";
+import { type Address, parseAddress, type Server } from "./address.ts";
 import { EngineError, type Failure } from "./errors.ts";
 import { type Socket, writeTogether } from "./node_streams.ts";
 
@@ -28,6 +28,12 @@ const GOODBYE = 1_000;
 /** Pause before the next attempt to connect, in ms. */
 export const RECONNECT = 250;
 
+/** Most channels for short requests at a time. Servers limit the channels of a connection and of a user. */
+const REQUESTS = 4;
+
+/** The options of RabbitMQ's own URIs: the heartbeat in seconds, and the timeout in ms. */
+const CONNECTION_OPTIONS = { heartbeat: /^[1-9]\d{0,3}$/, connection_timeout: /^[1-9]\d{0,6}$/ };
+
 /** AMQP's reply codes. */
 export const CODES = { denied: 403, missing: 404, locked: 405, refused: 406 } as const;
 
@@ -35,7 +41,17 @@ export const CODES = { denied: 403, missing: 404, locked: 405, refused: 406 } as
 const FAILURES: readonly (readonly [RegExp, Failure])[] = [
   [/Handshake terminated by server: 403/, "login"],
   [/ACCESS.REFUSED/, "denied"],
+  [/No channels left/, "refused"],
   [/PRECONDITION.FAILED|NOT.ALLOWED|Expected ConnectionOpenOk|certificate|\bSSL|altnames/i, "refused"],
+];
+
+/** What amqplib's messages mean. It drops the server's reason for refusing a virtual host. */
+const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
+  [/No channels left/, "the connection has as many channels as the server's channel_max allows"],
+  [
+    /Expected ConnectionOpenOk/,
+    "it refuses a further connection: check max-connections of the virtual host and of the user",
+  ],
 ];
 
 /**
@@ -44,15 +60,23 @@ const FAILURES: readonly (readonly [RegExp, Failure])[] = [
  * @param options The options after `?` that the caller knows.
  * @throws {TypeError} If it is invalid.
  */
-export function parseRabbitMqAddress(address = "127.0.0.1", options: AddressForm["options"] = {}): Address {
+export function parseRabbitMqAddress(
+  address = "127.0.0.1",
+  options: Readonly<Record<string, RegExp>> = {},
+): Address {
   return parseAddress(address, {
     engine: "RabbitMQ",
     usage: "host:port, or amqp://user:password@host:port/vhost, with amqps: for TLS",
     port: 5672,
     schemes: { amqp: { secure: false }, rabbitmq: { secure: false }, amqps: { secure: true, port: 5671 } },
     path: /./s,
-    options,
+    options: { ...options, ...CONNECTION_OPTIONS },
   });
+}
+
+/** Returns after how long a silence a connection ends, in ms: two heartbeats. RabbitMQ advises against those below 5 s. */
+export function silenceOf({ options }: Address): number {
+  return 2_000 * Number(options.get("heartbeat") ?? 5);
 }
 
 /** Options of {@link connectRabbitMq}. */
@@ -65,7 +89,7 @@ export interface RabbitMqOptions {
   readonly log: Logger;
   /** Certificates for `amqps://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** After how long a silence each side ends the connection, at the earliest, in ms. @default {10_000} */
+  /** After how long a silence each side ends the connection, at the earliest, in ms. @default {as the address says} */
   readonly silence?: number | undefined;
 }
 
@@ -95,7 +119,9 @@ export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitM
         : failure === "login"
         ? "it refuses the user or the password. Write them into the address: amqp://user:password@host"
         : /ConnectionOpenOk/.test(messageOf(cause))
-        ? `it has no virtual host "${address.path || "/"}", or the user has no permissions there`
+        ? `it has no virtual host "${
+          address.path || "/"
+        }", the user has no permissions there, or max-connections is reached`
         : `${messageOf(cause)}. Check the address and the certificates`;
       throw new StartError(`Cannot connect to RabbitMQ at ${address.text}: ${why}`, { cause });
     }
@@ -114,6 +140,13 @@ export class RabbitMq implements AsyncDisposable {
   #current: Promise<ChannelModel> | undefined;
   /** Index of the server that is tried first. */
   #next = 0;
+  /** Why the last connection has ended. */
+  #closedBy: Error | undefined;
+  /** An open channel for the next request. */
+  #spare: Channel | undefined;
+  readonly #ended = new WeakSet<Channel>();
+  #requests = 0;
+  readonly #waiting: (() => void)[] = [];
   #lost = false;
   #closed = false;
 
@@ -137,22 +170,25 @@ export class RabbitMq implements AsyncDisposable {
   }
 
   /** Opens a channel. An error of the server closes it, and rejects the request that caused it. */
-  async channel(): Promise<Channel> {
-    return (await (await this.connection()).createChannel()).on("error", ignore);
+  channel(): Promise<Channel> {
+    return this.#openChannel((model) => model.createChannel());
   }
 
   /** Opens a channel on which the server confirms messages. */
-  async confirmChannel(): Promise<ConfirmChannel> {
-    return (await (await this.connection()).createConfirmChannel()).on("error", ignore);
+  confirmChannel(): Promise<ConfirmChannel> {
+    return this.#openChannel((model) => model.createConfirmChannel());
   }
 
-  /** Does something on a channel of its own, within 15 seconds. */
+  /** Does something on a channel that nobody else uses meanwhile, within 15 seconds. It may have to wait for its turn. */
   async use<T>(work: (channel: Channel) => Promise<T>): Promise<T> {
-    const channel = await this.channel();
+    if (this.#requests < REQUESTS) this.#requests++;
+    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     try {
-      return await this.inTime(work(channel));
+      return await this.#request(work);
     } finally {
-      void closeChannel(channel);
+      const next = this.#waiting.shift();
+      if (next === undefined) this.#requests--;
+      else next();
     }
   }
 
@@ -174,7 +210,9 @@ export class RabbitMq implements AsyncDisposable {
   /** Returns an error for a failed operation. `doing` completes "cannot …". */
   error(doing: string, cause: unknown, failure: Failure = failureIn(cause)): MuonError {
     if (cause instanceof MuonError) return cause;
-    const reason = /with message "(.*)"$/s.exec(messageOf(cause))?.[1] ?? messageOf(cause);
+    const message = messageOf(cause);
+    const reason = /with message "(.*)"$/s.exec(message)?.[1] ??
+      EXPLANATIONS.find(([pattern]) => pattern.test(message))?.[1] ?? message;
     const servers = this.#options.address.text;
     return new EngineError(failure, `cannot ${doing}: ${reason}`, { engine: "RabbitMQ", servers, cause });
   }
@@ -188,6 +226,28 @@ export class RabbitMq implements AsyncDisposable {
     timer.cancel();
   }
 
+  async #request<T>(work: (channel: Channel) => Promise<T>): Promise<T> {
+    const spare = this.#spare;
+    this.#spare = undefined;
+    const channel = spare !== undefined && !this.#ended.has(spare) ? spare : await this.channel();
+    try {
+      const result = await this.inTime(work(channel));
+      if (this.#spare === undefined) this.#spare = channel;
+      else await closeChannel(channel);
+      return result;
+    } catch (error) {
+      void closeChannel(channel);
+      throw error;
+    }
+  }
+
+  async #openChannel<C extends Channel>(create: (model: ChannelModel) => Promise<C>): Promise<C> {
+    const model = await this.connection();
+    // At a user's limit of channels, the server closes the connection, and gives its reason only there.
+    const channel = await create(model).catch((error) => rethrow(this.#closedBy ?? error));
+    return channel.on("error", ignore).once("close", () => this.#ended.add(channel));
+  }
+
   async #open(): Promise<ChannelModel> {
     const { address: { servers, text }, log } = this.#options;
     for (let tries = 1;; tries++) {
@@ -195,6 +255,7 @@ export class RabbitMq implements AsyncDisposable {
         const model = await this.#dial(servers[this.#next % servers.length]!);
         if (this.#lost) log.info("connected to RabbitMQ again", { servers: text });
         this.#lost = false;
+        this.#closedBy = undefined;
         return this.#watch(model);
       } catch (error) {
         this.#next++;
@@ -204,7 +265,8 @@ export class RabbitMq implements AsyncDisposable {
   }
 
   #dial({ host, port, secure }: Server): Promise<ChannelModel> {
-    const { address: { user, password, path }, tls, silence = 10_000 } = this.#options;
+    const { address, tls, silence = silenceOf(address) } = this.#options;
+    const { user, password, path, options } = address;
     return this.#library.connect({
       protocol: secure ? "amqps" : "amqp",
       hostname: host,
@@ -216,7 +278,7 @@ export class RabbitMq implements AsyncDisposable {
     }, {
       ...(secure && { ca: tls?.ca, cert: tls?.cert, key: tls?.key }),
       noDelay: true,
-      timeout: CONNECT,
+      timeout: Number(options.get("connection_timeout") ?? CONNECT),
       clientProperties: { connection_name: "muon" },
     });
   }
@@ -229,6 +291,7 @@ export class RabbitMq implements AsyncDisposable {
       log.warn("RabbitMQ takes no messages for now", { servers, reason });
     }).on("unblocked", () => this.blocked = undefined).once("close", (error?: Error) => {
       this.#current = this.blocked = undefined;
+      this.#closedBy = error;
       destroy(model);
       if (this.#closed) return;
       this.#lost = true;
@@ -248,7 +311,10 @@ export function codeOf(error: unknown): unknown {
 
 /** Closes a channel, unless it is closed. The server delivers again what was not acknowledged. */
 export function closeChannel(channel: Channel): Promise<void> {
-  return channel.close().catch(ignore);
+  return new Promise((resolve) => {
+    // amqplib's promise stays open if the connection ends first.
+    channel.once("close", resolve).close().then(resolve, () => resolve());
+  });
 }
 
 /** Returns why a request has failed. */

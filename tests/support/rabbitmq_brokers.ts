@@ -103,7 +103,7 @@ export async function rabbitHarness(
     }),
     async start() {
       const link = await breakableLink(Number(new URL(url).port));
-      const broker = await open(link.address, {
+      const broker = await open(url.replace(new URL(url).host, link.address), {
         ...options,
         lease: 2_000,
         system: { ...system, clock: { ...system.clock } },

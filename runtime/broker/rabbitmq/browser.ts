@@ -8,16 +8,30 @@ import type { Channel, Message as AmqpMessage } from "amqplib";
 import { closeChannel, codeOf, CODES } from "../../engine/rabbitmq.ts";
 import { messageOf } from "../../model/errors.ts";
 import { sleep } from "../../system/clock.ts";
-import { CLASSIC, ensureQueue, type Site } from "./topology.ts";
+import type { Outgoing } from "./message.ts";
+import { CLASSIC, type Site } from "./topology.ts";
 
 /** How long to wait for another process that reads, in ms. */
 const PATIENCE = 30_000;
 /** Pause before the next attempt to take the lock, in ms. */
 const PAUSE = 20;
+/** How long a queue may get none of its messages back before they count as expired, in ms. */
+const RETURN = 500;
 
-/** A queue that is being read. */
+/** The messages that must go back, each with its queue. */
+type Taken = Map<AmqpMessage, string>;
+
+/** What is read. */
+export interface Browsed {
+  /** The queues, in the order in which they are read. */
+  readonly queues: readonly string[];
+  /** Returns a copy that can take the place of a message. */
+  readonly copy: (message: AmqpMessage) => Outgoing;
+}
+
+/** The messages that are being read. */
 export interface Page {
-  /** Number of its messages when the reading began. */
+  /** Their number when the reading began. */
   readonly count: number;
   /** Returns the next of these messages. */
   next(): Promise<AmqpMessage | undefined>;
@@ -37,39 +51,73 @@ export class Browser {
     this.#site = site;
   }
 
-  /** Calls `read` with the messages of a queue. Returns `undefined` if there is no such queue. */
-  browse<T>(queue: string, read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
-    const result = this.#last.then(() => this.#browse(queue, read)).catch((error) => {
-      throw this.#site.rabbit.error(`read the queue "${queue}"`, error);
+  /** Calls `read` with the messages of some queues. Returns `undefined` if none of them exists. */
+  browse<T>(browsed: Browsed, read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
+    const result = this.#last.then(() => this.#browse(browsed, read)).catch((error) => {
+      throw this.#site.rabbit.error(`read the queue "${browsed.queues[0]}"`, error);
     });
     this.#last = result.catch(() => {});
     return result;
   }
 
-  async #browse<T>(queue: string, read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
-    const { rabbit } = this.#site;
-    if (!await rabbit.find((channel) => channel.checkQueue(queue))) return undefined;
+  async #browse<T>({ queues, copy }: Browsed, read: (page: Page) => Promise<T> | T): Promise<T | undefined> {
+    const found: string[] = [];
+    for (const queue of queues) {
+      if (await this.#site.rabbit.find((channel) => channel.checkQueue(queue))) found.push(queue);
+    }
+    if (found.length === 0) return undefined;
     const channel = await this.#lock();
+    const taken: Taken = new Map();
+    const messages = takeAll(channel, found, taken);
     try {
-      const { messageCount: count } = await channel.checkQueue(queue);
-      let left = count;
-      const result = await read({
-        count,
-        next: async () => left-- > 0 && await channel.get(queue) || undefined,
-        delete: (message) => channel.ack(message),
+      return await read({
+        count: await countOf(channel, found),
+        next: async () => (await messages.next()).value,
+        delete(message) {
+          taken.delete(message);
+          channel.ack(message);
+        },
       });
-      if (left === count) return result;
-      channel.nackAll(true);
-      // The queue responds after it has the messages back.
-      await channel.checkQueue(queue);
-      return result;
     } finally {
-      await closeChannel(channel);
+      await this.#putBack(channel, taken, copy).finally(() => closeChannel(channel));
     }
   }
 
+  async #putBack(channel: Channel, taken: Taken, copy: Browsed["copy"]): Promise<void> {
+    const { clock } = this.#site;
+    // An operator may have created a quorum queue, which drops a message that was put back too often.
+    const isCounted = taken.keys().some(({ properties }) =>
+      properties.headers?.["x-delivery-count"] !== undefined
+    );
+    if (isCounted) return await this.#replace(channel, taken, copy);
+    if (taken.size === 0) return;
+    const queues = [...new Set(taken.values())];
+    let count = await countOf(channel, queues);
+    const expected = count + taken.size;
+    channel.nackAll(true);
+    // A queue tells its count before it has all messages back, and the next reader would see too few.
+    for (let deadline = clock.now() + RETURN; clock.now() < deadline; await sleep(clock, PAUSE)) {
+      const before = count;
+      count = await countOf(channel, queues);
+      if (count >= expected) return;
+      if (count > before) deadline = clock.now() + RETURN;
+    }
+  }
+
+  async #replace(channel: Channel, taken: Taken, copy: Browsed["copy"]): Promise<void> {
+    const { direct } = this.#site;
+    const copies = await Promise.allSettled(
+      Array.from(taken, ([message, queue]) => direct.send(queue, copy(message)).then(() => message)),
+    );
+    const failed = copies.find((result) => result.status === "rejected");
+    // Of many single acknowledgements, RabbitMQ 3.10 drops the last ones when their channel closes.
+    if (failed === undefined) return channel.ackAll();
+    for (const result of copies) if (result.status === "fulfilled") channel.ack(result.value);
+    throw failed.reason;
+  }
+
   async #lock(): Promise<Channel> {
-    const { rabbit, names, clock } = this.#site;
+    const { rabbit, writer, names, clock } = this.#site;
     const lock = names.own("lock");
     for (const deadline = clock.now() + PATIENCE;;) {
       const channel = await rabbit.channel();
@@ -78,10 +126,34 @@ export class Browser {
         return channel;
       } catch (error) {
         if (clock.now() > deadline) throw error;
-        if (codeOf(error) === CODES.missing) await ensureQueue(rabbit, lock, CLASSIC);
+        if (codeOf(error) === CODES.missing) await writer.ensure({ queue: lock, options: CLASSIC });
         else if (/in exclusive use/.test(messageOf(error))) await sleep(clock, PAUSE);
         else throw error;
       }
     }
   }
+}
+
+/** Takes the messages that each queue has when its turn comes. */
+async function* takeAll(
+  channel: Channel,
+  queues: readonly string[],
+  taken: Taken,
+): AsyncGenerator<AmqpMessage, undefined> {
+  for (const queue of queues) {
+    for (let left = Infinity; left > 0;) {
+      const message = await channel.get(queue);
+      if (message === false) break;
+      // Unlike a declaration, this count includes what an earlier reader has just put back.
+      left = left === Infinity ? message.fields.messageCount : left - 1;
+      taken.set(message, queue);
+      yield message;
+    }
+  }
+}
+
+async function countOf(channel: Channel, queues: readonly string[]): Promise<number> {
+  let count = 0;
+  for (const queue of queues) count += (await channel.checkQueue(queue)).messageCount;
+  return count;
 }

@@ -6,14 +6,20 @@
  */
 
 import type { Message as AmqpMessage } from "amqplib";
+import type { Timer } from "../../system/clock.ts";
 import { type Message, RefusedMessage } from "../broker.ts";
 import { uniqueIdOf } from "../event_identity.ts";
 import type { Reserved } from "../member.ts";
+import { compressionOf, decompressed } from "./content_encoding.ts";
 import type { Feed } from "./feed.ts";
 import type { RabbitLetters } from "./letters.ts";
-import { copyOf, countIn, decodeEvent, NOTES, type Outgoing, topicOf } from "./message.ts";
+import { copyOf, countIn, deathsOf, decodeEvent, dueOf, NOTES, type Outgoing, topicOf } from "./message.ts";
+import type { RetryQueues } from "./retries.ts";
 import { type Tally, tallyOf } from "./tally.ts";
-import { exclusive, isDenied, quorum, type Site, STEPS, store } from "./topology.ts";
+import { type Site, STEPS } from "./topology.ts";
+
+/** By how much the clocks of two processes may differ before a retry seems early, in ms. */
+const SKEW = 1_000;
 
 /** Where the messages of one channel come from. */
 export interface Origin {
@@ -25,10 +31,14 @@ export interface Origin {
   readonly letters: RabbitLetters;
   /** The subscription's queue. */
   readonly queue: string | undefined;
-  /** Whether a topic is one that it has subscribed to. */
-  readonly matches: (topic: string) => boolean;
-  /** The retry queues that were used. */
-  readonly retries: Set<string>;
+  /** The retry queues. */
+  readonly retries: RetryQueues;
+  /** Passes a message to the subscription of its topic. */
+  readonly dispatch: (delivered: Delivered) => void;
+  /** Messages that no subscription holds, and that wait in this process. */
+  readonly waiting: Map<Delivered, Timer>;
+  /** The copying of messages that no subscription holds. The channel must stay open for it. */
+  readonly copying: Set<Promise<void>>;
   /** Number of events that were dropped because a subscription without a queue has ended. */
   dropped: number;
   /** Resolves when the messages that were not taken are handed over. */
@@ -37,33 +47,104 @@ export interface Origin {
 
 /** A message that a channel has delivered. After the channel has ended, the server delivers it again, whatever is done. */
 export class Delivered implements Reserved {
-  readonly topic: string;
-  readonly message: Message;
-  /** Whether it was delivered before, without a result. */
-  readonly interrupted: boolean;
-  readonly unreadable: string | undefined;
+  topic: string;
+  message: Message;
+  unreadable: string | undefined;
   attempt: number;
   begin: (() => Promise<void>) | undefined;
   readonly #raw: AmqpMessage;
   readonly #origin: Origin;
+  /** Whether it was delivered before without a result, and `attempt` does not count that yet. */
+  #interrupted: boolean;
+  #compression: ReturnType<typeof compressionOf>;
   #tally: Tally | undefined;
 
   constructor(raw: AmqpMessage, origin: Origin) {
     this.topic = topicOf(raw);
     this.message = decodeEvent(this.topic, raw);
-    this.interrupted = raw.fields.redelivered;
+    this.#interrupted = raw.fields.redelivered;
+    this.#compression = compressionOf(raw.properties.contentEncoding);
     this.attempt = countIn(raw, NOTES.attempt) ?? 1;
-    // Other publishers may reach the queue with any routing key.
-    const isStray = raw.properties.headers?.["Micro-Topic"] === this.topic && !origin.matches(this.topic);
-    this.unreadable = isStray
-      ? `the queue "${origin.feed.queue}" is also bound to "${this.topic}", which this subscription does not handle`
-      : undefined;
     this.#raw = raw;
     this.#origin = origin;
   }
 
+  /** Whether its channel has ended, so that the server delivers it again. */
+  get isLost(): boolean {
+    return this.#origin.feed.ended !== undefined;
+  }
+
+  /** Whether a handler can get it without {@link Delivered.prepare}. */
+  get isPrepared(): boolean {
+    return !this.#interrupted && this.#compression === undefined;
+  }
+
+  /** Whether its routing key is a topic. It is none if it is empty, or if the message was sent straight to the queue. */
+  get hasTopic(): boolean {
+    return this.topic !== "" && this.topic !== this.#origin.feed.queue;
+  }
+
+  /** Whether it is for a subscription. If only a further routing key or `Micro-Topic` matches, that becomes its topic. */
+  claim(matches: (topic: string) => boolean): boolean {
+    if (matches(this.topic)) return true;
+    const { CC, "Micro-Topic": named } = this.#raw.properties.headers ?? {};
+    const topic = [CC, this.hasTopic ? [] : named].flat().find((key) =>
+      typeof key === "string" && matches(key)
+    );
+    this.topic = topic ?? this.topic;
+    return topic !== undefined;
+  }
+
+  /** Makes it a dead letter as soon as it is taken, because no subscription has its topic. */
+  markAsStray(): void {
+    const { queue } = this.#origin.feed;
+    this.unreadable = this.hasTopic
+      ? `the queue "${queue}" is also bound to "${this.topic}", which this subscription does not handle`
+      : `its routing key names none of the topics that share the queue "${queue}"`;
+  }
+
+  /** Passes it to its subscription, unless it is a retry that a policy's `message-ttl` has sent back early. */
+  arrive(): void {
+    const due = dueOf(this.#raw);
+    const rest = due === undefined ? 0 : due - this.#origin.site.clock.wall();
+    // In a full retry queue, it would push out the next retry.
+    if (rest > SKEW && deathsOf(this.#raw)[0]?.reason !== "maxlen") this.defer(Math.min(rest, STEPS.at(-1)!));
+    else this.#origin.dispatch(this);
+  }
+
+  /** Postpones a message that no subscription holds. */
+  defer(delay: number): void {
+    void this.#inBackground(this.#recount().then(() => this.postpone(delay)));
+  }
+
+  /** Looks for its subscription again after `delay` ms. */
+  dispatchAfter(delay: number): void {
+    this.#wait(delay, () => this.#origin.dispatch(this));
+  }
+
+  /** Gives back a message that no handler has begun. */
+  handOver(): Promise<void> {
+    const { waiting } = this.#origin;
+    waiting.get(this)?.cancel();
+    waiting.delete(this);
+    return this.#inBackground(this.#recount().then(() => this.release({ begun: false })));
+  }
+
+  /** Counts its interrupted deliveries, and decompresses its body. */
+  async prepare(): Promise<void> {
+    await this.#recount();
+    const format = this.#compression;
+    this.#compression = undefined;
+    if (format === undefined || this.unreadable !== undefined) return;
+    const result = await decompressed(this.message, { format, limit: this.#origin.site.maxMessage });
+    if (typeof result === "string") this.unreadable = result;
+    else this.message = result;
+  }
+
   /** Adds the interrupted deliveries to `attempt`. */
-  async recount(): Promise<void> {
+  async #recount(): Promise<void> {
+    if (!this.#interrupted || this.isLost) return;
+    this.#interrupted = false;
     const { site, feed } = this.#origin;
     const event = uniqueIdOf(this.topic, this.message);
     const tally = this.#tally = await tallyOf(site, `${feed.queue} ${this.attempt} ${event}`);
@@ -85,27 +166,44 @@ export class Delivered implements Reserved {
     return this.#deliverAfter(delay, this.attempt);
   }
 
-  #deliverAfter(delay: number, attempt: number): Promise<void> {
-    const { site, feed, queue, retries } = this.#origin;
-    return this.#replace(async () => {
-      const { body, properties } = this.#copy(attempt);
-      const name = site.names.retries(feed.queue, STEPS.find((step) => step >= delay)!);
-      const options = (queue === undefined ? exclusive : quorum)(feed.queue);
-      retries.add(name);
-      await store(site, { body, properties: { ...properties, expiration: Math.ceil(delay) } }, {
-        queue: name,
-        options,
-      });
-    }).catch((error) => {
-      if (!isDenied(error)) throw error;
-      // Without the right to a retry queue, the message waits here, in the place of one that could be handled.
-      const again = (): void => void this.#requeue(attempt);
-      site.clock.after(delay, again, { background: true });
-    });
+  async #deliverAfter(delay: number, attempt: number): Promise<void> {
+    const { feed, retries, dispatch } = this.#origin;
+    try {
+      await this.#replace(() => retries.store(this.#copy(attempt), delay));
+    } catch {
+      // The retry queues report the refusal. The retry still happens: the message waits here.
+      this.attempt = attempt;
+      this.begin = undefined;
+      if (this.#origin.handingOver !== undefined) return await this.handOver();
+      feed.setAside(this.#raw);
+      this.#wait(delay, () => void this.#inBackground(this.#append(attempt).catch(() => dispatch(this))));
+    }
   }
 
-  giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
-    return this.#replace(() => this.#bury(reason, attempts));
+  #wait(delay: number, then: () => void): void {
+    const { site, waiting } = this.#origin;
+    const timer = site.clock.after(delay, () => {
+      waiting.delete(this);
+      if (!this.isLost) then();
+    }, { background: true });
+    waiting.set(this, timer);
+  }
+
+  #inBackground(work: Promise<void>): Promise<void> {
+    const { copying } = this.#origin;
+    // The work fails only if the channel is closing, and the server then delivers the message again.
+    const done: Promise<void> = work.catch(() => {}).finally(() => copying.delete(done));
+    copying.add(done);
+    return done;
+  }
+
+  async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
+    try {
+      await this.#replace(() => this.#bury(reason, attempts));
+    } catch (error) {
+      this.#origin.feed.setAside(this.#raw);
+      throw error;
+    }
   }
 
   async release({ begun }: { readonly begun: boolean }): Promise<void> {
@@ -126,11 +224,15 @@ export class Delivered implements Reserved {
 
   /** Puts the message at the end of its queue. If that fails, the server takes it back, and counts the delivery. */
   async #requeue(attempt: number): Promise<void> {
-    const { site, feed, handingOver } = this.#origin;
+    const { feed, handingOver } = this.#origin;
     // Otherwise it could come back here.
     if (handingOver !== undefined) await feed.stop();
-    await this.#replace(() => site.direct.send(feed.queue, this.#copy(attempt)))
-      .catch(() => feed.reject(this.#raw, { requeue: true }));
+    await this.#append(attempt).catch(() => feed.reject(this.#raw, { requeue: true }));
+  }
+
+  #append(attempt: number): Promise<void> {
+    const { site, feed } = this.#origin;
+    return this.#replace(() => site.direct.send(feed.queue, this.#copy(attempt)));
   }
 
   #bury(reason: string, attempts: number): Promise<void> {

@@ -4,8 +4,9 @@
  * @module
  */
 
-import type { Message as AmqpMessage, Options } from "amqplib";
-import { looseText, plainBytes, utf8 } from "../../util/bytes.ts";
+import type { Message as AmqpMessage, Options, XDeath } from "amqplib";
+import { textOfBytes } from "../../util/binary_text.ts";
+import { plainBytes, utf8 } from "../../util/bytes.ts";
 import { fnv1a64 } from "../../util/fnv.ts";
 import { type Message, RefusedMessage } from "../broker.ts";
 import { occurrenceOf } from "../event_identity.ts";
@@ -26,11 +27,22 @@ export const NOTES = {
   letter: "Muon-Letter",
   /** The occurrence of the original, as the server may give a copy a new time. */
   occurrence: "Muon-Original",
+  /** When a retry is due, and its delay. It is a table, which earlier releases leave out of the event. */
+  retry: "Muon-Retry",
 } as const;
+
+/** The properties that become headers, with AMQP's names. */
+const PROPERTIES = [
+  ["correlationId", "correlation_id"],
+  ["replyTo", "reply_to"],
+  ["type", "type"],
+  ["appId", "app_id"],
+  ["contentEncoding", "content_encoding"],
+] as const;
 
 /** Headers that are no part of the event. The server would send a copy to the queues in `CC` and `BCC` again. */
 const NOT_OF_EVENT =
-  /^(Muon-(Routing-Key|Attempt|Letter|Original)|x-(death|(first|last)-death-.*|(delivery|acquired)-count)|B?CC)$/;
+  /^(Muon-(Routing-Key|Attempt|Letter|Original|Retry)|x-(death|(first|last)-death-.*|(delivery|acquired)-count)|B?CC)$/;
 
 /** A message to send. */
 export interface Outgoing {
@@ -82,9 +94,10 @@ export function decodeEvent(topic: string, { content, properties }: AmqpMessage)
     const value: unknown = headers[name];
     if (NOT_OF_EVENT.test(name)) continue;
     if (typeof value !== "object") header[name] = String(value);
-    else if (ArrayBuffer.isView(value)) header[name] = looseText(value as Uint8Array);
+    else if (ArrayBuffer.isView(value)) header[name] = textOfBytes(value as Uint8Array);
   }
   if (contentType && header["Content-Type"] === undefined) header["Content-Type"] = contentType;
+  for (const [property, name] of PROPERTIES) if (properties[property]) header[name] ??= properties[property];
   return readNative(topic, {
     header,
     body: plainBytes(content),
@@ -128,6 +141,33 @@ export function copyOf(
     body: content,
     properties: { ...rest, headers: { ...kept, ...notes }, persistent: true, mandatory: true },
   };
+}
+
+/** Returns a copy that expires after `delay` ms. `now` is in ms since the epoch. */
+export function delayed(
+  { body, properties }: Outgoing,
+  { delay, now }: { readonly delay: number; readonly now: number },
+): Outgoing {
+  const expiration = Math.ceil(delay);
+  const headers = {
+    ...properties.headers,
+    [NOTES.retry]: { due: Math.ceil(now + delay), delay: expiration },
+  };
+  return { body, properties: { ...properties, headers, expiration } };
+}
+
+/** Returns when a retry is due, in ms since the epoch, or `undefined` if the message does not say. */
+export function dueOf({ properties: { headers, expiration } }: AmqpMessage): number | undefined {
+  const note = headers?.[NOTES.retry];
+  if (!Number.isSafeInteger(note?.due)) return undefined;
+  // An earlier release copies the note into the next retry, which has another delay.
+  return expiration === undefined || Number(expiration) === note.delay ? note.due : undefined;
+}
+
+/** Returns where and why the server has moved a message to a dead letter exchange, the latest first. */
+export function deathsOf({ properties: { headers } }: AmqpMessage): readonly Partial<XDeath>[] {
+  const deaths = headers?.["x-death"];
+  return Array.isArray(deaths) ? deaths.map(Object) : [];
 }
 
 /** Whether a text fits into a short string of AMQP. */

@@ -25,12 +25,15 @@ export interface Naming {
 export class Names {
   /** The exchange of events. */
   readonly exchange: string;
+  /** Whether subscriptions to different topics can have the same queue on the server. */
+  readonly sharesQueues: boolean;
   readonly #prefix: string;
   readonly #template: string | undefined;
 
   constructor({ namespace, exchange = "muon", queue }: Naming) {
     this.#prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
     this.#template = queue;
+    this.sharesQueues = queue !== undefined && !queue.includes("{topic}");
     this.exchange = this.#prefix + exchange;
   }
 
@@ -104,4 +107,18 @@ export function matcherOf(pattern: string): (topic: string) => boolean {
     }
     return ends.includes(words.length);
   };
+}
+
+/** Whether any topic matches both topics or patterns. */
+export function overlap(first: string, second: string): boolean {
+  const left = bindingKey(first).split(".");
+  const right = bindingKey(second).split(".");
+  const from = (i: number, j: number): boolean => {
+    if (i === left.length || j === right.length) {
+      return [...left.slice(i), ...right.slice(j)].every((word) => word === "#");
+    }
+    if (left[i] === "#" || right[j] === "#") return from(i + 1, j) || from(i, j + 1);
+    return (left[i] === right[j] || left[i] === "*" || right[j] === "*") && from(i + 1, j + 1);
+  };
+  return from(0, 0);
 }

@@ -4,9 +4,12 @@
  * @module
  */
 
-import { connectRabbitMq, parseRabbitMqAddress, type RabbitMq } from "../../engine/rabbitmq.ts";
+import { TEXT } from "../../engine/address.ts";
+import { connectRabbitMq, parseRabbitMqAddress, silenceOf } from "../../engine/rabbitmq.ts";
+import { LIMITS } from "../../model/policy.ts";
 import { checkFormat } from "../../model/stored_format.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
+import { fetchOf } from "../../system/fetch.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
@@ -19,24 +22,30 @@ import { checkLease, LEASE_FLAG } from "../member.ts";
 import { MESSAGE_FORMAT, type MessageFormat } from "../native.ts";
 import { Browser } from "./browser.ts";
 import { Directory } from "./directory.ts";
+import { Dispatcher } from "./dispatcher.ts";
 import { RabbitLetters } from "./letters.ts";
+import { Management } from "./management.ts";
 import { RabbitMember } from "./member.ts";
 import { encodeEvent } from "./message.ts";
 import { checkRoutingKey, Names } from "./names.ts";
+import { QueueWriter } from "./queue_writer.ts";
 import { Sender } from "./sender.ts";
 import { ensureExchange, isDenied, type Site } from "./topology.ts";
-
-/** Default lease, in ms. It is two heartbeats, and RabbitMQ advises against heartbeats below 5 seconds. */
-const LEASE = 10_000;
+import { Upkeep } from "./upkeep.ts";
 
 /** The options of an address. */
-const OPTIONS = { exchange: /^[\w.:-]{1,127}$/, queue: /\{queue\}/, format: MESSAGE_FORMAT };
+const OPTIONS = {
+  exchange: /^[\w.:-]{1,127}$/,
+  queue: /\{queue\}/,
+  format: MESSAGE_FORMAT,
+  management: TEXT,
+};
 
 /** Options of {@link createRabbitMqBroker}. */
 export interface RabbitMqBrokerOptions {
   /**
    * The servers: `host:port`, or `amqp://user:password@host:port,host:port/vhost`; `amqps://` for TLS. Options after `?`:
-   * `exchange`, `queue`, `format`.
+   * `exchange`, `queue`, `format`, `management`, `heartbeat`, `connection_timeout`.
    *
    * @default {"127.0.0.1:5672"}
    */
@@ -45,9 +54,9 @@ export interface RabbitMqBrokerOptions {
   readonly namespace?: string | undefined;
   /** Certificates for `amqps://`. @default {the system's authorities, no client certificate} */
   readonly tls?: DialTlsOptions | undefined;
-  /** Clock, random numbers, ids, and the end of the turn. */
+  /** Clock, random numbers, ids, the end of the turn, and `fetch`. */
   readonly system: Pick<System, "clock" | "random" | "entropy"> & {
-    readonly platform: Pick<Platform, "endOfTurn">;
+    readonly platform: Pick<Platform, "endOfTurn" | "fetchWith">;
   };
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
   readonly log?: Logger;
@@ -55,7 +64,7 @@ export interface RabbitMqBrokerOptions {
   readonly retry?: Partial<RetryPolicy>;
   /** Maximum size of a message, in bytes. @default {the server's limit} */
   readonly maxMessage?: number;
-  /** How long the events of a process that does not respond stay reserved for it, in ms. @default {10_000} */
+  /** How long the events of a process that does not respond stay reserved for it, in ms. @default {two heartbeats: 10_000} */
   readonly lease?: number | undefined;
 }
 
@@ -80,17 +89,33 @@ export interface RabbitMqBroker extends Broker {
 export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
   const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
   const { clock, entropy, platform } = system;
-  const lease = checkLease(options.lease ?? LEASE);
   const address = parseRabbitMqAddress(options.address, OPTIONS);
+  const lease = options.lease === undefined ? silenceOf(address) : checkLease(options.lease);
+  const management = address.options.has("management")
+    ? new Management(address, { fetch: fetchOf(platform, tls), clock })
+    : undefined;
   const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
     address.options.get(name)
   );
   const names = new Names({ namespace, exchange, queue });
   const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
   const direct = new Sender(publishing, { exchange: "", clock });
-  const site: Site = { rabbit: publishing.another(), direct, names, clock, entropy, platform, log };
+  const rabbit = publishing.another();
+  const site: Site = {
+    rabbit,
+    publishing,
+    direct,
+    writer: new QueueWriter({ rabbit, direct, clock }),
+    management,
+    maxMessage: maxMessage ?? LIMITS.maxMessage,
+    names,
+    clock,
+    entropy,
+    platform,
+    log,
+  };
   const driver: QueueDriver = {
-    ...rabbitDriver(site, { publishing, lease, format: format as MessageFormat }),
+    ...rabbitDriver(site, { lease, format: format as MessageFormat }),
     namespace,
     address: `${address.text}/${address.path.replace(/^\/$/, "")}?exchange=${names.exchange}`,
   };
@@ -124,20 +149,25 @@ async function checkServer(site: Site, servers: string): Promise<void> {
 
 function rabbitDriver(
   site: Site,
-  { publishing, lease, format }: {
-    readonly publishing: RabbitMq;
-    readonly lease: number;
-    readonly format: MessageFormat;
-  },
+  { lease, format }: { readonly lease: number; readonly format: MessageFormat },
 ): QueueDriver {
-  const { rabbit, direct, names, clock } = site;
+  const { rabbit, publishing, direct, names, clock } = site;
   const prepare = (): Promise<void> => ensureExchange({ ...site, rabbit: publishing });
   const events = new Sender(publishing, { exchange: names.exchange, prepare, clock });
   const browser = new Browser(site);
   const letters = new RabbitLetters(site, browser);
   const directory = new Directory(site, browser);
-  /** The topic of each queue on the server that this process has used. */
-  const topics = new Map<string, string>();
+  const upkeep = new Upkeep(site, { letters, directory });
+  /** By the server's name of the queue. */
+  const dispatchers = new Map<string, Dispatcher>();
+  const dispatcherOf = (topic: string, queue: string | undefined): Dispatcher => {
+    if (queue === undefined) return new Dispatcher(clock);
+    const name = names.queue(topic, queue);
+    if (!dispatchers.has(name)) {
+      dispatchers.set(name, new Dispatcher(clock, { name, isShared: names.sharesQueues }));
+    }
+    return dispatchers.get(name)!;
+  };
   return {
     name: "rabbitmq",
     can: BROKER_ABILITIES.rabbitmq!,
@@ -148,20 +178,17 @@ function rabbitDriver(
       untilAborted(events.send(topic, encodeEvent(topic, message, format)).then(Number), signal),
 
     async join(topic, options) {
-      if (options.queue !== undefined) {
-        const name = names.queue(topic, options.queue);
-        if ((topics.get(name) ?? topic) !== topic) {
-          throw new TypeError(
-            `"${
-              topics.get(name)
-            }" and "${topic}" would share the queue "${name}" on RabbitMQ, and get each other's ` +
-              "events: give them different queues, or write {topic} into ?queue=",
-          );
-        }
-        topics.set(name, topic);
-      }
-      const member = new RabbitMember(site, { ...options, topic, lease, letters, directory });
-      await member.open();
+      const dispatcher = dispatcherOf(topic, options.queue);
+      const member = new RabbitMember(site, {
+        ...options,
+        topic,
+        lease,
+        letters,
+        directory,
+        dispatcher,
+        upkeep,
+      });
+      await member.join();
       return member;
     },
 
@@ -169,6 +196,7 @@ function rabbitDriver(
     deleteQueue: (topic, queue) => directory.delete(topic, queue),
 
     async [Symbol.asyncDispose]() {
+      await upkeep[Symbol.asyncDispose]();
       events.close();
       direct.close();
       await Promise.all([rabbit[Symbol.asyncDispose](), publishing[Symbol.asyncDispose]()]);

@@ -28,7 +28,7 @@ import { freePorts, startServer } from "../../../tools/servers/server.ts";
 import transport from "../../transport/rabbitmq/rabbitmq.ts";
 import { RefusedMessage } from "../broker.ts";
 
-/** The permissions of docs/reference/brokers/rabbitmq.md. */
+/** The permissions that earlier releases have asked for. */
 const MAIL = "^(muon|mail)(\\.|$)";
 const WRITE = `${MAIL}|^amq\\.default$`;
 const ACCOUNTS = {
@@ -88,7 +88,7 @@ describe("RabbitMQ 4", { skip }, () => {
     assert.equal(await mesh.client("s").ping(), "pong");
   });
 
-  test("the documented permissions are enough, and a missing one is named", async () => {
+  test("the permissions of earlier releases are enough, and a missing one is named", async () => {
     await assert.rejects(open(as("publisher")), {
       status: "failed_precondition",
       detail: /create the exchange "muon"/,
@@ -115,6 +115,7 @@ describe("RabbitMQ 4", { skip }, () => {
   test("an account that may create nothing retries, and gives up", async () => {
     await using operator = await foreignClient(as("guest"));
     await operator.assertExchange("muon", "topic");
+    await operator.deleteQueue("muon.dead");
     for (const queue of ["mail.modest", "muon.dead"]) await operator.assertQueue(queue);
     await operator.bindQueue("mail.modest", "muon", "modest");
     await using modest = await open(as("modest"), { retry: { attempts: 3, backoff: 10 } });

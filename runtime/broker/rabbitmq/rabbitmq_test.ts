@@ -107,6 +107,7 @@ describe("rabbitmq broker", { skip }, () => {
     assert.deepEqual(header, {
       count: "7",
       bytes: "ä",
+      reply_to: "me",
       "Content-Type": "application/json",
       "Micro-Topic": "a.b.c",
     });
@@ -128,7 +129,7 @@ describe("rabbitmq broker", { skip }, () => {
     assert.deepEqual([text(got[0].message.body), got[0].message.key], ["{}", "k"]);
   });
 
-  test("an operator's queue is used as it is, for one topic, and reports that it is full", async () => {
+  test("an operator's queue is used as it is, and reports that it is full", async () => {
     const [topic, queue] = [unique(), unique()];
     await using client = await foreignClient(url);
     await client.assertQueue(queue, { maxLength: 1, overflow: "reject-publish" });
@@ -137,7 +138,8 @@ describe("rabbitmq broker", { skip }, () => {
     await broker.publish(topic, messageOf("1"));
     await assert.rejects(broker.publish(topic, messageOf("2")), { status: "resource_exhausted" });
     assert.equal((await client.checkQueue(queue)).messageCount, 1);
-    await assert.rejects(broker.subscribe("other", () => {}, { queue }), /would share the queue/);
+    await collect(broker, `${topic}.a`, queue);
+    await assert.rejects(broker.subscribe(`${topic}.*`, () => {}, { queue }), /would share the queue/);
   });
 
   test("queues are apart whatever dots they have, and so are namespaces", async () => {

@@ -12,7 +12,7 @@ import { type Clock, sleep } from "../../system/clock.ts";
 import { RefusedMessage } from "../broker.ts";
 import type { Outgoing } from "./message.ts";
 
-/** How long a message waits for a server and its confirmation, in ms. */
+/** How long a message waits for a server that confirms neither this message nor an earlier one, in ms. */
 const DEADLINE = 10_000;
 
 /** Options of {@link Sender}. */
@@ -55,6 +55,9 @@ export class Sender {
   #opening: Promise<Line> | undefined;
   /** The server's `max_message_size`, which it tells only when a message is larger. */
   #maxBody = Infinity;
+  /** The number of the last message, and the highest number that was confirmed. */
+  #numbered = 0;
+  #confirmed = 0;
   #closed = false;
 
   constructor(rabbit: RabbitMq, options: SenderOptions) {
@@ -69,16 +72,29 @@ export class Sender {
    */
   send(key: string, message: Outgoing): Promise<boolean> {
     return new Promise((resolve, reject) => {
-      const timer = this.#options.clock.after(DEADLINE, () => {
+      const { clock } = this.#options;
+      const number = ++this.#numbered;
+      let confirmed = this.#confirmed;
+      const expire = (): void => {
+        if (confirmed < this.#confirmed && this.#confirmed < number) {
+          confirmed = this.#confirmed;
+          timer = clock.after(DEADLINE, expire);
+          return;
+        }
         sending.late = true;
         const { blocked } = this.#rabbit;
         const why = blocked ? `it is ${blocked}` : sending.obstacle ?? "it does not respond";
         reject(this.#rabbit.error(doing(key), why, sending.sent ? "unknown" : "unreachable"));
-      });
+      };
+      let timer = clock.after(DEADLINE, expire);
       const sending: Sending = {
         key,
         message,
-        resolve: (routed) => (timer.cancel(), resolve(routed)),
+        resolve: (routed) => {
+          this.#confirmed = Math.max(this.#confirmed, number);
+          timer.cancel();
+          resolve(routed);
+        },
         reject: (error) => (timer.cancel(), reject(error)),
         sent: false,
         late: false,
@@ -139,7 +155,8 @@ export class Sender {
     const { key } = sending;
     const { refusal } = line;
     if (line === this.#line) {
-      const why = "a queue has refused it, as it is full or has no leader. Other queues may have it";
+      const others = this.#options.exchange === "" ? "" : ". Other queues may have it";
+      const why = `a queue has refused it, as it is full or has no leader${others}`;
       return sending.reject(this.#rabbit.error(doing(key), why, "full"));
     }
     // One message closes the channel for all. The others are sent again.

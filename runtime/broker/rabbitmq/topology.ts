@@ -1,23 +1,33 @@
 /**
- * Creates exchanges and queues. Those that exist are used as they are.
+ * The exchange, and the kinds of queues. Those that exist are used as they are.
  *
  * @module
  */
 
 import type { Options } from "amqplib";
 import { codeOf, CODES, type RabbitMq } from "../../engine/rabbitmq.ts";
+import { messageOf } from "../../model/errors.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { Entropy } from "../../system/entropy.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Platform } from "../../system/platform.ts";
-import type { Outgoing } from "./message.ts";
+import type { Management } from "./management.ts";
 import type { Names } from "./names.ts";
+import type { QueueWriter } from "./queue_writer.ts";
 import type { Sender } from "./sender.ts";
 
 /** What the parts of a broker share. */
 export interface Site {
   /** The connection for all but publishing, which a server that is low on memory blocks. */
   readonly rabbit: RabbitMq;
+  /** The connection for publishing. */
+  readonly publishing: RabbitMq;
+  /** Creates muon's queues, and stores messages in them. */
+  readonly writer: QueueWriter;
+  /** The management API, if the address names it. */
+  readonly management: Management | undefined;
+  /** Largest size of a decompressed body, in bytes. */
+  readonly maxMessage: number;
   /** Sends to a queue by its name. */
   readonly direct: Sender;
   /** The names on the server. */
@@ -37,6 +47,11 @@ const GO_MICRO = "micro";
 
 /** The longest waits in the retry queues, in ms. A message expires only at the head, so delays must be alike. */
 export const STEPS: readonly number[] = Array.from({ length: 25 }, (_, i) => 2 ** (i + 7));
+
+/** Returns the step of the retry queue for a delay. */
+export function stepOf(delay: number): number {
+  return STEPS.find((step) => step >= delay) ?? STEPS.at(-1)!;
+}
 
 /** A queue that can be read without counting deliveries. */
 export const CLASSIC: Options.AssertQueue = { durable: true, arguments: { "x-queue-type": "classic" } };
@@ -81,27 +96,17 @@ export async function ensureExchange(
   );
 }
 
-/** Creates a queue, unless it exists. Returns its number of consumers, or `undefined` if it is new. */
-export async function ensureQueue(
-  rabbit: RabbitMq,
-  name: string,
-  options: Options.AssertQueue,
-): Promise<number | undefined> {
-  const found = await rabbit.find((channel) => channel.checkQueue(name));
-  if (found === undefined) await rabbit.use((channel) => channel.assertQueue(name, options));
-  return found?.consumerCount;
-}
-
-/** Sends a message to a queue, which is created if it is missing. */
-export async function store(
-  { rabbit, direct }: Site,
-  message: Outgoing,
-  { queue, options }: { readonly queue: string; readonly options: Options.AssertQueue },
-): Promise<void> {
-  if (await direct.send(queue, message)) return;
-  await ensureQueue(rabbit, queue, options);
-  if (!await direct.send(queue, message)) {
-    throw rabbit.error(`store a message in "${queue}"`, "it is missing");
+/** Whether the exchange of events is known to be of the type `direct`. */
+export async function isDirectExchange({ rabbit, names: { exchange }, management }: Site): Promise<boolean> {
+  try {
+    await rabbit.use((channel) =>
+      channel.assertExchange(exchange, "topic", { durable: exchange !== GO_MICRO })
+    );
+    return false;
+  } catch (error) {
+    if (isDenied(error)) return await management?.exchangeType(exchange).catch(() => {}) === "direct";
+    // AMQP tells the type nowhere else, and has one code for all differences.
+    return /inequivalent arg 'type'.*current is 'direct'/.test(messageOf(error));
   }
 }
 
