@@ -140,3 +140,19 @@ test("metrics count results, blocked runs and the wait of a due run, with two re
     assert.deepEqual((await scraping).slice(3), ["store_readable{} 0"]);
   }
 });
+
+test("a run shows a failed step, and no due time while a node has it", async () => {
+  await using world = new WorkflowWorld();
+  const { run } = await world.node(async (_, flow) => {
+    await flow.step("fails", () => Promise.reject(new MuonError("not_found", "no"))).catch(() => {});
+    await flow.step("works", () => world.sleep(500));
+  }, { limit: { by: () => "all", runs: 1 } });
+  await run().start();
+  await run("queued").start();
+  await run("queued").cancel();
+  await world.clock.advance(100);
+  const { tasks, due } = await ask(world, { action: "show", id: "1" });
+  assert.deepEqual([tasks[0].outcome, due], ["failed", undefined]);
+  assert.equal((await ask(world, { action: "show", id: "queued" })).canceled, true);
+  assert.deepEqual(world.logged(/cannot/), []);
+});

@@ -15,3 +15,14 @@ test("a parked run is woken unless its head has the names and times of all open 
   assert.equal(dueWith({ b: 60, a: 50 }), 50);
   assert.deepEqual([{ a: 50 }, { a: 50, b: 70 }, { a: 50, c: 60 }].map(dueWith), [7, 7, 7]);
 });
+
+test("a gap in the journal blocks a run, also if its head agrees with the rest", () => {
+  const run = {
+    head: { state: "running", inbox: [] },
+    facts: [{ kind: "start", time: 0 }],
+    signals: new Map(),
+  };
+  const { head, loss } = reconcile({ ...run, hasGap: true }, 7);
+  assert.equal(head.state, "blocked");
+  assert.match(loss, /a part of its journal/);
+});
