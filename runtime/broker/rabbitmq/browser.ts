@@ -17,6 +17,11 @@ const PATIENCE = 30_000;
 const PAUSE = 20;
 /** How long a queue may get none of its messages back before they count as expired, in ms. */
 const RETURN = 500;
+/**
+ * Messages of a quorum queue that are replaced at a time. A channel holds back its acknowledgements while 32 are
+ * pending, and drops them when it closes.
+ */
+const BATCH = 16;
 
 /** The messages that must go back, each with its queue. */
 type Taken = Map<AmqpMessage, string>;
@@ -106,14 +111,16 @@ export class Browser {
 
   async #replace(channel: Channel, taken: Taken, copy: Browsed["copy"]): Promise<void> {
     const { direct } = this.#site;
-    const copies = await Promise.allSettled(
-      Array.from(taken, ([message, queue]) => direct.send(queue, copy(message)).then(() => message)),
-    );
-    const failed = copies.find((result) => result.status === "rejected");
-    // Of many single acknowledgements, RabbitMQ 3.10 drops the last ones when their channel closes.
-    if (failed === undefined) return channel.ackAll();
-    for (const result of copies) if (result.status === "fulfilled") channel.ack(result.value);
-    throw failed.reason;
+    const left = [...taken];
+    while (left.length > 0) {
+      const results = await Promise.allSettled(
+        left.splice(0, BATCH).map(async ([message, queue]) => {
+          await direct.send(queue, copy(message));
+          channel.ack(message);
+        }),
+      );
+      for (const result of results) if (result.status === "rejected") throw result.reason;
+    }
   }
 
   async #lock(): Promise<Channel> {

@@ -42,15 +42,15 @@ describe("a queue with several bindings", { skip }, () => {
       const goal = Math.min(sent.length, got.length + 150);
       await using service = other.service();
       for (const topic of "abc") {
-        service.subscribe(topic, async (event, { attempt }) => {
-          got.push(`${topic} ${event} ${attempt}`);
+        service.subscribe(topic, async (event, { eventAttempt }) => {
+          got.push(`${topic} ${event} ${eventAttempt}`);
           await sleep(topic === "a" ? 40 : 1);
         }, { queue: other.queue, concurrency: 8 });
       }
       await service.start();
       await until(() => got.length >= goal);
     }
-    assert.deepEqual(got.sort(), sent.map((id) => `${id[0]} ${id} 0`).sort());
+    assert.deepEqual(got.sort(), sent.map((id) => `${id[0]} ${id} 1`).sort());
     for (const queue of [other.queue, "muon.dead"]) {
       assert.equal((await other.checkQueue(queue)).messageCount, 0);
     }
@@ -124,8 +124,8 @@ describe("other programs on RabbitMQ", { skip }, () => {
   test("a handler gets properties, binary headers and decompressed bodies, also in a retry", async () => {
     await using other = await team();
     const got = [];
-    await using service = other.service().subscribe("a", (event, { attempt, eventHeaders }) => {
-      if (attempt === 0) return { retry: 0 };
+    await using service = other.service().subscribe("a", (event, { eventAttempt, eventHeaders }) => {
+      if (eventAttempt === 1) return { retry: 0 };
       got.push([event, eventHeaders]);
     }, { queue: other.queue });
     await service.start();

@@ -7,7 +7,6 @@
 import type { Channel } from "amqplib";
 import { MuonError } from "../../model/errors.ts";
 import { RefusedMessage } from "../broker.ts";
-import { isOutage } from "../refusals.ts";
 import type { Directory } from "./directory.ts";
 import { copyOf, countIn, delayed, dueOf, NOTES, type Outgoing, topicOf } from "./message.ts";
 import { exclusive, isDenied, quorum, type Site, stepOf } from "./topology.ts";
@@ -74,7 +73,7 @@ export class RetryQueues {
       const text = `a retry cannot be stored, so its event waits in the subscriber: ${
         MuonError.from(error).detail
       }`;
-      this.warnings.set(queue, text, delay + (isOutage(error) ? 0 : WARNING_OUTLASTS));
+      this.warnings.set(queue, text, delay + WARNING_OUTLASTS);
       throw error;
     }
   }
@@ -121,28 +120,20 @@ export class RetryQueues {
     const known = this.#inUse.get(queue);
     if (known !== undefined) return known;
     const { clock, rabbit } = this.#site;
-    const ready = this.#prepare(queue).catch((error) => {
+    let request: Promise<void> | undefined;
+    const ready = this.#find((channel) => request = prepare(channel, queue)).catch((error) => {
       // The account may be allowed to write to a queue that it may not read.
       if (isDenied(error)) return;
-      clock.after(SILENT_FOR, () => this.#inUse.delete(queue), { background: true });
+      // A request without a response keeps its channel, so the next request waits until it has ended.
+      void Promise.allSettled([request]).then(() =>
+        clock.after(SILENT_FOR, () => this.#inUse.delete(queue), { background: true })
+      );
       throw rabbit.error(`use the queue "${queue}"`, error);
     });
     ready.catch(() => {});
     const inUse = { ready, storing: 0, lastDue: -Infinity };
     this.#inUse.set(queue, inUse);
     return inUse;
-  }
-
-  /**
-   * An empty queue may be about to expire. This also finds a queue without a leader, which would block the channel on
-   * which all copies are confirmed.
-   */
-  #prepare(queue: string): Promise<unknown> {
-    return this.#find(async (channel) => {
-      const { messageCount } = await channel.checkQueue(queue);
-      const message = messageCount === 0 && await channel.get(queue);
-      if (message) channel.reject(message, true);
-    });
   }
 
   async #keep(queue: string, inUse: InUse): Promise<void> {
@@ -196,4 +187,14 @@ export class RetryQueues {
     if (publishing.blocked === undefined) return publishing.find(check);
     return Promise.reject(publishing.error("store a retry", `it is ${publishing.blocked}`, "full"));
   }
+}
+
+/**
+ * Uses a queue if it is empty, as it may be about to expire. This also finds a queue without a leader, which would block
+ * the channel on which all copies are confirmed.
+ */
+async function prepare(channel: Channel, queue: string): Promise<void> {
+  const { messageCount } = await channel.checkQueue(queue);
+  const message = messageCount === 0 && await channel.get(queue);
+  if (message) channel.reject(message, true);
 }
