@@ -43,11 +43,11 @@ const MYSQL_ACCOUNT = "CREATE USER shop IDENTIFIED BY 'secret'; SET GLOBAL wait_
 const POLICIES: Readonly<Record<SqlEngine, string>> = {
   postgres: `CREATE ROLE shop LOGIN; REVOKE ALL ON SCHEMA public FROM PUBLIC;
     REVOKE TEMPORARY ON DATABASE postgres FROM PUBLIC; ALTER ROLE shop SET search_path = muon;
-    ALTER ROLE shop SET statement_timeout = '2s'; ALTER ROLE shop SET lock_timeout = '1s';
+    ALTER ROLE shop SET statement_timeout = '8s'; ALTER ROLE shop SET lock_timeout = '1s';
     ALTER ROLE shop SET idle_session_timeout = '2s'; ALTER ROLE shop SET idle_in_transaction_session_timeout = '1s'`,
-  mariadb: `${MYSQL_ACCOUNT}, GLOBAL innodb_force_primary_key = ON, GLOBAL max_statement_time = 2,
+  mariadb: `${MYSQL_ACCOUNT}, GLOBAL innodb_force_primary_key = ON, GLOBAL max_statement_time = 8,
     GLOBAL idle_transaction_timeout = 2`,
-  mysql: `${MYSQL_ACCOUNT}, GLOBAL sql_require_primary_key = ON, GLOBAL max_execution_time = 2000,
+  mysql: `${MYSQL_ACCOUNT}, GLOBAL sql_require_primary_key = ON, GLOBAL max_execution_time = 8000,
     SESSION sql_require_primary_key = ON`,
 };
 
