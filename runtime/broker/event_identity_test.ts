@@ -30,14 +30,16 @@ test("an occurrence without a valid time has no time", () => {
 
 test("Kafka's records differ in a topic that is created again, but not when they are sent again", () => {
   const read = (id: string, headers = []) =>
-    messageFrom("t", { topic: { name: "t", id }, index: 0 }, { offset: 0, time: 5, value: body, headers })
-      .message;
+    messageFrom("t", { topic: { name: "t", id }, index: 0 }, { offset: 0, time: 5, value: body, headers });
   const original = read("first");
   assert.deepEqual([original.id, notBeforeOf(original)], ["0-0", 5]);
   assert.equal(countEvents([original, read("second")]), 2);
-  const redriven = read("of the queue", Object.entries(writeNative("t", original).header));
+  const redriven = read(
+    "of the queue",
+    Object.entries(writeNative("t", original).header).map((pair) => pair.map(utf8)),
+  );
   assert.equal(countEvents([original, read("first"), redriven]), 1);
-  assert.equal(countEvents(["first", "second"].map((id) => read(id, [["Micro-Id", "7"]]))), 1);
+  assert.equal(countEvents(["first", "second"].map((id) => read(id, [["Micro-Id", "7"].map(utf8)]))), 1);
 });
 
 test("Pub/Sub's messages with the same id differ by their time", () => {

@@ -61,6 +61,7 @@ describe("access tokens for Kafka", () => {
     assert.equal(await get(), "t1");
     await clock.advance(1);
     assert.equal(await get(), "t2");
+    assert.equal(clock.pending, 0);
     const [{ body, headers, redirect }] = requests;
     assert.deepEqual([`${body}`, headers.authorization, redirect], [
       "grant_type=client_credentials&scope=kafka",
@@ -74,6 +75,7 @@ describe("access tokens for Kafka", () => {
     for (
       const [fetch, failure, message] of [
         [() => Response.json({ error: "wrong s3cret" }, { status: 400 }), "login", /status 400$/],
+        [() => Response.json({ error: "invalid_scope" }, { status: 400 }), "login", /\(invalid_scope\)$/],
         [() => new Response("<html>"), "login", /status 200$/],
         [() => new Response("null", { status: 500 }), "unreachable", /status 500$/],
         [() => new Response("", { status: 429 }), "unreachable", /status 429$/],
