@@ -87,8 +87,10 @@ export class RetryQueues {
   /** Uses each queue that may have messages, so that it does not expire. */
   async keep(): Promise<void> {
     for (const [queue, inUse] of [...this.#inUse]) {
-      // The next round tries again, and `store` reports a queue that goes on failing.
-      await inUse.ready.then(() => this.#keep(queue, inUse)).catch(() => {});
+      await inUse.ready.then(() => this.#keep(queue, inUse)).catch((error) => {
+        // After any other failure the next round tries again, and `store` reports a queue that goes on failing.
+        if (isDenied(error)) this.#inUse.delete(queue);
+      });
     }
   }
 

@@ -17,6 +17,17 @@ function namesOf(words, length) {
   return [...words, ...namesOf(words, length - 1).flatMap((name) => words.map((word) => `${name}.${word}`))];
 }
 
+function retriesOn(rabbit, { clock, stored }) {
+  const site = {
+    clock,
+    rabbit,
+    publishing: rabbit,
+    names: { retries: () => "r" },
+    writer: { store: (_message, { queue }) => stored.push(queue) },
+  };
+  return new RetryQueues(site, { source: "q", isExclusive: false });
+}
+
 test("two patterns overlap exactly if a topic matches both", () => {
   const topics = namesOf(["a", "b"], 4);
   const patterns = [...namesOf(["a", "b", "*", "#"], 3), ">", "a.>"];
@@ -83,18 +94,21 @@ test("nothing is sent to a retry queue that does not respond, until it does", as
   const clock = new SteppedClock();
   const stored = [];
   const rabbit = { find: () => Promise.reject(new Error("silent")), error: (_doing, why) => why };
-  const site = {
-    clock,
-    rabbit,
-    publishing: rabbit,
-    names: { retries: () => "r" },
-    writer: { store: (_message, { queue }) => stored.push(queue) },
-  };
-  const retries = new RetryQueues(site, { source: "q", isExclusive: false });
+  const retries = retriesOn(rabbit, { clock, stored });
   await assert.rejects(retries.store(MESSAGE, 100), /silent/);
   assert.deepEqual([stored, retries.warnings.current.length], [[], 1]);
   rabbit.find = () => Promise.resolve();
   await clock.advance(10_000);
   await retries.store(MESSAGE, 100);
   assert.deepEqual([stored, retries.warnings.current], [["r"], []]);
+});
+
+test("a retry queue that the account may not read takes retries, and is not asked in each round", async () => {
+  const stored = [];
+  let requests = 0;
+  const rabbit = { find: () => (requests++, Promise.reject({ code: 403 })) };
+  const retries = retriesOn(rabbit, { clock: new SteppedClock(), stored });
+  await retries.store(MESSAGE, 100);
+  for (let round = 0; round < 3; round++) await retries.keep();
+  assert.deepEqual([stored, requests], [["r"], 2]);
 });
