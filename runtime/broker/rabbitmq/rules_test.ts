@@ -54,6 +54,8 @@ test("a policy is reported only for the keys that can delete messages", () => {
       ["events", "quorum", {}, { "delivery-limit": -1 }, undefined],
       ["dead letters", "classic", own, { ...limits, overflow: "drop-head" }, '"message-ttl"'],
       ["dead letters", "classic", {}, { "max-length-bytes": 1 }, '"max-length-bytes"'],
+      ["dead letters", "classic", own, { "max-length-bytes": 1 }, undefined],
+      ["dead letters", "quorum", {}, { "delivery-limit": 0 }, '"delivery-limit"'],
       ["dead letters", "classic", null, null, undefined],
     ]
   ) {
