@@ -367,6 +367,7 @@ export class Consumer implements Subscription {
         const what = neverFits ? "does not fit" : "is refused";
         return log.error(`event ${what} as a dead letter, and stays in its queue`, { ...about, error });
       }
+      this.#refusals.buried();
       buried?.();
       log.error("event became a dead letter", about);
     });

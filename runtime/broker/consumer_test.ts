@@ -262,12 +262,17 @@ describe("a server that refuses retries or dead letters", () => {
     });
   }
 
-  test("has a warning until a letter that was given back comes again", async () => {
+  test("has no warning after a grant, but for an hour after a letter that is too large", async () => {
     await using server = await refusing("giveUp", { count: 2, bytes: 32 * 2 ** 20 });
     await server.advance(1_000);
     server.refuses = false;
     await server.advance(30_000);
-    assert.deepEqual([server.stored, server.subscription.warnings.length], [1, 1]);
+    assert.deepEqual([server.stored, server.subscription.warnings], [1, []]);
+    const message = messageOf("bad");
+    server.deliver("large", { message, giveUp: () => Promise.reject(new RefusedMessage("too large")) });
+    server.deliver("small", { message });
+    await server.until(() => server.results.includes("giveUp small#1"));
+    assert.match(server.subscription.warnings.join(), /too large$/);
     server.block(3_600_000);
     assert.deepEqual(server.subscription.warnings, []);
   });

@@ -6,6 +6,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import { RefusedMessage } from "./broker.ts";
 
 /** How many such events a subscription holds beside its `concurrency`, and how many bytes their bodies may have. */
 export const MAX_REFUSED = { events: 1_000, bytes: 32 * 1_024 * 1_024 } as const;
@@ -77,6 +78,11 @@ export class Refusals<E> {
   /** Notes that an event whose dead letter was refused has gone back to its queue for `delay` ms. */
   parked(error: unknown, delay: number): void {
     this.#parked = { outcome: "dead letter", error, until: this.#now() + delay };
+  }
+
+  /** Notes that a dead letter was stored. A missing right has then been granted, but a letter may still be too large. */
+  buried(): void {
+    if (!(this.#parked?.error instanceof RefusedMessage)) this.#parked = undefined;
   }
 
   /** Forgets an event that the subscription no longer holds. */

@@ -10,6 +10,14 @@ import type { Logger } from "../system/log.ts";
 /** Time after which a phase logs what it is still waiting for, in ms. */
 const SILENCE = 3_000;
 
+/** Something that usually takes longer than other phases. */
+interface SlowWait {
+  /** What the phase waits for. */
+  readonly what: string;
+  /** When the wait is logged, in ms. */
+  readonly after: number;
+}
+
 /** A timeout. Disposing it cancels the timer. */
 export interface Deadline extends Disposable {
   /** Aborted when the time is over. */
@@ -70,11 +78,14 @@ export class Phases {
    *
    * @param waitsFor What the phase waits for. It is logged if that takes long. @default {nothing is logged}
    */
-  async do<T>(name: string, work: () => T | Promise<T>, waitsFor?: string): Promise<T> {
+  async do<T>(name: string, work: () => T | Promise<T>, waitsFor?: string | SlowWait): Promise<T> {
     const began = this.#clock.now();
-    const timer = waitsFor === undefined
-      ? undefined
-      : this.#clock.after(SILENCE, () => this.#log.warn(`still waiting for ${waitsFor}`, { ms: SILENCE }));
+    const wait = typeof waitsFor === "string" ? { what: waitsFor, after: SILENCE } : waitsFor;
+    const timer = wait &&
+      this.#clock.after(
+        wait.after,
+        () => this.#log.warn(`still waiting for ${wait.what}`, { ms: wait.after }),
+      );
     try {
       return await work();
     } finally {

@@ -242,7 +242,11 @@ export class ServiceRuntime {
     if (this.readiness.hasChecks) await phases.do("checked", () => this.readiness.start(signal));
     const { broker, registry } = this.components;
     const subscribe = () => this.#subscriptions.subscribe(signal);
-    await phases.do("subscribed", subscribe, `the broker "${broker.name}" to take the subscriptions`);
+    // By default, Kafka makes the first member of a group wait for 3 s.
+    await phases.do("subscribed", subscribe, {
+      what: `the broker "${broker.name}" to take the subscriptions`,
+      after: 8_000,
+    });
     const register = () => this.#register(signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
     this.#ports.started();
