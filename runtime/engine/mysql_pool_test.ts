@@ -57,7 +57,7 @@ test("at the limit, workloads take turns without further logins, and the pool gr
 });
 
 test("a workload keeps its session, and nobody borrows an exclusive connection", async () => {
-  const { pool, take, clock } = poolWith(2);
+  const { pool, take, clock, server } = poolWith(2);
   const reads = { connections: 4 };
   const polls = { connections: 1, session: "same" } as const;
   const polled = await take(polls);
@@ -75,6 +75,7 @@ test("a workload keeps its session, and nobody borrows an exclusive connection",
   await clock.advance(60_000);
   await assert.rejects(take(reads), /Raise that limit/);
   pool.leave(dumps[0]);
+  assert.equal(server.open.size, 1);
   assert.ok(![polled, other].includes(await take(reads)));
 });
 
@@ -99,4 +100,15 @@ test("an unused connection closes after 30 s, or before the server would close i
     await clock.advance(ms);
     assert.equal(server.open.size, open);
   }
+});
+
+test("a connection closes soon if the work for which it was opened has got another", async () => {
+  const { pool, take, clock, server } = poolWith(2);
+  const reads = { connections: 2 };
+  const first = await take(reads);
+  const next = take(reads);
+  pool.release(first);
+  assert.equal(await next, first);
+  await clock.advance(1_000);
+  assert.deepEqual([server.logins, server.open.size], [2, 1]);
 });
