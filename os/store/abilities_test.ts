@@ -146,7 +146,12 @@ test("a cache for some buckets leaves the locks to another store", async () => {
 });
 
 test("nothing is copied to a cache, and no accounts to a store that cannot keep them", async () => {
-  for (const [lacks, error] of [[{ evicts: true }, /is a cache/], [WIDE, /cannot keep accounts/]] as const) {
+  for (
+    const [lacks, error] of [[{ evicts: true }, /is a cache/], [
+      WIDE,
+      /cannot keep muon\.auth\. Add --except/,
+    ]] as const
+  ) {
     await using source = await setUp({});
     await using target = await setUp(lacks);
     for (const key of ["a/1", "muon.auth/a"]) await source.whole.commit([{ key, value: Uint8Array.of(1) }]);
