@@ -200,6 +200,10 @@ class ServiceDb extends ServiceKv implements Db {
   find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     return Array.fromAsync(
       this.#client.find({ table: query.table, ...decompile(query) }, withSignal(options)),
+      (entry) => {
+        options?.progressed?.();
+        return entry;
+      },
     ).catch(rethrow);
   }
 

@@ -9,10 +9,12 @@
  */
 
 import type { SqlRunner, SqlStatement, SqlValue } from "../../runtime/system/database.ts";
+import { readPage, type SelectPage } from "./drivers/sqlite/pages.ts";
 import { ALIVE } from "./drivers/sqlite/table.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
 import type { DbCondition, DbFilter, DbQuery } from "./db.ts";
 import { compare } from "./memory_search.ts";
+import { bytesIn } from "./ranges.ts";
 import { columnsOf, inTable, searchSql } from "./sql_search.ts";
 import { DIALECT, findIndex, type Index } from "./sqlite_index.ts";
 
@@ -88,11 +90,11 @@ class Search {
 
   /** Returns the path that has finished first. */
   *run(): Generator<void, Path> {
-    const { limit = Infinity } = this.#query;
+    const { limit = Infinity, bytes = Infinity } = this.#query;
     const paths = this.#paths();
     for (let unpaused = 0;;) {
       const done = paths.find(({ ranges, ordered, rows }) =>
-        ranges.length === 0 || ordered && rows.length >= limit
+        ranges.length === 0 || ordered && (rows.length >= limit || bytesIn(rows) >= bytes)
       );
       if (done !== undefined) return done;
       if (unpaused >= SLICE.most) {
@@ -144,7 +146,7 @@ class Search {
 
   /** Reads the next slice of a path. Returns the number of its rows. */
   #slice(path: Path): number {
-    const { table, where, order, limit } = this.#query;
+    const { table, where, order, limit, bytes } = this.#query;
     const { index, size } = path;
     const descending = path.ordered && order?.descending === true;
     const range = path.ranges.pop()!;
@@ -165,20 +167,31 @@ class Search {
       if (row !== undefined) path.ranges.push(...left.reverse());
       path.size = Math.min(SLICE.most, 2 * size);
     }
-    const filter = searchSql(DIALECT, { ...this.#query, where: where.filter((one) => one !== path.meets) });
+    const unmet = where.filter((one) => one !== path.meets);
     const rows = index === undefined
       ? `(SELECT * ${alone} LIMIT ?)`
       : `(SELECT key ${alone} LIMIT ?) CROSS JOIN kv USING(key)`;
     // In the order of keys, the index alone rules out most rows once the page is full.
     const worst = order === undefined && path.rows.length === limit ? path.rows.at(-1)!.key : `${table}0`;
     const sorted = order === undefined ? "0" : columnsOf(DIALECT, order.field)[0];
-    const columns = limit === undefined ? "count(*) AS n" : `key, value, revision, ${sorted} AS sorted`;
-    const found = this.#all(`SELECT ${columns} FROM ${rows} WHERE key < ? AND ${ALIVE} AND ${filter.sql}`, [
-      ...[...values, size, worst, this.#now],
-      ...filter.parameters,
-    ]);
-    if (limit === undefined) path.count += Number(found[0]!.n);
-    else if (found.length > 0) path.rows = this.#merged(path.rows, found as unknown as Row[]);
+    const select = (columns: string, most?: number) => {
+      const filter = searchSql(DIALECT, { ...this.#query, where: unmet, limit: most });
+      return this.#all(`SELECT ${columns} FROM ${rows} WHERE key < ? AND ${ALIVE} AND ${filter.sql}`, [
+        ...[...values, size, worst, this.#now],
+        ...filter.parameters,
+      ]);
+    };
+    if (limit === undefined) {
+      path.count += Number(select("count(*) AS n")[0]!.n);
+      return read;
+    }
+    const page: SelectPage = (value, most) =>
+      select(`key, ${value} AS value, revision, ${sorted} AS sorted`, most);
+    // A path that is not ordered reads all its rows again for each page, so its pages stay as long as they may be.
+    const found = path.ordered && bytes !== undefined
+      ? readPage<Row>(page, limit, bytes)
+      : page("value", limit) as Row[];
+    if (found.length > 0) path.rows = this.#merged(path.rows, found);
     return read;
   }
 

@@ -49,7 +49,7 @@ export interface Swap {
 }
 
 /** What {@link VersionedKv} needs. Methods reject with `unavailable` if the server cannot be reached. */
-export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate"> {
+export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate" | "isCreated"> {
   /** Name of the store. */
   readonly name: string;
   /** What it can do. */
@@ -57,9 +57,9 @@ export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate">
   /** Whether the connection of {@link Backend.changes} keeps the process alive. @default {false} */
   readonly keepsAlive?: boolean;
   /** Reads an entry. */
-  read(key: string): Promise<Versioned>;
+  read(key: string, options?: KvOptions): Promise<Versioned>;
   /** Reads the entries with a prefix, in any order. It may return others, too. */
-  scan(prefix: string): Promise<Versioned[]>;
+  scan(prefix: string, options?: KvOptions): Promise<Versioned[]>;
   /** Performs all steps or none. Returns the version of the written entries, or `undefined` if a version differs. */
   swap(steps: readonly Swap[], options?: KvOptions): Promise<number | undefined>;
   /**
@@ -88,6 +88,7 @@ export class VersionedKv implements Kv {
   readonly can: KvAbilities;
   readonly format: Kv["format"];
   readonly migrate: Kv["migrate"];
+  readonly isCreated: Kv["isCreated"];
   readonly #backend: Backend;
   readonly #clock: Clock;
   readonly #watches: Watches;
@@ -99,17 +100,21 @@ export class VersionedKv implements Kv {
     this.can = { ...backend.can, keepTtl: true };
     this.format = backend.format;
     this.migrate = backend.migrate?.bind(backend);
+    this.isCreated = backend.isCreated?.bind(backend);
     this.#backend = backend;
     this.#clock = clock;
     this.#watches = new Watches(clock, backend);
   }
 
-  async get(key: string, { signal }: KvOptions = {}): Promise<KvEntry | undefined> {
-    const stored = this.#alive(await untilAborted(this.#backend.read(key), signal));
+  async get(key: string, { signal, progressed }: KvOptions = {}): Promise<KvEntry | undefined> {
+    const stored = this.#alive(await untilAborted(this.#backend.read(key, { progressed }), signal));
     return stored && entryOf(stored);
   }
 
-  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+  async commit(
+    steps: readonly KvStep[],
+    { signal, progressed }: KvOptions = {},
+  ): Promise<number | undefined> {
     if (steps.length > this.can.steps) {
       throw new MuonError(
         "unimplemented",
@@ -123,20 +128,23 @@ export class VersionedKv implements Kv {
     for (;;) {
       const swaps = await untilAborted(Promise.all(steps.map((step) => this.#plan(step))), signal);
       if (!swaps.every((swap) => swap !== undefined)) return undefined;
-      const version = await untilAborted(this.#backend.swap(swaps, { signal }), signal);
+      const version = await untilAborted(this.#backend.swap(swaps, { signal, progressed }), signal);
       if (version !== undefined) return version;
     }
   }
 
-  async *list(prefix: string, { after = "", signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+  async *list(
+    prefix: string,
+    { after = "", signal, progressed }: KvListOptions = {},
+  ): AsyncGenerator<KvEntry, void> {
     if (this.can.list === false) throw cannot(this.name, "list");
     const now = this.#clock.wall();
-    const all = await untilAborted(this.#scan(prefix), signal);
+    const all = await untilAborted(this.#scan(prefix, { progressed }), signal);
     yield* all.filter(({ key, expires }) => expires > now && byUtf8(key, after) > 0).map(entryOf);
   }
 
-  async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
-    for (const stored of await untilAborted(this.#scan(""), signal)) {
+  async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+    for (const stored of await untilAborted(this.#scan("", { progressed }), signal)) {
       const ttl = stored.expires - this.#clock.wall();
       if (ttl > 0) yield { ...entryOf(stored), ttl: ttl === Infinity ? undefined : ttl };
     }
@@ -175,8 +183,8 @@ export class VersionedKv implements Kv {
     return { key, data, version: found?.version };
   }
 
-  async #scan(prefix: string): Promise<Stored[]> {
-    const found = (await this.#backend.scan(prefix)).filter(({ key }) => key.startsWith(prefix));
+  async #scan(prefix: string, options?: KvOptions): Promise<Stored[]> {
+    const found = (await this.#backend.scan(prefix, options)).filter(({ key }) => key.startsWith(prefix));
     return found.flatMap((one) => decode(one) ?? []).sort((a, b) => byUtf8(a.key, b.key));
   }
 

@@ -10,7 +10,7 @@ import { toBase64, utf8 } from "../util/bytes.ts";
 import { type Address, type AddressForm, parseAddress, type Server, TEXT } from "./address.ts";
 import type { EngineError, Failure } from "./errors.ts";
 import { type Environment, fileOfVariable } from "./files.ts";
-import { HttpCluster, type HttpRequest, type HttpResponse } from "./http.ts";
+import { HttpCluster, type HttpRequest, type HttpResponse, type HttpWait } from "./http.ts";
 
 /** How long a blocking query waits, in ms. A silent agent is noticed only after that. */
 const WAIT = 5_000;
@@ -155,8 +155,8 @@ export class ConsulClient {
   }
 
   /** Reads. */
-  async get<T>(path: string, signal?: AbortSignal): Promise<ConsulResponse<T>> {
-    return this.#resultOf(await this.#cluster.read(await this.#request(path, { signal })));
+  async get<T>(path: string, { signal, progressed }: HttpWait = {}): Promise<ConsulResponse<T>> {
+    return this.#resultOf(await this.#cluster.read(await this.#request(path, { signal, progressed })));
   }
 
   /** Reads as soon as the result has passed an index, or after some seconds. The path must have a query. */
@@ -169,9 +169,13 @@ export class ConsulClient {
   }
 
   /** Writes, at most once. Its failure is `unknown` if it may have happened. */
-  async put<T>(path: string, body: unknown, signal?: AbortSignal): Promise<ConsulResponse<T>> {
+  async put<T>(
+    path: string,
+    body: unknown,
+    { signal, progressed }: HttpWait = {},
+  ): Promise<ConsulResponse<T>> {
     return this.#resultOf(
-      await this.#cluster.write(await this.#request(path, { method: "PUT", body, signal })),
+      await this.#cluster.write(await this.#request(path, { method: "PUT", body, signal, progressed })),
     );
   }
 

@@ -65,7 +65,7 @@ export class ConsulWatches {
     let index: number | undefined;
     try {
       for await (const _ of this.anyChange(signal)) {
-        const response = await this.#client.get<T>(path, signal);
+        const response = await this.#client.get<T>(path, { signal });
         if (response.index !== index) yield response;
         index = response.index;
       }
@@ -80,7 +80,7 @@ export class ConsulWatches {
     path: string,
     { signal, pause = () => REQUERY }: { readonly signal: AbortSignal; readonly pause?: () => number },
   ): AsyncGenerator<ConsulResponse<T>, never> {
-    let response = await this.#client.get<T>(path, signal);
+    let response = await this.#client.get<T>(path, { signal });
     yield response;
     for (;;) {
       const began = this.#clock.now();

@@ -10,7 +10,7 @@ import { untilAborted } from "../util/async.ts";
 import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 import { type AddressForm, parseAddress } from "./address.ts";
 import { type Failure, failureOf } from "./errors.ts";
-import { HttpCluster, type HttpRequest, type HttpResponse } from "./http.ts";
+import { HttpCluster, type HttpRequest, type HttpResponse, type HttpWait } from "./http.ts";
 
 /** Where a server is that runs on the same machine with its default settings. */
 const DEFAULT_SERVER = "127.0.0.1:2379";
@@ -138,14 +138,14 @@ export class EtcdClient {
   }
 
   /** Calls a method that may run any number of times, such as `kv/range`. */
-  async call<T>(method: string, body: unknown, signal?: AbortSignal): Promise<T> {
-    const request = requestOf(method, body, signal);
+  async call<T>(method: string, body: unknown, wait?: HttpWait): Promise<T> {
+    const request = requestOf(method, body, wait);
     return this.#cluster.json(await this.#loggedIn(request, (request) => this.#cluster.read(request)));
   }
 
   /** Calls a method that must not run twice. Its failure is `unknown` if it may have run. */
-  async write<T>(method: string, body: unknown, signal?: AbortSignal): Promise<T> {
-    const request = requestOf(method, body, signal);
+  async write<T>(method: string, body: unknown, wait?: HttpWait): Promise<T> {
+    const request = requestOf(method, body, wait);
     return this.#cluster.json(await this.#loggedIn(request, (request) => this.#cluster.write(request)));
   }
 
@@ -167,14 +167,14 @@ export class EtcdClient {
       const all = await this.call<RawRange & { readonly responses?: { response_range: RawRange }[] }>(
         "kv/txn",
         { success },
-        signal,
+        { signal },
       );
       return resultOf(all, all.responses?.map(({ response_range }) => response_range) ?? []);
     } catch (error) {
       // A full etcd refuses even transactions that only read.
       if (failureOf(error) !== "full" || ranges.length === 0) throw error;
       const found = await Promise.all(
-        requests.map((range) => this.call<RawRange>("kv/range", range, signal)),
+        requests.map((range) => this.call<RawRange>("kv/range", range, { signal })),
       );
       return resultOf(found[0]!, found);
     }
@@ -197,7 +197,7 @@ export class EtcdClient {
   /** Creates a lease for `ttl` ms, which etcd rounds up to seconds, and to its minimum of 2 or more. */
   async grant(ttl: number, signal?: AbortSignal): Promise<string> {
     const body = { TTL: `${Math.ceil(ttl / 1_000)}` };
-    return (await this.call<{ readonly ID: string }>("lease/grant", body, signal)).ID;
+    return (await this.call<{ readonly ID: string }>("lease/grant", body, { signal })).ID;
   }
 
   /** Renews a lease. Returns `false` if it has expired. */
@@ -205,7 +205,7 @@ export class EtcdClient {
     const response = await this.call<Streamed<{ readonly TTL?: string }>>(
       "lease/keepalive",
       { ID: lease },
-      signal,
+      { signal },
     );
     return Number(this.#resultOf(response).TTL ?? 0) > 0;
   }
@@ -229,7 +229,7 @@ export class EtcdClient {
     const body = { create_request: encodeRange({ prefix }) };
     const own = AbortSignal.any([signal, end.signal]);
     try {
-      const lines = await this.#loggedIn(requestOf("watch", body, own), async (request) => {
+      const lines = await this.#loggedIn(requestOf("watch", body, { signal: own }), async (request) => {
         const lines = this.#cluster.lines<Streamed<Watched>>({ ...request, signal: own });
         try {
           const { canceled, cancel_reason: reason = "" } = this.#resultOf(
@@ -291,10 +291,10 @@ export class EtcdClient {
   }
 }
 
-function requestOf(method: string, body: unknown, signal?: AbortSignal): HttpRequest {
+function requestOf(method: string, body: unknown, { signal, progressed }: HttpWait = {}): HttpRequest {
   // A member that is cut off from the others then refuses at once, and ends its watches.
   const headers = { "grpc-metadata-hasleader": "true" };
-  return { path: `/v3/${method}`, method: "POST", headers, body, signal };
+  return { path: `/v3/${method}`, method: "POST", headers, body, signal, progressed };
 }
 
 function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {

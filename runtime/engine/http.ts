@@ -10,15 +10,18 @@ import { untilAborted } from "../util/async.ts";
 import { utf8 } from "../util/bytes.ts";
 import { hostAndPort, type Server } from "./address.ts";
 import { certificateAdvice, EngineError, type Failure, failureOf, reasonOf } from "./errors.ts";
+import { afterSilence } from "./silence.ts";
 
-/** How long a member may take to respond, in ms. */
+/** How long a member may be silent, in ms. */
 const TIMEOUT = 5_000;
-/** After so long without a response, a read also goes to the next member, and later requests begin there, in ms. */
+/** After so long a silence, a read also goes to the next member, and later requests begin there, in ms. */
 const SLOW = 500;
 /** How long a response shows that a member is fit for writes, in ms. */
 const FRESH = 1_000;
 /** Requests at once; more wait. With the streams, they must stay below the 256 connections of `fetch`. */
 const CONCURRENCY = 64;
+/** A body of at most so many bytes is read in one step, which is faster. */
+const SMALL = 16_384;
 
 /** A request. */
 export interface HttpRequest {
@@ -36,7 +39,12 @@ export interface HttpRequest {
   readonly fetch?: typeof globalThis.fetch | undefined;
   /** Ends the wait. @default {none} */
   readonly signal?: AbortSignal | undefined;
+  /** Called once a second while a long transfer goes on. @default {nothing} */
+  readonly progressed?: (() => void) | undefined;
 }
+
+/** How the caller of a request waits for it. */
+export type HttpWait = Pick<HttpRequest, "signal" | "progressed">;
 
 /** A complete response. */
 export interface HttpResponse {
@@ -73,8 +81,8 @@ export interface HttpClusterOptions {
   readonly clock: Clock;
 }
 
-/** Sends a request to one member. */
-type Attempt<T> = (member: number, signal: AbortSignal) => Promise<T>;
+/** Sends a request to one member. It calls `arriving` for each part of a large response. */
+type Attempt<T> = (member: number, signal: AbortSignal, arriving: () => void) => Promise<T>;
 
 /** Asks the member that responded last, and others if it fails. Methods reject with an {@link EngineError}. */
 export class HttpCluster {
@@ -104,7 +112,11 @@ export class HttpCluster {
   read(request: HttpRequest): Promise<HttpResponse> {
     return this.#inTurn(
       request.signal,
-      () => this.#any((member, signal) => this.#exchange(member, { ...request, signal }), request.signal),
+      () =>
+        this.#any(
+          (member, signal, arriving) => this.#exchange(member, { ...request, signal }, { arriving }),
+          request.signal,
+        ),
     );
   }
 
@@ -145,8 +157,8 @@ export class HttpCluster {
         return await this.#send(
           member,
           { request: { ...request, signal }, timeout: TIMEOUT },
-          async (response) => {
-            if (!response.ok) await this.#judge(response, false);
+          async (response, received) => {
+            if (!response.ok) this.#judge(await complete(response, received), false);
             return response.body!;
           },
         );
@@ -221,7 +233,7 @@ export class HttpCluster {
     this.#heard = -Infinity;
   }
 
-  /** Returns the first result of any member. Each next one is asked when the one before fails or is slow. */
+  /** Returns the first result of any member. Each next one is asked when the one before fails or is silent. */
   async #any<T>(attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
     signal?.throwIfAborted();
     const { clock } = this.#options;
@@ -231,14 +243,18 @@ export class HttpCluster {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     let started = 0;
     let timer: Timer | undefined;
+    const postponeNext = (): void => {
+      timer?.cancel();
+      if (started < count && running.size > 0) timer = clock.after(SLOW, next);
+    };
     const next = (): void => {
       timer?.cancel();
       if (started === count) return;
       const member = (first + started++) % count;
       const own = new AbortController();
       running.add(own);
-      if (started < count) timer = clock.after(SLOW, next);
-      attempt(member, own.signal).then((result) => {
+      postponeNext();
+      attempt(member, own.signal, postponeNext).then((result) => {
         // From now on, the others are too late.
         if (!running.delete(own)) return own.abort();
         stop();
@@ -273,19 +289,28 @@ export class HttpCluster {
   #exchange(
     member: number,
     request: HttpRequest,
-    { once = false, timeout = TIMEOUT }: { readonly once?: boolean; readonly timeout?: number } = {},
+    { once = false, timeout = TIMEOUT, arriving }: {
+      readonly once?: boolean;
+      readonly timeout?: number;
+      readonly arriving?: () => void;
+    },
   ): Promise<HttpResponse> {
-    return this.#send(member, { request, once, timeout }, (response) => this.#judge(response, once));
+    return this.#send(member, { request, once, timeout }, async (response, received) => {
+      const whole = await complete(response, () => {
+        received();
+        arriving?.();
+      });
+      return this.#judge(whole, once);
+    });
   }
 
-  async #judge(received: Response, once: boolean): Promise<HttpResponse> {
-    const response = { status: received.status, headers: received.headers, text: await received.text() };
+  #judge(response: HttpResponse, once: boolean): HttpResponse {
     const [failure, reason = ""] = this.#options.judge(response) ?? [];
     if (failure === undefined) return response;
     throw this.error(failure === "unknown" && !once ? "unreachable" : failure, reason);
   }
 
-  /** The timeout includes `receive`. */
+  /** The timeout includes `receive`, and begins again when that calls `received`. */
   async #send<T>(
     member: number,
     { request, timeout, once }: {
@@ -293,9 +318,9 @@ export class HttpCluster {
       readonly timeout: number;
       readonly once?: boolean;
     },
-    receive: (response: Response) => Promise<T>,
+    receive: (response: Response, received: () => void) => Promise<T>,
   ): Promise<T> {
-    const { path, method = "GET", headers, lines, signal } = request;
+    const { path, method = "GET", headers, lines, signal, progressed } = request;
     signal?.throwIfAborted();
     const body = lines?.map((line) => `${JSON.stringify(line)}\n`).join("") ?? JSON.stringify(request.body);
     const type = lines === undefined ? "application/json" : "application/x-ndjson";
@@ -303,7 +328,17 @@ export class HttpCluster {
     const fetch = request.fetch ?? this.#options.fetch;
     const { socket, secure } = this.#options.servers[member]!;
     const late = new AbortController();
-    const timer = clock.after(timeout, () => late.abort());
+    let hasNewBytes = false;
+    const hasReceived = (): boolean => {
+      const result = hasNewBytes;
+      hasNewBytes = false;
+      return result;
+    };
+    const timer = afterSilence(
+      clock,
+      { timeout, sends: body?.length, progressed, hasReceived },
+      () => late.abort(),
+    );
     try {
       const response = await fetch(this.#origins[member] + path, {
         method,
@@ -313,7 +348,7 @@ export class HttpCluster {
         redirect: "manual",
         signal: signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]),
       });
-      return await receive(response);
+      return await receive(response, () => hasNewBytes = true);
     } catch (error) {
       signal?.throwIfAborted();
       if (failureOf(error) !== undefined) throw error;
@@ -326,6 +361,21 @@ export class HttpCluster {
       timer.cancel();
     }
   }
+}
+
+/** Reads the body of a response. If that may be large, it calls `received` for each part. */
+async function complete(response: Response, received: () => void): Promise<HttpResponse> {
+  const { status, headers } = response;
+  if (Number(headers.get("content-length") ?? Infinity) <= SMALL || response.body === null) {
+    return { status, headers, text: await response.text() };
+  }
+  const decoder = new TextDecoder();
+  let text = "";
+  for await (const part of response.body) {
+    text += decoder.decode(part, { stream: true });
+    received();
+  }
+  return { status, headers, text: text + decoder.decode() };
 }
 
 /** If a connection breaks that they have used before, Deno and Bun send the request again, unless its body is a stream. */

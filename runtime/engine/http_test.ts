@@ -3,6 +3,8 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { system } from "../../mod.ts";
+import { VirtualClock } from "../../testing/virtual_clock.ts";
+import { sleep } from "../system/clock.ts";
 import { fetchOf } from "../system/fetch.ts";
 import { HttpCluster } from "./http.ts";
 
@@ -105,4 +107,27 @@ test("lines are read across parts, from the member that works", async (t) => {
   });
   const lines = cluster.lines({ path: "/a", signal: new AbortController().signal });
   assert.deepEqual(await Array.fromAsync(lines), [{ a: "é" }, 2]);
+});
+
+test("a read goes to the next member only when its response stops arriving", async () => {
+  for (const stalls of [false, true]) {
+    const clock = new VirtualClock();
+    const began = clock.now();
+    const asked = [];
+    const slowly = async function* () {
+      for (const byte of new TextEncoder().encode("é".repeat(20))) {
+        yield await sleep(clock, 200).then(() => Uint8Array.of(byte));
+      }
+      if (stalls) await new Promise(() => {});
+    };
+    const fetch = () => {
+      const isFirst = asked.push(clock.now() - began) === 1;
+      return Promise.resolve({ status: 200, headers: new Headers(), body: isFirst ? slowly() : [] });
+    };
+    const servers = [1, 2].map((port) => ({ host: "127.0.0.1", port, secure: false }));
+    const cluster = new HttpCluster({ engine: "X", servers, ping: "/", judge() {}, fetch, clock });
+    const reading = cluster.read({ path: "/" });
+    await clock.advance(9_000);
+    assert.deepEqual([asked, (await reading).text], stalls ? [[0, 8_500], ""] : [[0], "é".repeat(20)]);
+  }
 });

@@ -15,6 +15,8 @@ import { certificateAdvice, EngineError, type Failure } from "./errors.ts";
 import { bufferOf } from "./node_streams.ts";
 import { RedisAddress } from "./redis_address.ts";
 import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./redis_primary.ts";
+import type { TransferOptions } from "./silence.ts";
+import { Transfers } from "./transfers.ts";
 
 /** How long a command waits for a connection, if it does not say, in ms. */
 const PATIENCE = 5_000;
@@ -87,6 +89,7 @@ export class RedisLink implements AsyncDisposable {
   readonly #options: RedisLinkOptions;
   readonly #address: RedisAddress;
   readonly #channels = new Map<string, Channel>();
+  readonly #transfers: Transfers;
   #client: Redis | undefined;
   /** The newest connection, even while it is opened, and where it leads. */
   #latest: { readonly client: Redis; readonly node: string } | undefined;
@@ -101,6 +104,7 @@ export class RedisLink implements AsyncDisposable {
     this.#address = new RedisAddress(options.address ?? "127.0.0.1:6379", options.tls);
     this.server = this.#address.text;
     this.#library = library;
+    this.#transfers = new Transfers(options.clock);
     this.#options = options;
     const { nodes, masterName } = this.#address;
     if (nodes.length > 1 && masterName === undefined && options.slot === undefined) {
@@ -140,7 +144,7 @@ export class RedisLink implements AsyncDisposable {
    */
   async run<T>(
     work: (client: Redis) => Promise<T>,
-    options: {
+    options: TransferOptions & {
       readonly signal?: AbortSignal | undefined;
       readonly patience?: number;
       readonly once?: boolean;
@@ -160,7 +164,7 @@ export class RedisLink implements AsyncDisposable {
         signal?.throwIfAborted();
         if (clock.now() > until) throw new Error("connected too late");
         sent = true;
-        return await this.#busy(client, work(client));
+        return await this.#busy(client, work, options);
       } catch (error) {
         signal?.throwIfAborted();
         if (once && sent && !isReply(error)) throw this.#error("unknown", messageOf(error), error);
@@ -241,6 +245,7 @@ export class RedisLink implements AsyncDisposable {
       this.#lost = true;
       log.warn("the connection to Redis is lost, and is opened again", { server, error: problem });
     });
+    client.stream.on("data", () => this.#transfers.received());
     if (this.#running === 0) client.stream.unref();
     this.#client = client;
     this.connections++;
@@ -338,16 +343,21 @@ export class RedisLink implements AsyncDisposable {
   }
 
   /** The connection keeps the process alive only while a command runs. */
-  async #busy<T>(client: Redis, work: Promise<T>): Promise<T> {
+  async #busy<T>(client: Redis, work: (client: Redis) => Promise<T>, transfer: TransferOptions): Promise<T> {
+    const isWatched = transfer.progressed !== undefined || transfer.sends !== undefined;
+    if (isWatched) this.#transfers.add(transfer);
+    // The server is silent until it has a whole command. `ioredis` reads the option whenever it begins to wait.
+    client.options.socketTimeout = SILENCE + this.#transfers.timeToSend;
     if (this.#running++ === 0) client.stream.ref();
     try {
-      const result = await work;
+      const result = await work(client);
       // As a reply of the server, a failure would count as a refusal of `work`.
       if (this.#address.wait) {
         await this.#confirm(client).catch((error) => Promise.reject(new Error(messageOf(error))));
       }
       return result;
     } finally {
+      if (isWatched) this.#transfers.delete(transfer);
       if (--this.#running === 0) { for (const one of [client, this.#client]) one?.stream.unref(); }
     }
   }
@@ -413,6 +423,11 @@ const ADVICE: readonly (readonly [RegExp, Failure, string])[] = [
 
 function adviceFor(error: unknown): typeof ADVICE[number] | undefined {
   return ADVICE.find(([pattern]) => pattern.test(messageOf(error)));
+}
+
+/** Whether the server has refused a command because the user lacks a right. */
+export function isDenied(error: unknown): boolean {
+  return adviceFor(error)?.[1] === "denied";
 }
 
 function isReply(error: unknown): boolean {

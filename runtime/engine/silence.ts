@@ -7,7 +7,7 @@
 import type { Clock, Timer } from "../system/clock.ts";
 
 /** Time between two looks at a transfer, in ms. */
-const LOOK = 1_000;
+export const LOOK = 1_000;
 /** The slowest link that a request is given time for, in bytes per ms. A socket does not tell how much has left it. */
 const SLOWEST = 100;
 
@@ -27,6 +27,11 @@ export interface SilenceOptions extends TransferOptions {
   readonly hasReceived: () => boolean;
 }
 
+/** Returns how long a request of some bytes may take to reach the server, in ms. */
+export function timeToSend(bytes: number): number {
+  return Math.floor(bytes / SLOWEST);
+}
+
 /** Calls back when the server has been silent for too long. A request that ends within a second costs only a timer. */
 export function afterSilence(clock: Clock, options: SilenceOptions, silent: () => void): Timer {
   const { timeout, sends = 0 } = options;
@@ -40,7 +45,7 @@ export function afterSilence(clock: Clock, options: SilenceOptions, silent: () =
   };
   const look = (): void => {
     const isReceiving = options.hasReceived() && waited > LOOK;
-    if (isReceiving || waited * SLOWEST <= sends) {
+    if (isReceiving || waited <= timeToSend(sends)) {
       deadline = waited + timeout;
       options.progressed?.();
     }

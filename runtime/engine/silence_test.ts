@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { afterSilence } from "./silence.ts";
+import { Transfers } from "./transfers.ts";
 
 /** Returns when the silence is reported, and how often progress was, if bytes arrive for some time. */
 async function outcome({ receivesFor = 0, sends = 0 }): Promise<number[]> {
@@ -23,4 +24,20 @@ test("the timeout begins again while bytes arrive, or while a large request may 
   assert.deepEqual(await outcome({ receivesFor: 1_000 }), [2_500, 0]);
   assert.deepEqual(await outcome({ receivesFor: 20_000 }), [22_500, 19]);
   assert.deepEqual(await outcome({ sends: 500_000 }), [7_500, 5]);
+});
+
+test("requests that share a connection progress while a large one is sent, and while bytes arrive", async () => {
+  const clock = new VirtualClock();
+  const transfers = new Transfers(clock);
+  const large = { sends: 300_000 };
+  let reports = 0;
+  transfers.received();
+  transfers.add(large);
+  transfers.add({ progressed: () => reports++ });
+  await clock.advance(10_000);
+  assert.equal(reports, 3);
+  transfers.delete(large);
+  transfers.received();
+  await clock.advance(10_000);
+  assert.deepEqual([reports, transfers.timeToSend], [4, 0]);
 });

@@ -64,6 +64,17 @@ export function testRowStore({ server, empty, drop, ...suite }: RowStore): void 
   testDb({ ...suite, create });
 
   describe(`rows in ${suite.name}`, { skip: suite.skip }, () => {
+    test("a page of large rows ends near its limit in bytes, and a list has them all", async () => {
+      await using harness = await create();
+      const db = harness.there as Db;
+      const value = utf8(JSON.stringify({ text: "x".repeat(200_000) }));
+      for (let n = 0; n < 40; n++) await harness.here.commit([{ key: `t/${n}`, value }]);
+      const { length } = await db.find({ table: "t", where: [], limit: 256, bytes: 1e6 });
+      assert.ok(length >= 5 && length <= 16, `the page has ${length} rows`);
+      assert.equal((await db.find({ table: "t", where: [], limit: 256 })).length, 40);
+      assert.equal(new Set(await Array.fromAsync(db.list("t/"), ({ key }) => key)).size, 40);
+    });
+
     test("random queries return what memory returns, also for rows of a writer that knows no index", async () => {
       const random = seeded(33);
       const pick = <T>(all: readonly T[]): T => all[Math.floor(random.next() * all.length)]!;

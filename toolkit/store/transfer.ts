@@ -9,7 +9,6 @@ import { LOCKS } from "../../os/store/fence.ts";
 import type { Kv, KvDumped, KvStep } from "../../os/store/kv.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
@@ -22,7 +21,7 @@ const PROBES = "muon.probe/";
 const EVENTS = "muon.outbox";
 /** Limits of the writes that are under way at a time: their number, and their bytes. */
 const BATCH = { writes: 128, bytes: 8 * 2 ** 20 } as const;
-/** How long a store may take to respond, in ms. */
+/** How long a store may be silent, in ms. */
 const PATIENCE = 60_000;
 /** Most stores count in µs since 1970. A target that is behind by no more than this is waited for. */
 const CLOCKS = { since: 1e15, skew: 5_000_000, pause: 150 } as const;
@@ -246,8 +245,12 @@ class Writer {
     // A signal for each: Node warns of more than ten listeners on one.
     await inTime(
       this.#context,
-      (signal) =>
-        Promise.all(steps.map((step) => this.#kv.commit([step], { signal: AbortSignal.any([signal]) }))),
+      (signal, progressed) =>
+        Promise.all(
+          steps.map((step) =>
+            this.#kv.commit([step], { signal: AbortSignal.any([signal]), progressed }).then(progressed)
+          ),
+        ),
     );
   }
 }
@@ -264,21 +267,18 @@ async function checkEmpty(
   );
 }
 
-/** The time limit is for each entry, as many may come before the first that counts. */
-async function firstKey(
+function firstKey(
   { kv }: OpenStore,
   context: TransferContext,
   counts: (key: string) => boolean,
 ): Promise<string | undefined> {
-  const entries = kv.list("", { signal: context.signal })[Symbol.asyncIterator]();
-  try {
-    for (;;) {
-      const { done, value } = await inTime(context, () => entries.next());
-      if (done || counts(value.key)) return value?.key;
+  return inTime(context, async (signal, progressed) => {
+    for await (const { key } of kv.list("", { signal, progressed })) {
+      if (counts(key)) return key;
+      progressed();
     }
-  } finally {
-    entries.return?.().catch(() => {});
-  }
+    return undefined;
+  });
 }
 
 async function checkTokens(granted: number, target: OpenStore, options: TransferOptions): Promise<void> {
@@ -305,17 +305,27 @@ function probe({ kv }: OpenStore, context: TransferContext): Promise<number> {
   });
 }
 
+/** Waits for work until it has reported no progress for too long. */
 async function inTime<T>(
-  { system, signal }: TransferContext,
-  work: (signal: AbortSignal) => Promise<T>,
+  { system: { clock }, signal }: TransferContext,
+  work: (signal: AbortSignal, progressed: () => void) => Promise<T>,
 ): Promise<T> {
-  using deadline = deadlineIn(system.clock, PATIENCE);
-  const either = AbortSignal.any([signal, deadline.signal]);
+  const silence = new AbortController();
+  let heard = clock.now();
+  const check = (): void => {
+    const left = heard + PATIENCE - clock.now();
+    if (left > 0) timer = clock.after(left, check, { background: false });
+    else silence.abort();
+  };
+  let timer = clock.after(PATIENCE, check, { background: false });
+  const either = AbortSignal.any([signal, silence.signal]);
   try {
-    return await untilAborted(work(either), either);
+    return await untilAborted(work(either, () => heard = clock.now()), either);
   } catch (error) {
-    if (!deadline.signal.aborted) throw error;
+    if (!silence.signal.aborted) throw error;
     throw new MuonError("unavailable", `A store has not responded within ${PATIENCE} ms`, { id: "muon.kv" });
+  } finally {
+    timer.cancel();
   }
 }
 

@@ -14,11 +14,13 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { MemoryKv } from "../../os/store/drivers/memory.ts";
 import { SqliteKv } from "../../os/store/drivers/sqlite/sqlite.ts";
+import { sleep } from "../../runtime/system/clock.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
+import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { manualWall } from "../../tests/support/stores.ts";
 import { backupSource, writeBackup } from "./backup_file.ts";
-import { storeSource, transfer } from "./transfer.ts";
+import { hasEntries, storeSource, transfer } from "./transfer.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-transfer-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
@@ -185,4 +187,17 @@ test("a target that keeps only tables names all that --except must leave out", a
     /Add --except muon.config,muon.jobs, and/,
   );
   assert.deepEqual(await keysOf(to), []);
+});
+
+test("a store is given up a minute after its last progress", async () => {
+  const clock = new VirtualClock();
+  const began = clock.now();
+  async function* list(_, { progressed }) {
+    await sleep(clock, 50_000).then(progressed);
+    yield await new Promise(() => {});
+  }
+  const outcome = hasEntries({ kv: { list } }, { system: { clock }, signal: new AbortController().signal })
+    .catch(({ status }) => [status, clock.now() - began]);
+  await clock.advance(200_000);
+  assert.deepEqual(await outcome, ["unavailable", 110_000]);
 });

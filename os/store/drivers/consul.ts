@@ -57,19 +57,22 @@ class ConsulBackend implements Backend {
     this.#watches = new ConsulWatches(client, { anyChange: [`kv/${prefix}${CHANGES}`], clock: system.clock });
   }
 
-  async read(key: string): Promise<Versioned> {
-    const { body } = await this.#client.get<Pair[]>(`kv/${this.#pathOf(key)}?consistent`);
+  async read(key: string, options?: KvOptions): Promise<Versioned> {
+    const { body } = await this.#client.get<Pair[]>(`kv/${this.#pathOf(key)}?consistent`, options);
     return body === undefined ? { key, data: undefined, version: 0 } : this.#versionedOf(body[0]!);
   }
 
-  async scan(prefix: string): Promise<Versioned[]> {
-    const { body = [] } = await this.#client.get<Pair[]>(`kv/${this.#pathOf(prefix)}?consistent&recurse`);
+  async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
+    const { body = [] } = await this.#client.get<Pair[]>(
+      `kv/${this.#pathOf(prefix)}?consistent&recurse`,
+      options,
+    );
     // Consul leaves out what a token may not read. Only the read of one key is refused.
     if (body.length === 0) await this.read(prefix);
     return body.map((pair) => this.#versionedOf(pair));
   }
 
-  async swap(steps: readonly Swap[], { signal }: KvOptions = {}): Promise<number | undefined> {
+  async swap(steps: readonly Swap[], options?: KvOptions): Promise<number | undefined> {
     // Consul keeps the index of an entry if neither its value nor its flags change.
     const Flags = Math.floor(this.#system.random.next() * Number.MAX_SAFE_INTEGER);
     const operations = steps.flatMap((step) =>
@@ -84,7 +87,7 @@ class ConsulBackend implements Backend {
       }))
     );
     // Without "consistent", a former leader may respond to a transaction that only checks.
-    const { body } = await this.#client.put<Transaction>("txn?consistent", operations, signal);
+    const { body } = await this.#client.put<Transaction>("txn?consistent", operations, options);
     if (body === undefined) throw this.#client.error("refused", "it has no /v1/txn. Is it a Consul agent?");
     const { Results, Errors } = body;
     if (!Errors?.length) return Math.max(0, ...Results?.map(({ KV }) => KV.ModifyIndex) ?? []);
@@ -109,7 +112,7 @@ class ConsulBackend implements Backend {
     await this.read(prefix); // Fails without the right to read, where the others would find nothing.
     let known: Map<string, number> | undefined;
     for await (const _ of this.#watches.results(path + CHANGES, signal)) {
-      const { body = [] } = await this.#client.get<Pair[]>(`${path}?consistent&recurse`, signal);
+      const { body = [] } = await this.#client.get<Pair[]>(`${path}?consistent&recurse`, { signal });
       const before = known;
       const now = known = new Map(body.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
       const paths = before === undefined ? [] : [...new Set([...before.keys(), ...now.keys()])];

@@ -22,6 +22,7 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import {
+  bucketOf,
   byUtf8,
   type Kv,
   type KvChange,
@@ -33,9 +34,8 @@ import {
 } from "../kv.ts";
 import { Watches, type WatchSession } from "../watches.ts";
 import { Feeds } from "./feeds.ts";
-import { endOfRange } from "../ranges.ts";
+import { endOfRange, PageSizes } from "../ranges.ts";
 
-const PAGE = 256;
 /**
  * After so long without a change, a watch checks that it has missed none, in ms. The time grows with its number of keys
  * and with the number of watches, which limits the load.
@@ -80,6 +80,7 @@ export class EtcdKv implements Kv {
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #watches: Watches;
+  readonly #pageSizes = new PageSizes();
   readonly #feeds = new Feeds((prefix, signal) => this.#changes(prefix, signal));
 
   constructor(options: EtcdKvOptions) {
@@ -90,16 +91,19 @@ export class EtcdKv implements Kv {
     this.#watches = new Watches(options.clock, { keepsAlive: true });
   }
 
-  async get(key: string, { signal }: KvOptions = {}): Promise<KvEntry | undefined> {
-    const { kvs: [pair] = [] } = await this.#client.call<RawRange>("kv/range", this.#key(key), signal);
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+    const { kvs: [pair] = [] } = await this.#client.call<RawRange>("kv/range", this.#key(key), options);
     return pair && this.#entryOf(pair);
   }
 
-  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+  async commit(
+    steps: readonly KvStep[],
+    { signal, progressed }: KvOptions = {},
+  ): Promise<number | undefined> {
     const leases = await Promise.all(
       steps.map(({ value, ttl }) => value && ttl !== undefined ? this.#client.grant(ttl, signal) : undefined),
     );
-    const { succeeded, header, responses = [] } = await this.#transact(steps, { leases, signal });
+    const { succeeded, header, responses = [] } = await this.#transact(steps, { leases, signal, progressed });
     if (succeeded !== true) {
       this.#revoke(leases);
       return undefined;
@@ -124,21 +128,21 @@ export class EtcdKv implements Kv {
     for await (const page of this.#pages(prefix, options)) yield* page.map((pair) => this.#entryOf(pair));
   }
 
-  async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+  async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
     const withTtl = async (pair: RawPair): Promise<KvDumped[]> => {
       if (pair.lease === undefined) return [this.#entryOf(pair)];
       const { TTL = 0 } = await this.#client.call<{ TTL?: string }>(
         "lease/timetolive",
         { ID: pair.lease },
-        signal,
+        { signal },
       );
       // etcd rounds down.
       if (Number(TTL) >= 0) return [{ ...this.#entryOf(pair), ttl: (Number(TTL) + 1) * 1_000 }];
       // The lease has expired since, or has ended with a later write.
-      const { kvs = [] } = await this.#client.call<RawRange>("kv/range", { key: pair.key }, signal);
+      const { kvs = [] } = await this.#client.call<RawRange>("kv/range", { key: pair.key }, { signal });
       return kvs[0] === undefined || kvs[0].lease === pair.lease ? [] : await withTtl(kvs[0]);
     };
-    for await (const page of this.#pages("", { signal, atOnce: true })) {
+    for await (const page of this.#pages("", { signal, progressed, atOnce: true })) {
       yield* (await Promise.all(page.map(withTtl))).flat();
     }
   }
@@ -155,21 +159,28 @@ export class EtcdKv implements Kv {
   /** `atOnce`: all pages are of the revision of the first. */
   async *#pages(
     prefix: string,
-    { after, before, limit = Infinity, signal, atOnce }: KvListOptions & { readonly atOnce?: boolean },
+    { after, before, limit = Infinity, signal, progressed, atOnce }: KvListOptions & {
+      readonly atOnce?: boolean;
+    },
   ): AsyncGenerator<readonly RawPair[], void> {
     // The next key after one is that key with a zero byte.
     let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `${after}\0` : prefix;
     const end = before === undefined ? {} : { range_end: this.#key(endOfRange(prefix, before)).key };
     let revision: string | undefined;
-    for (let left = limit; left > 0; left -= PAGE) {
+    for (let left = limit; left > 0;) {
       const range = {
         ...this.#range(prefix),
         ...this.#key(from),
         ...end,
-        limit: Math.min(PAGE, left),
+        limit: Math.min(this.#pageSizes.next(bucketOf(prefix)), left),
         revision,
       };
-      const { kvs = [], more, header }: RawRange = await this.#client.call("kv/range", range, signal);
+      const { kvs = [], more, header }: RawRange = await this.#client.call("kv/range", range, {
+        signal,
+        progressed,
+      });
+      this.#pageSizes.note(bucketOf(prefix), kvs);
+      left -= kvs.length;
       yield kvs;
       if (more !== true) return;
       if (atOnce) revision ??= header.revision;
@@ -196,7 +207,7 @@ export class EtcdKv implements Kv {
   /** Sends the steps. The response has the leases that their entries had before. */
   async #transact(
     steps: readonly KvStep[],
-    { leases, signal }: KvOptions & { readonly leases: readonly (string | undefined)[] },
+    { leases, signal, progressed }: KvOptions & { readonly leases: readonly (string | undefined)[] },
   ): Promise<Transaction> {
     const compare = steps.filter(({ revision }) => revision !== undefined).map(({ key, revision }) => (
       { ...this.#key(key), target: "MOD", result: "EQUAL", mod_revision: String(revision) }
@@ -207,7 +218,7 @@ export class EtcdKv implements Kv {
     const send = (read: readonly KvStep[]): Promise<Transaction> => {
       const reads = read.map(({ key }) => ({ request_range: { ...this.#key(key), keys_only: true } }));
       const body = { compare, success: [...reads, ...writes] };
-      return this.#client[writes.length === 0 ? "call" : "write"]("kv/txn", body, signal);
+      return this.#client[writes.length === 0 ? "call" : "write"]("kv/txn", body, { signal, progressed });
     };
     const extensions = steps.filter(isExtension);
     const replaced = steps.filter(({ value }) => value !== undefined);
@@ -230,7 +241,7 @@ export class EtcdKv implements Kv {
   ): Promise<Transaction | undefined> {
     if (value === null && revision === undefined) {
       return {
-        ...await this.#client.write<Transaction>("kv/deleterange", this.#key(key), signal),
+        ...await this.#client.write<Transaction>("kv/deleterange", this.#key(key), { signal }),
         succeeded: true,
       };
     }
@@ -238,7 +249,7 @@ export class EtcdKv implements Kv {
     const found = await this.#client.call<RawRange>(
       "kv/range",
       { ...this.#key(key), keys_only: true },
-      signal,
+      { signal },
     );
     const succeeded = revision === undefined || revision === Number(found.kvs?.[0]?.mod_revision ?? 0);
     return { succeeded, header: found.header, responses: [{ response_range: found }] };
@@ -266,7 +277,7 @@ export class EtcdKv implements Kv {
     const { kvs = [], header } = await this.#client.call<RawRange>(
       "kv/range",
       this.#range(prefix),
-      session.signal,
+      { signal: session.signal },
     );
     const entries = kvs.map((pair) => this.#entryOf(pair));
     const keys = new Set(entries.map(({ key }) => key));
@@ -311,7 +322,7 @@ export class EtcdKv implements Kv {
     },
   ): Promise<boolean> {
     const newer = { ...this.#range(prefix), min_mod_revision: String(seen + 1), keys_only: true, limit: 1 };
-    const found = await this.#client.call<RawRange>("kv/range", newer, session.signal);
+    const found = await this.#client.call<RawRange>("kv/range", newer, { signal: session.signal });
     return found.kvs !== undefined || Number(found.count ?? 0) !== count;
   }
 

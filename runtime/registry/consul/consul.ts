@@ -129,7 +129,7 @@ class ConsulBackend implements FollowedBackend {
   }
 
   async #readAll(signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-    const responses = await Promise.all(ANY_CHANGE.map((path) => this.#client.get<object>(path, signal)));
+    const responses = await Promise.all(ANY_CHANGE.map((path) => this.#client.get<object>(path, { signal })));
     const catalog = responses[0]!.body;
     if (catalog === undefined) throw this.#client.error("refused", "it has no catalog. Is it Consul?");
     const indexes = JSON.stringify(responses);
@@ -144,7 +144,7 @@ class ConsulBackend implements FollowedBackend {
   async #entries(service: string, signal?: AbortSignal): Promise<readonly ConsulEntry[]> {
     const path = this.#pathOf(service);
     if (path === undefined) return [];
-    const { body } = await this.#client.get<ConsulEntry[]>(path, signal);
+    const { body } = await this.#client.get<ConsulEntry[]>(path, { signal });
     if (!Array.isArray(body)) throw this.#client.error("refused", "it lists no nodes. Is it Consul?");
     return body;
   }

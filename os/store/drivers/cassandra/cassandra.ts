@@ -23,6 +23,7 @@ import {
   nextRevision,
   throwIfAborted,
 } from "../../kv.ts";
+import { PAGE, PageSizes, upToBytes } from "../../ranges.ts";
 import { checkQuery } from "../../query_abilities.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../db.ts";
 import { comparable, matches, rowOf } from "../../memory_search.ts";
@@ -41,8 +42,8 @@ import {
   tablesWith,
 } from "../rows.ts";
 
-/** Number of rows that are read at a time. */
-const PAGE = 256;
+/** The package does not tell that a response is arriving. So pages are small, and each counts as progress. */
+const PAGES = { first: 4, bytes: 2 ** 20 } as const;
 /** Maximum number of keys whose unconfirmed write is remembered. */
 const DOUBTS = 10_000;
 /** How often a new index is asked whether it is built, and the pause in ms. */
@@ -87,6 +88,7 @@ class CassandraDb implements Db {
   readonly #schema: CassandraSchema;
   readonly #system: System;
   readonly #indexing = new SharedWork<void>();
+  readonly #pageSizes = new PageSizes(PAGES);
   readonly #declared = new Declared();
   readonly #probing = new FreshWork<boolean>();
   /** The keys with a write that may have been accepted. Only a serial read settles that. */
@@ -120,20 +122,25 @@ class CassandraDb implements Db {
     }
   }
 
-  async *list(prefix: string, { after, signal }: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+  async *list(
+    prefix: string,
+    { after, signal, progressed }: KvListOptions = {},
+  ): AsyncGenerator<KvEntry, void> {
     const first = bucketOf(after ?? "");
     for (const table of (await tablesWith(prefix, () => this.#schema.tables())).sort()) {
       if (table < first) continue;
-      for await (const row of this.#scan(table, [], { after: table === first ? after : undefined, signal })) {
+      for await (
+        const row of this.#scan(table, [], { after: table === first ? after : undefined, signal, progressed })
+      ) {
         const entry = entryOf(table, row);
         if (entry.key.startsWith(prefix)) yield entry;
       }
     }
   }
 
-  async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+  async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
     for (const table of await this.#schema.tables()) {
-      for await (const row of this.#scan(table, [], { signal })) {
+      for await (const row of this.#scan(table, [], { signal, progressed })) {
         yield {
           ...entryOf(table, row),
           ttl: row.ttl === null ? undefined : Math.max(1, (row.ttl - 1) * 1_000),
@@ -146,28 +153,31 @@ class CassandraDb implements Db {
     return refused(this.name, "watch");
   }
 
-  async find(query: DbQuery, { signal }: KvOptions = {}): Promise<KvEntry[]> {
-    const { table, after, limit } = query;
+  async find(query: DbQuery, { signal, progressed }: KvOptions = {}): Promise<KvEntry[]> {
+    const { table, after, limit, bytes = Infinity } = query;
     let found: Row[] = [];
     await this.#search(query, async (restrictions) => {
       const rows: Row[] = [];
-      const options = { after: after?.key, signal, fetchSize: Math.min(limit + 1, 4 * PAGE) };
+      let size = 0;
+      const options = { after: after?.key, signal, progressed, fetchSize: Math.min(limit + 1, 4 * PAGE) };
       for await (const row of this.#scan(table, restrictions, options)) {
-        if (fits(row, query) && rows.push(row) >= limit) break;
+        if (!fits(row, query)) continue;
+        size += row.value?.length ?? 0;
+        if (rows.push(row) >= limit || size >= bytes) break;
       }
-      found = (found.length === 0 ? rows : rows.length === 0 ? found : this.#merge(found, rows)).slice(
-        0,
-        limit,
-      );
+      const merged = found.length === 0 ? rows : rows.length === 0 ? found : this.#merge(found, rows);
+      found = upToBytes(merged.slice(0, limit), bytes);
     });
     return found.map((row) => entryOf(table, row));
   }
 
-  async count(filter: DbFilter, { signal }: KvOptions = {}): Promise<number> {
+  async count(filter: DbFilter, { signal, progressed }: KvOptions = {}): Promise<number> {
     // Two searches may find the same row.
     const keys = new Set<string>();
     await this.#search(filter, async (restrictions) => {
-      for await (const row of this.#scan(filter.table, restrictions, { signal, fetchSize: 4 * PAGE })) {
+      for await (
+        const row of this.#scan(filter.table, restrictions, { signal, progressed, fetchSize: 4 * PAGE })
+      ) {
         if (fits(row, filter)) keys.add(row.key);
       }
     });
@@ -307,16 +317,27 @@ class CassandraDb implements Db {
   async *#scan(
     table: string,
     restrictions: readonly Restriction[],
-    { after, signal, fetchSize = PAGE }: KvListOptions & { readonly fetchSize?: number },
+    { after, signal, progressed, fetchSize = PAGE }: KvListOptions & { readonly fetchSize?: number },
   ): AsyncGenerator<Row, void> {
     let last = after?.slice(prefixOf(table).length) || undefined;
     // Two keys may have the same token.
     const from: Restriction[] = last === undefined ? [] : [["token(key) >= token(?)", last]];
     const statement = selection(this.#schema.nameOf(table), [...restrictions, ...from]);
-    for await (const row of this.#client.rows<Row>(statement, { fetchSize, signal })) {
-      if (last !== undefined && inOrder(this.#positionOf(row.key), this.#positionOf(last)) <= 0) continue;
-      last = undefined;
-      if (exists(row)) yield row;
+    const paging = { fetchSize: () => this.#pageSizes.next(table, fetchSize), signal };
+    try {
+      for await (const page of this.#client.pages<Row>(statement, paging)) {
+        this.#pageSizes.note(table, page);
+        progressed?.();
+        for (const row of page) {
+          if (last !== undefined && inOrder(this.#positionOf(row.key), this.#positionOf(last)) <= 0) continue;
+          last = undefined;
+          if (exists(row)) yield row;
+        }
+      }
+    } catch (error) {
+      // The page may have been too large to arrive in time.
+      this.#pageSizes.forget(table);
+      throw error;
     }
   }
 

@@ -206,18 +206,18 @@ export class CassandraClient implements AsyncDisposable {
     }
   }
 
-  /** Reads all rows of a result, `fetchSize` at a time. */
-  async *rows<Row>(
+  /** Reads all pages of a result. It asks `fetchSize` for the number of rows before each. */
+  async *pages<Row>(
     statement: Statement,
-    { fetchSize, signal }: { readonly fetchSize: number; readonly signal?: AbortSignal | undefined },
-  ): AsyncGenerator<Row, void> {
+    { fetchSize, signal }: { readonly fetchSize: () => number; readonly signal?: AbortSignal | undefined },
+  ): AsyncGenerator<readonly Row[], void> {
     for (let pageState: Page<Row>["pageState"];;) {
       signal?.throwIfAborted();
       const page: Page<Row> = await this.read<Row>(statement, {
-        fetchSize,
+        fetchSize: fetchSize(),
         ...(pageState ? { pageState } : {}),
       });
-      yield* page.rows;
+      yield page.rows;
       if (!(pageState = page.pageState)) return;
     }
   }

@@ -117,12 +117,13 @@ export class CassandraSchema {
     }
   }
 
-  #select<Row>(columns: string, from: string, table?: string): Promise<Row[]> {
+  async #select<Row>(columns: string, from: string, table?: string): Promise<Row[]> {
     const names = table === undefined ? [] : [nameOf({ namespace: this.#namespace, table })];
     const cql = `SELECT ${columns} FROM system_schema.${from} WHERE keyspace_name = ?`;
-    return Array.fromAsync(this.#client.rows<Row>(
+    const pages = await Array.fromAsync(this.#client.pages<Row>(
       [table === undefined ? cql : `${cql} AND table_name = ?`, [this.#client.keyspace, ...names]],
-      { fetchSize: 1_000 },
+      { fetchSize: () => 1_000 },
     ));
+    return pages.flat();
   }
 }

@@ -7,7 +7,12 @@
 import { type Address, BOOLEAN, parseAddress, TEXT } from "../../../../runtime/engine/address.ts";
 import type { EngineError, Failure } from "../../../../runtime/engine/errors.ts";
 import { readNamedFile } from "../../../../runtime/engine/files.ts";
-import { HttpCluster, type HttpRequest, type HttpResponse } from "../../../../runtime/engine/http.ts";
+import {
+  HttpCluster,
+  type HttpRequest,
+  type HttpResponse,
+  type HttpWait,
+} from "../../../../runtime/engine/http.ts";
 import { type Clock, sleep } from "../../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../../runtime/system/fetch.ts";
 import type { DialTlsOptions, System } from "../../../../runtime/system/platform.ts";
@@ -120,7 +125,7 @@ export class ElasticClient {
    * Sends actions of the bulk API, at most once, and returns the result of each. The API for single documents will not do:
    * its deletes have no body, so that `fetch` may repeat them, and its URLs cannot name the id `..`.
    */
-  async write(lines: readonly object[], signal?: AbortSignal): Promise<Written[]> {
+  async write(lines: readonly object[], { signal, progressed }: HttpWait = {}): Promise<Written[]> {
     // Without require_alias, the server would create a missing index, with a mapping of its own.
     const path = "/_bulk?require_alias=true&timeout=4s";
     const response = await this.#cluster.write({
@@ -128,6 +133,7 @@ export class ElasticClient {
       path,
       lines,
       signal,
+      progressed,
       headers: this.#headers,
     });
     type Item = Version & Outcome & { readonly status: number };

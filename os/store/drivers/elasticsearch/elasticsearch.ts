@@ -20,6 +20,8 @@ import {
   type KvOptions,
   type KvStep,
 } from "../../kv.ts";
+import { positionOf } from "../../query.ts";
+import { bytesIn, PAGE, PageSizes } from "../../ranges.ts";
 import { checkQuery } from "../../query_abilities.ts";
 import type { Db, DbAbilities, DbFilter, DbQuery } from "../../db.ts";
 import { ElasticClient, parseElasticAddress, type Version } from "./client.ts";
@@ -38,8 +40,6 @@ import {
 } from "./format.ts";
 import { Declared, onlyStep, type Place, placeOf, prefixOf, SharedWork, tablesWith } from "../rows.ts";
 
-/** Number of documents that a list reads at a time. */
-const PAGE = 256;
 /** Most documents that are indexed at a time, and about the most bytes of their values in one request. */
 const BULK = { documents: 2_048, bytes: 2 ** 22 } as const;
 /** How long a query waits for that before it says so, in ms: less than a table waits for the store. */
@@ -89,6 +89,7 @@ class ElasticDb implements Db {
   readonly #checking = new SharedWork<readonly string[] | undefined>();
   /** By table: the fields whose index was complete, and when. */
   readonly #checked = new Map<string, { readonly fields: readonly string[]; readonly at: number }>();
+  readonly #pageSizes = new PageSizes();
   readonly #declared = new Declared();
   /** The tables whose check has found documents to write again. */
   readonly #behind = new Set<string>();
@@ -102,11 +103,14 @@ class ElasticDb implements Db {
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
     const place = placeOf(key);
-    const hit = this.#alive(await this.#read(place, options?.signal));
+    const hit = this.#alive(await this.#read(place, options));
     return hit && this.#entryOf(place.table, hit);
   }
 
-  async commit(steps: readonly KvStep[], { signal }: KvOptions = {}): Promise<number | undefined> {
+  async commit(
+    steps: readonly KvStep[],
+    { signal, progressed }: KvOptions = {},
+  ): Promise<number | undefined> {
     const step = onlyStep(this.name, steps);
     if (step === undefined) return 0;
     const { value, revision, ttl, keepTtl } = step;
@@ -117,7 +121,7 @@ class ElasticDb implements Db {
     const write = Math.floor(random.next() * Number.MAX_SAFE_INTEGER);
     const change = async (version: Write["version"], expires: number | undefined) => {
       const document = value ? documentOf(value, { key: place.id, expires, write }) : null;
-      const written = await this.#write({ ...place, document, version }, signal);
+      const written = await this.#write({ ...place, document, version }, { signal, progressed });
       return written && (value ? this.#revisionOf(written, expires) : 0);
     };
 
@@ -128,7 +132,7 @@ class ElasticDb implements Db {
       if (result !== undefined) return result;
     }
     for (;;) {
-      const found = await this.#read(place, signal);
+      const found = await this.#read(place, { signal, progressed });
       const notes = found?._source.muon;
       // After a failover, the cluster repeats a write, which then conflicts with itself.
       if (notes?.write === write) return this.#entryOf(place.table, found!).revision;
@@ -155,12 +159,8 @@ class ElasticDb implements Db {
     return refused(this.name, "watch");
   }
 
-  async find(query: DbQuery, { signal }: KvOptions = {}): Promise<KvEntry[]> {
-    const { table, after, limit: size } = query;
-    const position = after && { ...after, key: after.key.slice(prefixOf(table).length) };
-    const search = () => ({ ...searchOf({ ...query, after: position }, this.#now()), size });
-    const hits = await this.#query(query, () => this.#search(table, search(), signal), signal);
-    return hits?.map((hit) => this.#entryOf(table, hit)) ?? [];
+  async find(query: DbQuery, options: KvOptions = {}): Promise<KvEntry[]> {
+    return await this.#query(query, () => this.#find(query, options), options.signal) ?? [];
   }
 
   async count(filter: DbFilter, { signal }: KvOptions = {}): Promise<number> {
@@ -216,8 +216,14 @@ class ElasticDb implements Db {
   }
 
   /** Unlike a search, it sees all confirmed writes. */
-  async #read({ table, id }: Place, signal: AbortSignal | undefined): Promise<Hit | undefined> {
-    const request = { method: "POST", path: this.#path(table, "_mget"), body: { ids: [id] }, signal };
+  async #read({ table, id }: Place, { signal, progressed }: KvOptions = {}): Promise<Hit | undefined> {
+    const request = {
+      method: "POST",
+      path: this.#path(table, "_mget"),
+      body: { ids: [id] },
+      signal,
+      progressed,
+    };
     const response = await this.#client.ask<{ docs?: (Hit & { found: boolean })[] }>(request);
     const hit = response?.docs?.[0];
     if (response !== undefined && hit === undefined) throw this.#client.stranger();
@@ -225,15 +231,15 @@ class ElasticDb implements Db {
   }
 
   /** Returns `undefined` if the document has another version. */
-  async #write(write: Write, signal?: AbortSignal): Promise<Version | undefined> {
+  async #write(write: Write, options: KvOptions): Promise<Version | undefined> {
     const { table, document, version } = write;
     const alias = aliasOf(this.#options.prefix, table);
     const lines = this.#linesOf(write);
-    let [result] = await this.#client.write(lines, signal);
+    let [result] = await this.#client.write(lines, options);
     if (result === "no index") {
       if (document === null || version) return undefined;
-      await untilAborted(this.#create(table), signal);
-      [result] = await this.#client.write(lines, signal);
+      await untilAborted(this.#create(table), options.signal);
+      [result] = await this.#client.write(lines, options);
     }
     if (result === "no index") {
       throw this.#client.error("refused", `the index ${alias}@1 lacks its alias ${alias}`);
@@ -270,7 +276,7 @@ class ElasticDb implements Db {
   ): Promise<number | undefined> {
     const { value, revision } = this.#entryOf(table, hit);
     const document = documentOf(value, { key: hit._id, expires, revision });
-    return await this.#write({ table, id: hit._id, document, version: hit }, signal) && revision;
+    return await this.#write({ table, id: hit._id, document, version: hit }, { signal }) && revision;
   }
 
   #create(table: string): Promise<unknown> {
@@ -298,9 +304,25 @@ class ElasticDb implements Db {
     });
   }
 
-  async #search(table: string, search: object, signal: AbortSignal | undefined): Promise<readonly Hit[]> {
+  async #find(query: DbQuery, options: KvOptions): Promise<KvEntry[]> {
+    const { table, limit, bytes = Infinity } = query;
+    const found: KvEntry[] = [];
+    for (let { after } = query;;) {
+      const position = after && { ...after, key: after.key.slice(prefixOf(table).length) };
+      const size = this.#pageSizes.next(table, limit - found.length);
+      const search = { ...searchOf({ ...query, after: position }, this.#now()), size };
+      const page = (await this.#search(table, search, options)).map((hit) => this.#entryOf(table, hit));
+      this.#pageSizes.note(table, page);
+      found.push(...page);
+      if (page.length < size || found.length >= limit || bytesIn(found) >= bytes) return found;
+      options.progressed?.();
+      after = positionOf(page.at(-1)!, query);
+    }
+  }
+
+  async #search(table: string, search: object, { signal, progressed }: KvOptions): Promise<readonly Hit[]> {
     const body = { ...search, seq_no_primary_term: true, track_total_hits: false };
-    const request = { method: "POST", path: this.#path(table, SEARCH), body, signal };
+    const request = { method: "POST", path: this.#path(table, SEARCH), body, signal, progressed };
     return (await this.#client.ask<{ hits: { hits: Hit[] } }>(request))?.hits.hits ?? [];
   }
 
@@ -358,7 +380,7 @@ class ElasticDb implements Db {
         if (lost.length > 0) await this.#map(table, lost);
         fields.push(...lost);
         if (this.#behind.has(table) || this.#options.refreshes) await this.#refresh(table, signal);
-        const hits = await this.#search(table, { query: unindexed(fields), size }, signal);
+        const hits = await this.#search(table, { query: unindexed(fields), size }, { signal });
         if (hits.length === 0) {
           this.#checked.set(table, { fields, at: this.#options.system.clock.now() });
           return fields;
@@ -411,7 +433,7 @@ class ElasticDb implements Db {
   async *#rows(
     table: string,
     whole: string,
-    { after = "", signal }: KvListOptions,
+    { after = "", signal, progressed }: KvListOptions,
   ): AsyncGenerator<KvDumped, void> {
     const start = prefixOf(table);
     if (!after.startsWith(start) && byUtf8(after, start) > 0) return;
@@ -420,12 +442,14 @@ class ElasticDb implements Db {
     for (let key = after.startsWith(start) ? after.slice(start.length) : "";;) {
       const now = this.#now();
       const search = searchOf({ where: [], after: { key, value: null }, prefix }, now);
-      const hits = await this.#search(table, { ...search, size: PAGE }, signal);
-      for (const hit of hits) {
-        const expires = hit._source.muon?.expires;
-        yield { ...this.#entryOf(table, hit), ttl: expires && Math.max(1, expires - this.#now()) };
+      const size = this.#pageSizes.next(table);
+      const hits = await this.#search(table, { ...search, size }, { signal, progressed });
+      const page = hits.map((hit) => ({ ...this.#entryOf(table, hit), expires: hit._source.muon?.expires }));
+      this.#pageSizes.note(table, page);
+      for (const { expires, ...entry } of page) {
+        yield { ...entry, ttl: expires && Math.max(1, expires - this.#now()) };
       }
-      if (hits.length < PAGE) return;
+      if (hits.length < size) return;
       key = hits.at(-1)!._id;
     }
   }
@@ -445,12 +469,12 @@ class ElasticDb implements Db {
       const hits = await this.#search(
         table,
         { query: expired(this.#now()), size: PAGE, _source: false },
-        signal,
+        { signal },
       );
       const lines = hits.flatMap((hit) =>
         this.#linesOf({ table, id: hit._id, document: null, version: hit })
       );
-      if (lines.length > 0) await this.#client.write(lines, signal);
+      if (lines.length > 0) await this.#client.write(lines, { signal });
       if (hits.length < PAGE) return;
       await this.#refresh(table, signal);
     }

@@ -5,6 +5,7 @@
  */
 
 import { EngineError, type Failure } from "../../../../runtime/engine/errors.ts";
+import { timeToSend } from "../../../../runtime/engine/silence.ts";
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { deadlineIn } from "../../../../runtime/mesh/phases.ts";
 import type { Timer } from "../../../../runtime/system/clock.ts";
@@ -52,7 +53,8 @@ type Fail = (failure: Failure, reason: string) => EngineError;
 interface Waiting {
   readonly resolve: (reply: Reply) => void;
   readonly reject: (error: EngineError) => void;
-  readonly writes: boolean | undefined;
+  readonly command: Command;
+  readonly options: KvOptions | undefined;
 }
 
 /** Connects when a command needs it, and again after the connection was lost. */
@@ -79,9 +81,9 @@ export class MemcachedLink implements Disposable {
    * @throws {EngineError} If the server cannot be reached, or replies with an error.
    */
   send(command: Command, options?: KvOptions): Promise<Reply> {
-    if (this.#connection?.isOpen) return this.#connection.send(command).then(this.#checked);
+    if (this.#connection?.isOpen) return this.#connection.send(command, options).then(this.#checked);
     return untilAborted(this.#connecting ??= this.#connect(), options?.signal)
-      .then((connection) => connection.send(command)).then(this.#checked);
+      .then((connection) => connection.send(command, options)).then(this.#checked);
   }
 
   readonly #checked = (reply: Reply): Reply => {
@@ -159,6 +161,8 @@ class Connection {
   /** What is sent at the end of this turn. */
   #unsent: Command[] = [];
   #hasHeard = false;
+  /** For how long the checks have heard nothing, in ms. */
+  #silentFor = 0;
   #timer: Timer | undefined;
 
   constructor(socket: ByteSocket, { system, maxValue }: LinkOptions, fail: Fail) {
@@ -182,10 +186,10 @@ class Connection {
     });
   }
 
-  send(command: Command): Promise<Reply> {
+  send(command: Command, options?: KvOptions): Promise<Reply> {
     if (!this.isOpen) return Promise.reject(this.#fail("unreachable", "the connection is lost"));
     if (this.#unsent.push(command) === 1) this.#system.platform.endOfTurn(this.#flush);
-    return new Promise((resolve, reject) => this.#newer.push({ resolve, reject, writes: command.writes }));
+    return new Promise((resolve, reject) => this.#newer.push({ resolve, reject, command, options }));
   }
 
   /** Closes it, and fails the commands that have no reply. */
@@ -194,8 +198,8 @@ class Connection {
     this.isOpen = false;
     this.#timer?.cancel();
     this.#socket.terminate();
-    for (const { reject, writes } of [...this.#older.splice(0), ...this.#newer.splice(0)]) {
-      reject(this.#fail(writes ? "unknown" : failure, reason));
+    for (const { reject, command } of [...this.#older.splice(0), ...this.#newer.splice(0)]) {
+      reject(this.#fail(command.writes ? "unknown" : failure, reason));
     }
   }
 
@@ -218,7 +222,12 @@ class Connection {
   readonly #check = (): void => {
     this.#timer = undefined;
     if (this.#isIdle) return;
-    if (!this.#hasHeard) return this.end(`no response within ${SILENCE} ms`);
+    this.#silentFor = this.#hasHeard ? 0 : this.#silentFor + SILENCE;
+    const oldest = this.#older.at(-1) ?? this.#newer[0]!;
+    if (this.#silentFor > timeToSend(oldest.command.value?.length ?? 0)) {
+      return this.end(`no response within ${this.#silentFor} ms`);
+    }
+    for (const { options } of [...this.#older, ...this.#newer]) options?.progressed?.();
     this.#hasHeard = false;
     // After a stall of this process, timers run before the replies that have arrived are read.
     this.#timer = this.#system.clock.after(

@@ -69,8 +69,8 @@ export class Intents implements Backend {
     return await this.#resolve(await this.#backend.read(key));
   }
 
-  async scan(prefix: string): Promise<Versioned[]> {
-    const found = (await this.#backend.scan(prefix)).filter(({ key }) => !key.startsWith(RECORDS));
+  async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
+    const found = (await this.#backend.scan(prefix, options)).filter(({ key }) => !key.startsWith(RECORDS));
     return await Promise.all(found.map((one) => this.#resolve(one)));
   }
 
@@ -87,6 +87,10 @@ export class Intents implements Backend {
     // Commits that have aborted each other must not start again together.
     if (revision === undefined) await sleep(clock, random.next() * Math.min(2 * (clock.now() - began), 250));
     return revision;
+  }
+
+  async isCreated(options?: KvOptions): Promise<boolean> {
+    return await this.#backend.isCreated?.(options) ?? true;
   }
 
   async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<string | undefined, void> {

@@ -50,10 +50,10 @@ export class Journal implements Backend {
     return stuck.find((write) => write.key === key) ?? await this.#backend.read(key);
   }
 
-  async scan(prefix: string): Promise<Versioned[]> {
+  async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
     const stuck = await this.#stuckWrites();
     const hidden = new Set([JOURNAL, ...stuck.map(({ key }) => key)]);
-    return [...(await this.#backend.scan(prefix)).filter(({ key }) => !hidden.has(key)), ...stuck];
+    return [...(await this.#backend.scan(prefix, options)).filter(({ key }) => !hidden.has(key)), ...stuck];
   }
 
   swap(steps: readonly Swap[], options: KvOptions = {}): Promise<number | undefined> {
@@ -73,6 +73,10 @@ export class Journal implements Backend {
       await this.#retire(empty, signal);
     }
     return { from, to: 2 };
+  }
+
+  async isCreated(options?: KvOptions): Promise<boolean> {
+    return await this.#backend.isCreated?.(options) ?? true;
   }
 
   async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<string | undefined, void> {

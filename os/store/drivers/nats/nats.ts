@@ -88,7 +88,7 @@ class NatsBackend implements Backend {
     return { key, data: seq === 0 || isMarker ? undefined : fromBase64(data), version: seq };
   }
 
-  scan(prefix: string): Promise<Versioned[]> {
+  scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
     return this.#use("list", async (bucket) => {
       const filter = filterOf(prefix);
       const latest = new Map<string, Versioned>();
@@ -100,6 +100,7 @@ class NatsBackend implements Backend {
         try {
           latest.clear();
           for await (const entry of entries) {
+            options?.progressed?.();
             const found = versionedOf(entry);
             latest.set(found.key, found);
             seen = found.version;
@@ -129,6 +130,13 @@ class NatsBackend implements Backend {
         return await this.#deleteWhileFull(step);
       }
     });
+  }
+
+  async isCreated(): Promise<boolean> {
+    const { error } = await this.#api.call(`STREAM.INFO.KV_${this.#options.bucket}`, {
+      expected: [CODES.noStream],
+    });
+    return error === undefined;
   }
 
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined> {

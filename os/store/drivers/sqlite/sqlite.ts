@@ -23,11 +23,12 @@ import {
   type KvStep,
   NO_STORE_HERE,
 } from "../../kv.ts";
-import { ALIVE, KvTable, PAGE, prepareTables, TABLES } from "./table.ts";
+import { ALIVE, KvTable, prepareTables, TABLES } from "./table.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches, type WatchSession } from "../../watches.ts";
 import { fileIn } from "../../../../runtime/system/namespace.ts";
 import { inPages } from "../../ranges.ts";
+import { readPage } from "./pages.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPENING = 5_000;
@@ -119,20 +120,18 @@ export class SqliteKv implements Db, WithOrigin {
   async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
     using snapshot = await this.#snapshot();
     const now = this.#system.clock.wall();
-    const select = snapshot.database.prepare(
-      `SELECT key, value, revision, expires FROM kv WHERE key>? AND ${ALIVE} ORDER BY key LIMIT ${PAGE}`,
-    );
-    for (let after = "";; await this.#pause()) {
+    const select = (value: string) =>
+      snapshot.database.prepare(
+        `SELECT key, ${value} AS value, revision, expires FROM kv WHERE key>? AND ${ALIVE} ORDER BY key LIMIT ?`,
+      );
+    const rows = inPages<KvEntry & { readonly expires: number | null }>({}, async (after, limit) => {
+      if (after !== "") await this.#pause();
       signal?.throwIfAborted();
-      const page = this.#read(() =>
-        select.all(after, now)
-      ) as unknown as (KvEntry & { expires: number | null })[];
-      for (const { expires, ...entry } of page) {
-        const ttl = expires === null ? undefined : expires - this.#system.clock.wall();
-        if (ttl === undefined || ttl > 0) yield { ...entry, ttl };
-      }
-      if (page.length < PAGE) return;
-      after = page.at(-1)!.key;
+      return this.#read(() => readPage((value, size) => select(value).all(after, now, size), limit));
+    });
+    for await (const { expires, ...entry } of rows) {
+      const ttl = expires === null ? undefined : expires - this.#system.clock.wall();
+      if (ttl === undefined || ttl > 0) yield { ...entry, ttl };
     }
   }
 

@@ -22,6 +22,7 @@ import {
 } from "../../kv.ts";
 import { dropIndexTables } from "../../sqlite_index.ts";
 import { endOfRange } from "../../ranges.ts";
+import { readPage } from "./pages.ts";
 
 /** Version of the tables, stored in the file's `user_version`. */
 const VERSION = 1;
@@ -58,7 +59,9 @@ export const ALIVE = "(expires IS NULL OR expires>?)";
 export class KvTable {
   readonly #get: SqlStatement;
   readonly #revisionOf: SqlStatement;
-  readonly #list: SqlStatement;
+  readonly #database: SqlRunner;
+  /** The statements of lists, by their expression for the value. */
+  readonly #lists = new Map<string, SqlStatement>();
   readonly #put: SqlStatement;
   readonly #delete: SqlStatement;
   readonly #extend: SqlStatement;
@@ -76,9 +79,7 @@ export class KvTable {
   constructor(database: SqlRunner) {
     this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${ALIVE}`);
     this.#revisionOf = database.prepare(`SELECT revision, expires FROM kv WHERE key=? AND ${ALIVE}`);
-    this.#list = database.prepare(
-      `SELECT key, value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`,
-    );
+    this.#database = database;
     this.#put = database.prepare(
       `INSERT INTO kv(key,revision,expires,value) VALUES(?,?,?,?)
        ON CONFLICT(key) DO UPDATE SET revision=excluded.revision, expires=excluded.expires, value=excluded.value`,
@@ -106,14 +107,24 @@ export class KvTable {
     return row === undefined ? undefined : { key, value: row.value, revision: row.revision };
   }
 
-  /** Returns the first entries with a prefix, after a key. */
+  /** Returns a page of the entries with a prefix, after a key. */
   list(
     prefix: string,
     { after = "", before, limit = PAGE, now }: KvListOptions & { readonly now: number },
   ): KvEntry[] {
     // SQLite seeks by only one of several lower bounds.
     const from = byUtf8(after, prefix) > 0 ? after : prefix;
-    return this.#list.all(from, endOfRange(prefix, before), after, now, limit) as unknown as KvEntry[];
+    const end = endOfRange(prefix, before);
+    return readPage((value, size) => this.#list(value).all(from, end, after, now, size), limit);
+  }
+
+  #list(value: string): SqlStatement {
+    if (!this.#lists.has(value)) {
+      const sql =
+        `SELECT key, ${value} AS value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`;
+      this.#lists.set(value, this.#database.prepare(sql));
+    }
+    return this.#lists.get(value)!;
   }
 
   /** Performs all steps or none. */
