@@ -64,12 +64,21 @@ export async function loadMysql(): Promise<Mysql> {
 /** The connections for one kind of work. A connection that has failed is closed, which ends its transaction. */
 export class MysqlLink<State> implements AsyncDisposable {
   readonly #options: MysqlOptions<State>;
+  #workload: Workload;
   readonly #states = new WeakMap<Connection, State>();
   #closed = false;
 
   /** Does not connect yet. */
   constructor(options: MysqlOptions<State>) {
     this.#options = options;
+    this.#workload = options;
+  }
+
+  /** Returns a link that uses the same connections, but does not run `prepare`. It needs no disposal. */
+  unprepared(): MysqlLink<void> {
+    const link = new MysqlLink({ ...this.#options, prepare: () => Promise.resolve() });
+    link.#workload = this.#workload;
+    return link;
   }
 
   /**
@@ -115,18 +124,18 @@ export class MysqlLink<State> implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;
-    this.#options.pool.leave(this.#options);
+    this.#options.pool.leave(this.#workload);
     return Promise.resolve();
   }
 
   async #attempt<T>(work: (query: Query, state: State) => Promise<T>, options: RunOptions): Promise<T> {
     const { clock, pool } = this.#options;
     const { signal, sends, progressed, timeout = SILENCE } = options;
-    const connection = await pool.acquire(this.#options);
+    const connection = await pool.acquire(this.#workload);
     const { query, hasReceived } = connection;
     const timer = afterSilence(clock, { timeout, sends, progressed, hasReceived }, () => {
       const silence = new Error(`no response within ${timeout} ms`);
-      pool.drop(this.#options, silence);
+      pool.drop(this.#workload, silence);
       connection.close(silence);
     });
     try {

@@ -21,28 +21,46 @@ const POLL = 250;
 class DenoBackend implements Backend {
   readonly name = "deno";
   readonly can = { steps: 100, durable: true, minTtl: 1, maxValue: 65_536 - VERSION - HEADER };
-  readonly #kv: DenoKvStore;
+  readonly #connect: () => Promise<DenoKvStore>;
   readonly #clock: Clock;
   readonly #root: string;
   /** Has the last version. A versionstamp of Deno KV is too long for a number. */
   readonly #head: DenoKvKey;
+  #opening: Promise<DenoKvStore> | undefined;
+  #isClosed = false;
   #writing: Promise<unknown> = Promise.resolve();
 
-  constructor(kv: DenoKvStore, clock: Clock, namespace: string | undefined) {
+  constructor(connect: () => Promise<DenoKvStore>, clock: Clock, namespace: string | undefined) {
     this.#root = nameIn(namespace, "muon.kv");
     this.#head = [nameIn(namespace, "muon.kv.head")];
-    this.#kv = kv;
+    this.#connect = connect;
     this.#clock = clock;
   }
 
-  async read(key: string): Promise<Versioned> {
-    return versionedOf(await this.#kv.get(this.#keyOf(key)).catch(fail));
+  /** Opens the database, which creates its file. */
+  open(): Promise<DenoKvStore> {
+    if (this.#isClosed) return Promise.reject(new Error("the store is closed")).catch(fail);
+    return this.#opening ??= this.#connect().catch((error) => {
+      this.#opening = undefined;
+      throw error;
+    });
   }
 
-  scan(prefix: string): Promise<Versioned[]> {
+  /** The plugin opens a database at once, unless its file is missing. */
+  isCreated(): Promise<boolean> {
+    return Promise.resolve(this.#opening !== undefined);
+  }
+
+  async read(key: string): Promise<Versioned> {
+    const kv = await this.open();
+    return versionedOf(await kv.get(this.#keyOf(key)).catch(fail));
+  }
+
+  async scan(prefix: string): Promise<Versioned[]> {
     const bucket = bucketOf(prefix);
-    return Array.fromAsync(
-      this.#kv.list({ prefix: bucket === "" ? [this.#root] : [this.#root, bucket] }),
+    const kv = await this.open();
+    return await Array.fromAsync(
+      kv.list({ prefix: bucket === "" ? [this.#root] : [this.#root, bucket] }),
       versionedOf,
     )
       .catch(fail);
@@ -55,9 +73,10 @@ class DenoBackend implements Backend {
   }
 
   async *changes(_prefix: string, signal: AbortSignal): AsyncGenerator<undefined, void> {
+    const kv = await this.open();
     let seen: string | null | undefined;
     for (;; await sleep(this.#clock, POLL, { signal, background: true })) {
-      const { versionstamp } = await this.#kv.get(this.#head).catch(fail);
+      const { versionstamp } = await kv.get(this.#head).catch(fail);
       if (versionstamp !== seen) yield undefined;
       seen = versionstamp;
     }
@@ -65,7 +84,8 @@ class DenoBackend implements Backend {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#writing.catch(() => {});
-    this.#kv.close();
+    this.#isClosed = true;
+    await this.#opening?.then((kv) => kv.close(), () => {});
   }
 
   #keyOf(key: string): DenoKvKey {
@@ -73,11 +93,12 @@ class DenoBackend implements Backend {
   }
 
   async #swap(steps: readonly Swap[]): Promise<number | undefined> {
-    const head = await this.#kv.get(this.#head);
+    const kv = await this.open();
+    const head = await kv.get(this.#head);
     const next = nextRevision(versionedOf(head).version, this.#clock.wall());
     const stamp = new Uint8Array(VERSION);
     new DataView(stamp.buffer).setFloat64(0, next);
-    const atomic = this.#kv.atomic!().check({ key: this.#head, versionstamp: head.versionstamp }).set(
+    const atomic = kv.atomic!().check({ key: this.#head, versionstamp: head.versionstamp }).set(
       this.#head,
       stamp,
     );
@@ -113,10 +134,18 @@ export default definePlugin({
   name: "deno",
   namespaces: true,
   async create({ address, namespace, system: { platform, clock } }) {
-    const kv = await platform.openDenoKv?.(address);
-    if (kv?.atomic === undefined) {
-      throw new TypeError(`${platform.runtime} has no Deno KV: choose another store with --kv`);
-    }
-    return new VersionedKv(new DenoBackend(kv, clock, namespace), clock);
+    const connect = async (): Promise<DenoKvStore> => {
+      const kv = await platform.openDenoKv?.(address);
+      if (kv?.atomic === undefined) {
+        throw new TypeError(`${platform.runtime} has no Deno KV: choose another store with --kv`);
+      }
+      return kv;
+    };
+    const backend = new DenoBackend(connect, clock, namespace);
+    const isFile = address !== undefined && !/^(https?:\/\/|:memory:$)/.test(address);
+    const isMissing = isFile && platform.files !== undefined &&
+      await platform.files.stat(address) === undefined;
+    if (!isMissing) await backend.open();
+    return new VersionedKv(backend, clock);
   },
 });

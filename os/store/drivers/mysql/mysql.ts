@@ -77,11 +77,16 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #warned = new Set<string>();
   #packet = 0;
 
-  /** Connects, because the server limits the size of values. */
+  /** Connects, because the server limits the size of values. The first operation creates the table. */
   static async open(options: MysqlKvOptions): Promise<MysqlKv> {
     const kv = new MysqlKv(options);
     try {
-      kv.#packet = await kv.#reader.run((_, { packet }) => Promise.resolve(packet));
+      const [row] = await kv.#reader.unprepared().run((query) =>
+        query<{ packet: number }[]>("SELECT @@max_allowed_packet AS packet")
+      );
+      kv.#packet = row!.packet;
+      // A table of a later format is refused at once.
+      if (await kv.isCreated()) await kv.#reader.run(() => Promise.resolve());
       return kv;
     } catch (error) {
       await kv[Symbol.asyncDispose]();
@@ -132,6 +137,12 @@ export class MysqlKv implements Db, WithOrigin {
     for await (const { key, value, revision } of this.#entries(this.#reader, prefix, options)) {
       yield { key, value, revision };
     }
+  }
+
+  async isCreated(options?: KvOptions): Promise<boolean> {
+    const sql =
+      `SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${this.#options.table}'`;
+    return (await this.#reader.unprepared().run((query) => query<object[]>(sql), options)).length > 0;
   }
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {

@@ -120,6 +120,20 @@ export class PostgresKv implements Db, WithOrigin {
     return this.#watches.run((session) => this.#changes.follow(prefix, session), options);
   }
 
+  async isCreated(options?: KvOptions): Promise<boolean> {
+    const { postgres, address, schema, system: { clock } } = this.#options;
+    await using link = new PostgresLink({
+      postgres,
+      address,
+      connections: 1,
+      clock,
+      prepare: () => Promise.resolve({}),
+    });
+    const sql =
+      "SELECT 1 FROM pg_tables WHERE tablename = 'muon_kv' AND (schemaname = $1 OR $1 = '' AND schemaname = ANY(current_schemas(false)))";
+    return (await link.run((session) => session.query(sql, [schema ?? ""]), options)).length > 0;
+  }
+
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
     await using link = this.#link(1, { settings: { idle_timeout: 0, max_lifetime: null } });
     yield* dumpEntries(link, options);
