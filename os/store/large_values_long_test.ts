@@ -4,7 +4,6 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Redis } from "ioredis";
 import { connect } from "../../mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { slowLink } from "../../tests/support/slow_link.ts";
@@ -38,17 +37,6 @@ for (const name of ["redis", "etcd", "consul", "nats", "memcached"] as const) {
     if (kv.dump) assert.deepEqual(await Array.fromAsync(kv.dump(), ({ key }) => key), KEYS);
   });
 }
-
-test("redis: a user who may run no script can list", { skip: without("redis") }, async (t) => {
-  const url = await urlOf("redis");
-  const admin = new Redis(url);
-  t.after(() => admin.disconnect());
-  await admin.call("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@read", "+@connection");
-  await using writer = await connect(withStore({ kv: url }));
-  await (await writer.use(stores).of("big").open()).commit(KEYS.map((key) => ({ key, value })));
-  await using reader = await connect(withStore({ kv: url.replace("//", "//reader:secret@") }));
-  assert.deepEqual(await Array.fromAsync(reader.use(stores).of("big").list("big/"), ({ key }) => key), KEYS);
-});
 
 for (const name of ["nats", "postgres", "mariadb"] as const) {
   test(`${name}: a look at a namespace does not create it`, { skip: without(name) }, async () => {

@@ -425,11 +425,6 @@ function adviceFor(error: unknown): typeof ADVICE[number] | undefined {
   return ADVICE.find(([pattern]) => pattern.test(messageOf(error)));
 }
 
-/** Whether the server has refused a command because the user lacks a right. */
-export function isDenied(error: unknown): boolean {
-  return adviceFor(error)?.[1] === "denied";
-}
-
 function isReply(error: unknown): boolean {
   return isError(error) && error.name === "ReplyError";
 }

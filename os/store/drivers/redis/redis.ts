@@ -9,7 +9,7 @@ import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import { plainBytes } from "../../../../runtime/util/bytes.ts";
-import { argumentOf, infoOf, isDenied, RedisLink } from "../../../../runtime/engine/redis.ts";
+import { argumentOf, infoOf, RedisLink } from "../../../../runtime/engine/redis.ts";
 import {
   bucketOf,
   byUtf8,
@@ -24,7 +24,7 @@ import {
 import { type Layout, layoutOf } from "./scripts.ts";
 import { Watches, type WatchSession } from "../../watches.ts";
 import { nameIn } from "../../../../runtime/system/namespace.ts";
-import { bytesIn, endOfRange, PAGE, PAGE_BYTES, PageSizes } from "../../ranges.ts";
+import { bytesIn, endOfRange, PageSizes } from "../../ranges.ts";
 
 /** How often a watch looks for changes if none is announced, in ms. */
 const LOOK = 5_000;
@@ -32,7 +32,6 @@ const LOOK = 5_000;
 type Client = Redis & {
   muonKvCommit(...args: readonly (string | Uint8Array)[]): Promise<string>;
   muonKvExpire(...keys: readonly string[]): Promise<number>;
-  muonKvPage(...args: readonly (string | number)[]): Promise<[names: string[], hasMore: number]>;
 };
 
 /** How far a watch has read. A server that lost its data has another first revision. */
@@ -69,8 +68,8 @@ export class RedisKv implements Kv {
   readonly #link: RedisLink;
   readonly #layout: Layout;
   readonly #watches: Watches;
-  /** Set once the server has refused the script that measures a page, as it does for a user who may only read. */
-  #pageSizes: PageSizes | undefined;
+  /** A script could measure each page, but would slow every list. */
+  readonly #pageSizes = new PageSizes();
 
   constructor(link: RedisLink, { layout, clock }: { readonly layout: Layout; readonly clock: Clock }) {
     this.#layout = layout;
@@ -154,44 +153,24 @@ export class RedisKv implements Kv {
       readonly read: (client: Redis, key: string) => Promise<T | undefined>;
     },
   ): AsyncGenerator<T, void> {
+    const [, index] = this.#layout.keys;
     const bucket = bucketOf(prefix);
     const to = `(${endOfRange(prefix, before)}`;
     let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
     for (let left = limit; left > 0;) {
-      const { names, hasMore, entries } = await this.#link.run(async (client) => {
-        const page = await this.#names(client as Client, { bucket, from, to, most: Math.min(PAGE, left) });
-        return { ...page, entries: await Promise.all(page.names.map((name) => read(client, name))) };
+      const size = Math.min(this.#pageSizes.next(bucket), left);
+      const { names, entries } = await this.#link.run(async (client) => {
+        const names = await client.zrangebylex(index, from, to, "LIMIT", 0, size);
+        return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
       }, { signal, progressed });
       // The index may still name entries that have expired.
       const found = entries.filter((entry) => entry !== undefined);
-      this.#pageSizes?.note(bucket, found);
+      this.#pageSizes.note(bucket, found);
       yield* found;
-      if (!hasMore) return;
+      if (names.length < size) return;
       left -= found.length;
       from = `(${names.at(-1)!}`;
     }
-  }
-
-  /** Returns the names of a page. */
-  async #names(
-    client: Client,
-    { bucket, from, to, most }: Readonly<Record<"bucket" | "from" | "to", string>> & {
-      readonly most: number;
-    },
-  ): Promise<{ readonly names: readonly string[]; readonly hasMore: boolean }> {
-    const { keys: [, index], entry } = this.#layout;
-    if (this.#pageSizes === undefined) {
-      try {
-        const [names, hasMore] = await client.muonKvPage(index, from, to, most, PAGE_BYTES, entry);
-        return { names, hasMore: hasMore === 1 };
-      } catch (error) {
-        if (!isDenied(error)) throw error;
-        this.#pageSizes = new PageSizes();
-      }
-    }
-    const size = this.#pageSizes.next(bucket, most);
-    const names = await client.zrangebylex(index, from, to, "LIMIT", 0, size);
-    return { names, hasMore: names.length === size };
   }
 
   /** Returns the changes since a watch last looked, or all entries if some changes are forgotten. */

@@ -19,7 +19,7 @@ export interface Layout {
    */
   readonly keys: readonly [head: string, index: string, changes: string, expires: string];
   /** The scripts by name. */
-  readonly scripts: Readonly<Record<"muonKvCommit" | "muonKvExpire" | "muonKvPage", RedisScript>>;
+  readonly scripts: Readonly<Record<"muonKvCommit" | "muonKvExpire", RedisScript>>;
 }
 
 /** How long changes are kept for watches that have not seen them yet, in µs. */
@@ -126,18 +126,6 @@ if run() then return -1 end
 local next = redis.call("ZRANGE", expires, 0, 0, "WITHSCORES")
 return next[2] and math.max(0, next[2] - now) or -1`;
 
-/**
- * KEYS: the index. ARGV: both ends of a range, the most names, the most bytes, and what comes before an entry's name.
- * Returns the names of a page, and 1 if more may follow. The values are read apart, since Lua would copy them.
- */
-const PAGE = `
-local names, bytes = redis.call("ZRANGEBYLEX", KEYS[1], ARGV[1], ARGV[2], "LIMIT", 0, ARGV[3]), 0
-for i, name in ipairs(names) do
-  bytes = bytes + (tonumber(redis.pcall("HSTRLEN", ARGV[5] .. name, "v")) or 0)
-  if bytes >= tonumber(ARGV[4]) then return { { unpack(names, 1, i) }, 1 } end
-end
-return { names, #names == tonumber(ARGV[3]) and 1 or 0 }`;
-
 /** Returns the layout of the store with a name, which becomes its hash tag. */
 export function layoutOf(name: string): Layout {
   const tag = `{${name}}`;
@@ -145,7 +133,6 @@ export function layoutOf(name: string): Layout {
   const scripts = {
     muonKvCommit: { lua: COMMIT, numberOfKeys: keys.length },
     muonKvExpire: { lua: EXPIRE, numberOfKeys: keys.length },
-    muonKvPage: { lua: PAGE, numberOfKeys: 1 },
   };
   return { entry: `${tag}:`, channel: `${tag}!changed:`, keys, scripts };
 }
