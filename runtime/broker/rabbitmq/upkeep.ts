@@ -117,7 +117,7 @@ export class Upkeep implements AsyncDisposable {
   }
 
   #entries(): readonly QueueEntry[] {
-    return [...this.#kept].flatMap(({ entry }) => entry ?? []);
+    return [...this.#kept].flatMap(({ entry }): QueueEntry | [] => entry ?? []);
   }
 
   /** Takes over the retry queues of other members, which may have ended. */
