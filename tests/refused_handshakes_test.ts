@@ -56,7 +56,8 @@ test("a server that demands a client certificate causes errors that say so, and 
 
   // The client of NATS meets this state only now and then: see runtime/engine/early_alerts.ts.
   if (currentRuntime() !== "deno") return;
-  const socket = new TLSSocket(new Socket()).removeAllListeners();
-  assert.equal(socket.emit("error", new Error("alert")), true);
-  socket.destroy();
+  for (const socket of [new Socket(), new TLSSocket(new Socket())]) {
+    assert.equal(socket.removeAllListeners().emit("error", new Error("refused")), true);
+    socket.destroy();
+  }
 });

@@ -350,8 +350,8 @@ async function open(
   const socket = over === "TCP"
     ? undefined
     : overWebSocket(address, { platform, tls: secure ? certificates : undefined });
-  // The server may demand TLS, whatever the address says.
-  if (over === "TCP" && platform?.runtime === "deno") surviveEarlyAlerts();
+  // Without a platform, the runtime may be Deno.
+  if (over === "TCP" && (platform?.runtime ?? "deno") === "deno") surviveEarlyAlerts();
   const deadline = clock.now() + START;
   for (;;) {
     try {
