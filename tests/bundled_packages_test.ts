@@ -88,7 +88,7 @@ test("muon os starts without jose, for callers with the key file", async () => {
   await using project = await projectWith([]);
   await using os = project.start("node node_modules/@muon/muon/dist/bin/muon.mjs os");
   await os.ready(/muon\.kv/);
-  assert.equal(await os.stop(), 130);
+  assert.equal(await os.stop(), 0);
   assert.equal(os.stderr.match(/calls with a token will fail.*npm install jose/g)?.length, 1, os.stderr);
 });
 

@@ -172,7 +172,7 @@ test("a gateway that stops finishes its calls", async () => {
   while (await fetch(`${url}/orders/7`).then(({ status }) => status === 200, () => false)) continue;
   released.resolve();
   assert.equal((await slow).status, 204);
-  assert.equal(await stopped, 130);
+  assert.equal(await stopped, 0);
 });
 
 test("with --tls_client_ca_file, only clients with a certificate get a response", async () => {
