@@ -1,6 +1,9 @@
 /** The types of events with `tombstones` and `raw`. */
 import * as z from "zod";
-import { type Context, createService, Subscribe, topic } from "../../mod.ts";
+import { Subscribe } from "../../decorators/subscribe.ts";
+import { topic } from "../../decorators/topic.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import type { Service } from "../../runtime/service/service.ts";
 
 const input = z.string();
 const names = topic("names", input);
@@ -22,11 +25,11 @@ export class Feed {
   forgetsRaw(_body: Uint8Array): void {}
 }
 
-export async function read(ctx: Context): Promise<void> {
+export async function read(ctx: Context, service: Service): Promise<void> {
   for await (const { event } of ctx.read(names)) event.trim();
   // @ts-expect-error The event may be null.
   for await (const { event } of ctx.read(names, { tombstones: true })) event.trim();
-  createService().subscribe("bytes", (body) => body.byteLength, { raw: true })
+  service.subscribe("bytes", (body) => body.byteLength, { raw: true })
     // @ts-expect-error The event may be null.
     .subscribe(names, (name) => name.trim(), { tombstones: true });
 }
