@@ -18,7 +18,7 @@ const PARTIAL = 2;
 /** Number of bytes or characters that are read or written at a time. */
 const CHUNK = 2 ** 20;
 
-/** What the header of a backup says, and who is told of its progress. */
+/** The header of a backup, and a callback for its progress. */
 export interface BackupOptions {
   /** The store, for people. */
   readonly store: string;

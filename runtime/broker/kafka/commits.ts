@@ -76,7 +76,7 @@ export async function* readCommitsAt(
 
 /**
  * Leaves out the commits for deleted topics. Kafka deletes commits with their topic, but a member that has not noticed
- * the deletion may commit to the next topic of that name. All other commits count, whoever has written them.
+ * the deletion may commit to the next topic of that name. All other commits count, also those of other clients.
  */
 export function withoutStale(commits: readonly Commit[], deletedIds: readonly string[]): Commit[] {
   return commits.filter(({ metadata }) => !deletedIds.some((id) => isProgress(metadata, id)));

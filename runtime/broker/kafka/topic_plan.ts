@@ -17,7 +17,7 @@ export interface Shape {
   readonly required: Configs;
   /** Settings that are left out if the cluster refuses them. */
   readonly wanted: Configs;
-  /** Whether it takes events over from other topics, and so should be as large and as safe as any of those. */
+  /** Whether the topic holds copies of events. muon then asks for a higher size limit and for three replicas. */
   readonly holdsCopies: boolean;
 }
 

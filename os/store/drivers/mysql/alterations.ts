@@ -22,7 +22,7 @@ const LOOK = 25;
 const MOST_LOOKS = 10;
 /** Pause between two attempts, in ms. It doubles. */
 const PAUSE = { first: 250, longest: 30_000 } as const;
-/** After so many attempts, the operator is told. */
+/** After this number of attempts, a warning is logged. */
 const QUIET_ATTEMPTS = 3;
 
 /** Only MariaDB applies its limit for statements to `ALTER TABLE`. */
