@@ -5,7 +5,7 @@
  */
 
 import type { Redis, RedisOptions } from "ioredis";
-import { isError, messageOf, MuonError } from "../model/errors.ts";
+import { messageOf, MuonError } from "../model/errors.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
@@ -14,6 +14,7 @@ import { hostAndPort } from "./address.ts";
 import { certificateAdvice, EngineError, type Failure } from "./errors.ts";
 import { bufferOf } from "./node_streams.ts";
 import { RedisAddress } from "./redis_address.ts";
+import { adviceFor, isFinal, isReply, isTemporary } from "./redis_errors.ts";
 import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./redis_primary.ts";
 import type { TransferOptions } from "./silence.ts";
 import { Transfers } from "./transfers.ts";
@@ -427,55 +428,6 @@ async function connected(client: Redis): Promise<Redis> {
     // The error of `connect` only says that the connection was closed.
     throw problem ?? error;
   }
-}
-
-/** Before version 7, Redis puts a text and a dash before the error of a script. */
-const ADVICE: readonly (readonly [RegExp, Failure, string])[] = [
-  [/(^|-)OOM /, "full", ". Give it more memory, or keep less"],
-  [/(^|-)MISCONF /, "full", ". Its disk may be full"],
-  [
-    /^(WRONGPASS|NOAUTH) /,
-    "login",
-    ". Write the password into the address: redis://user:password@host:port, and that of Sentinels into ?sentinel_password=",
-  ],
-  [
-    /^NOPERM |user executing the script|ACL failure in script/,
-    "denied",
-    ". Grant the right with ACL SETUSER",
-  ],
-  [/DB index is out of range|SELECT is not allowed/, "refused", ". Choose another database in the address"],
-  [
-    /No such master|unknown command .SENTINEL/i,
-    "refused",
-    ". Check ?master_name=, and that these are Sentinels",
-  ],
-  [
-    /cluster support disabled|unknown command .CLUSTER/i,
-    "refused",
-    ". Name one server, or Sentinels and ?master_name=",
-  ],
-  [/ECONNREFUSED/, "unreachable", ". Is it running there?"],
-];
-
-function adviceFor(error: unknown): typeof ADVICE[number] | undefined {
-  return ADVICE.find(([pattern]) => pattern.test(messageOf(error)));
-}
-
-function isReply(error: unknown): boolean {
-  return isError(error) && error.name === "ReplyError";
-}
-
-/** Whether a later attempt may help: the server starts, is a replica since a moment ago, or hands its slot over. */
-function isTemporary(error: unknown): boolean {
-  return /(^|-)(LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|MOVED|ASK) |non local key/.test(
-    messageOf(error),
-  );
-}
-
-/** Whether another attempt would fail, too. */
-function isFinal(error: unknown): boolean {
-  return error instanceof MuonError || /certificate/i.test(messageOf(error)) ||
-    ["login", "denied", "refused"].includes(adviceFor(error)?.[1] ?? "");
 }
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
