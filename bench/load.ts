@@ -24,6 +24,8 @@ export interface Settings {
   readonly inflight: number;
   /** A directory that is this run's own, empty at its start: for a registry of files. */
   readonly directory: string;
+  /** A folder that all variants and rounds of the question share, for files that take long to build. */
+  readonly shared: string;
 }
 
 /**
@@ -43,6 +45,7 @@ export function settings(): Settings {
     calls: Number(BENCH_CALLS),
     inflight: Number(BENCH_INFLIGHT),
     directory: BENCH_DIRECTORY,
+    shared: process.env.BENCH_SHARED ?? BENCH_DIRECTORY,
   };
 }
 

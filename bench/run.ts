@@ -56,12 +56,14 @@ export async function run(question: Question, options: RunOptions): Promise<Reco
   if (peers) await setUpPeers();
   const rounds = new Map<Variant, Figures[]>(variants.map((variant) => [variant, []]));
   const errors = new Map<Variant, string>();
+  const shared = await mkdtemp(join(tmpdir(), "muon-bench-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(shared, { recursive: true, force: true }) };
   for (let round = 0; round < options.rounds; round++) {
     for (const variant of round % 2 === 0 ? variants : variants.toReversed()) {
       if (errors.has(variant)) continue;
       options.progress?.(`${question.name}, ${options.runtime}, round ${round + 1}: ${variant.name}`);
       try {
-        rounds.get(variant)!.push(await measure(question, variant, options));
+        rounds.get(variant)!.push(await measure(question, variant, { ...options, shared }));
       } catch (error) {
         if (variant.kind !== "peer" && variant.kind !== "go") throw error;
         errors.set(variant, (error as Error).message);
@@ -74,12 +76,17 @@ export async function run(question: Question, options: RunOptions): Promise<Reco
   }));
 }
 
-async function measure(question: Question, variant: Variant, options: RunOptions): Promise<Figures> {
+async function measure(
+  question: Question,
+  variant: Variant,
+  options: RunOptions & { readonly shared: string },
+): Promise<Figures> {
   const { runtime, pinned = true } = options;
   const directory = await mkdtemp(join(tmpdir(), "muon-bench-"));
   const calls = Math.ceil((options.calls ?? question.calls) * (variant.share ?? 1));
   const env = {
     BENCH_DIRECTORY: directory,
+    BENCH_SHARED: options.shared,
     BENCH_CALLS: String(calls),
     BENCH_INFLIGHT: String(options.inflight ?? question.inflight ?? 1),
   };

@@ -5,10 +5,12 @@
  */
 import { build, stop, transform } from "esbuild";
 import { execFile } from "node:child_process";
+import { existsSync } from "node:fs";
 import { cp, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { binaryOf, ROOT, type Runtime } from "../../tools/runtimes.ts";
+import { settings } from "../load.ts";
 import { setUpPeers } from "../peers/setup.ts";
 
 const exec = promisify(execFile);
@@ -79,11 +81,21 @@ export async function makeApp(
   return file;
 }
 
-/** Builds the package into a folder `node_modules`. */
+/** Copies the built package into a folder `node_modules`. The first variant of a question builds the package. */
 export async function installMuon(modules: string): Promise<void> {
   const home = join(modules, "@muon", "muon");
-  const script = ["run", "-A", "--no-check", "--quiet", join(ROOT, "tools", "build.ts"), join(home, "dist")];
-  await exec(binaryOf("deno"), script);
+  const built = join(settings().shared, "dist");
+  if (!existsSync(built)) {
+    await exec(binaryOf("deno"), [
+      "run",
+      "-A",
+      "--no-check",
+      "--quiet",
+      join(ROOT, "tools", "build.ts"),
+      built,
+    ]);
+  }
+  await cp(built, join(home, "dist"), { recursive: true });
   await cp(join(ROOT, "package.json"), join(home, "package.json"));
 }
 
