@@ -269,6 +269,8 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
         await assert.rejects(start(url.replace("hunter2", "hunter3")), says(/Access denied for user 'app'/));
         await assert.rejects(start(`${database.url}x`), says(/Unknown database/));
         await using owner = await openStore(database.url);
+        // The first operation creates the table.
+        await owner.kv.get("sales/1");
         const lines: string[] = [];
         await using mesh = await connect({
           ...withStore({ kv: url }),
