@@ -14,6 +14,7 @@ import type { EnvelopeRule } from "../native.ts";
 import { Held, type Item } from "./held.ts";
 import { messageOf, type PubSubLetters } from "./letters.ts";
 import { CODES, type PubSubLink, type Pulled, timeOf, TIMEOUT, unless } from "./link.ts";
+import { LongPull } from "./long_pull.ts";
 
 /** Pub/Sub's longest deadline, in seconds. */
 const LONGEST = 600;
@@ -59,6 +60,7 @@ export class PubSubMember implements Member {
   readonly #acks = new Map<string, { readonly ids: string[]; readonly sent: Promise<void> }>();
   /** Cancels the pull that is under way. */
   readonly #cancel = new AbortController();
+  readonly #longPull: LongPull;
   #pulling: Promise<void> | undefined;
   #failure: unknown;
   #nextLook = 0;
@@ -74,6 +76,7 @@ export class PubSubMember implements Member {
     this.#link = link;
     this.#options = options;
     this.#changes = new Changes(options.system.clock, TIMEOUT);
+    this.#longPull = new LongPull(options.system.clock);
   }
 
   get warnings(): readonly string[] {
@@ -83,7 +86,10 @@ export class PubSubMember implements Member {
   async take(count: number, signal: AbortSignal): Promise<readonly Reserved[]> {
     const { clock } = this.#options.system;
     if (this.#watched !== signal) {
-      (this.#watched = signal).addEventListener("abort", () => this.#cancel.abort());
+      (this.#watched = signal).addEventListener("abort", () => {
+        this.#cancel.abort();
+        void this.#longPull.cancel();
+      });
     }
     for (let pulled = false; !signal.aborted;) {
       const seen = this.#changes.count;
@@ -113,13 +119,14 @@ export class PubSubMember implements Member {
   async retire(): Promise<void> {
     this.#retired ??= { time: this.#options.system.clock.wall(), empty: false };
     await this.#pulling;
+    await this.#longPull.cancel();
   }
 
   async leave(): Promise<number> {
     const { id, redrive, queue, system: { clock } } = this.#options;
     const link = this.#link;
     this.#cancel.abort();
-    await this.#pulling;
+    await Promise.all([this.#pulling, this.#longPull.cancel()]);
     if (queue !== undefined) {
       await Promise.all(this.#held.all().map((item) => this.#giveBack(item, item.due - clock.now())));
       return 0;
@@ -140,7 +147,7 @@ export class PubSubMember implements Member {
   }
 
   async #pull(count: number): Promise<void> {
-    const { id, redrive, topic, queue, restore, log, system: { clock } } = this.#options;
+    const { id, redrive, system: { clock } } = this.#options;
     const link = this.#link;
     const { signal } = this.#cancel;
     const retired = this.#retired;
@@ -159,18 +166,28 @@ export class PubSubMember implements Member {
         if (again?.length) return void this.#accept(redrive, again);
         this.#nextLook = clock.now() + wait / 2;
       }
-      const pulled = await (retired ? link.pullPresent(id, count) : link.pull(id, count, { wait, signal }))
-        .catch(unless(CODES.missing));
-      if (pulled === undefined) {
-        await restore();
-        log.error("the subscription was deleted with its events, and is created again", { topic, queue });
-      } else if (this.#accept(id, pulled) === 0 && retired) retired.empty = true;
+      signal.throwIfAborted();
+      if (retired === undefined) {
+        await this.#longPull.wait(wait, (options) => this.#receive(link.pull(id, count, options)));
+      } else if (await this.#receive(link.pullPresent(id, count)) === 0) retired.empty = true;
     } catch (error) {
+      // The open pull may wait on a connection that is dead.
+      await this.#longPull.cancel();
       if (!signal.aborted) this.#failure = error;
     } finally {
       this.#pulling = undefined;
       this.#changes.wake();
     }
+  }
+
+  /** Holds the messages of a pull, and returns their number, or `undefined` if the subscription was missing. */
+  async #receive(pull: Promise<readonly Pulled[]>): Promise<number | undefined> {
+    const { id, topic, queue, restore, log } = this.#options;
+    const pulled = await pull.catch(unless(CODES.missing));
+    if (pulled !== undefined) return this.#accept(id, pulled);
+    await restore();
+    log.error("the subscription was deleted with its events, and is created again", { topic, queue });
+    return undefined;
   }
 
   /** Holds messages, except those that were published after it retired. Returns their number. */
