@@ -71,6 +71,17 @@ test("a pull stays open for longer than the server waits, so a late response is 
   assert.deepEqual(taken, ["late"]);
 });
 
+test("a new pull follows a response without events", async () => {
+  const { clock, server, takeOnce } = setUp();
+  for (let round = 0; round < 2; round++) {
+    const taking = takeOnce();
+    await clock.advance(1);
+    assert.equal(server.pulls.size, 1);
+    for (const { resolve } of server.pulls) resolve([]);
+    await taking;
+  }
+});
+
 test("a dead letter that is sent again does not wait for the open pull", async () => {
   const { clock, server, taken, takeUntilEvent } = setUp();
   void takeUntilEvent();
