@@ -125,3 +125,9 @@ for (
     assert.equal(server.pulls.size, 0);
   });
 }
+
+test("no pull begins when the subscription stops during the first request for dead letters", async () => {
+  const { clock, server, stopping, takeOnce } = setUp();
+  await Promise.all([takeOnce(), stopping.abort(), clock.advance(1)]);
+  assert.equal(server.pulls.size, 0);
+});
