@@ -45,7 +45,7 @@ export interface Answer {
 const INTRODUCTION = `# Performance
 
 This page compares muon with other libraries, and with bare code that does the same work. In a clone of the repository,
-\`deno task bench --write\` measures all figures and writes this page, which takes two hours or more. The folder \`bench\` has
+\`deno task bench --write\` measures all figures and writes this page, which takes about three hours. The folder \`bench\` has
 the programs, the goals, the figures of each round, and the commit that was measured.
 
 The server and the client run in separate processes, each on its own core, and the client checks every response. The
