@@ -20,6 +20,8 @@ export const TOO_MANY_CONNECTIONS = "53300";
 const BACKOFF = 0.2;
 /** How long a pool stays at a single connection at least, in ms. It may grow again when that connection has closed. */
 const SHRUNK = 60_000;
+/** The number of prepared statements that a pool runs before the server plans them again. */
+const PLAN_USES = 1_000;
 
 /** The open clients of each process. */
 const CLIENTS = new WeakMap<Clock, Set<PostgresClient>>();
@@ -59,6 +61,8 @@ export class PostgresClient {
   readonly #replaced = new Set<FixedPool>();
   /** The connections that have completed a statement since the last call of {@link PostgresClient.hasReceived}. */
   readonly #completed = new Set<number>();
+  /** The prepared statements since the plans were last discarded: their number, and the connections that ran them. */
+  #planned = { uses: 0, connections: new Set<number>() };
   #pool: FixedPool;
   #listener: FixedPool | undefined;
 
@@ -80,7 +84,7 @@ export class PostgresClient {
     const sent: Promise<unknown> = this.#pool.sql.unsafe(statement, parameters as never[], { prepare })
       .execute();
     const result = sent as Promise<Result<Row>>;
-    result.then(this.#succeeded, this.#failed);
+    result.then(prepare ? this.#usedPlan : this.#succeeded, this.#failed);
     return result;
   }
 
@@ -121,6 +125,20 @@ export class PostgresClient {
   /** The result of several statements is a list of results, which has no state. */
   readonly #succeeded = ({ state }: Partial<Result<unknown>>): void =>
     void this.#completed.add(state?.pid ?? 0);
+
+  /**
+   * The server keeps a statement's plan until the table is next analyzed. A plan that was made for a small table scans
+   * all rows, however large the table has become. So the plans are discarded from time to time. The package chooses the
+   * connection for each `DISCARD`, and a busy connection that it passes over has to wait for a later turn.
+   */
+  readonly #usedPlan = (result: Result<unknown>): void => {
+    this.#succeeded(result);
+    const { connections } = this.#planned;
+    connections.add(result.state.pid);
+    if (++this.#planned.uses < PLAN_USES) return;
+    this.#planned = { uses: 0, connections: new Set() };
+    for (const _ of connections) void this.query("DISCARD PLANS", [], false);
+  };
 
   /** Version 3 of the package fails a statement for which its pool cannot grow. */
   readonly #failed = (error: unknown): void => {

@@ -73,16 +73,44 @@ test("a pool shrinks at the limit, and grows when its connection closes after a 
   assert.deepEqual(pools.map(({ max }) => max), [3, 1, 3]);
 });
 
+test("after 1,000 prepared statements, plans are discarded once for each connection that ran any", async () => {
+  let discards = 0;
+  function respond(statement, [pid]) {
+    if (statement !== "DISCARD PLANS") return Promise.resolve({ state: { pid } });
+    discards++;
+    return Promise.reject(new Error("a failure to discard concerns no caller"));
+  }
+  const client = new PostgresClient({
+    postgres: () => ({
+      unsafe: (statement, parameters) => ({ execute: () => respond(statement, parameters) }),
+    }),
+    server: "db",
+    settings: {},
+    connections: 3,
+    clock: new VirtualClock(),
+    onClose() {},
+  });
+  async function discardsDuring(statements, { connections = 1, prepare = true } = {}) {
+    discards = 0;
+    for (let n = 0; n < statements; n++) await client.query("SELECT", [n % connections], prepare);
+    return discards;
+  }
+  assert.equal(await discardsDuring(1_000, { prepare: false }), 0);
+  assert.equal(await discardsDuring(999, { connections: 3 }), 0);
+  assert.equal(await discardsDuring(1), 3);
+  assert.equal(await discardsDuring(1_000), 1);
+});
+
 test("a connection that completes statements does not hide the silence of another", async () => {
   const { client, pools } = recordingClient();
   const echo = createServer((socket) => socket.on("error", () => {}).pipe(socket)).listen(0, "127.0.0.1");
   await once(echo, "listening");
   try {
     const socket = await pools[0].socket({ host: ["127.0.0.1"], port: [echo.address().port] });
-    for (const completes of [true, false]) {
+    for (const [completes, prepare] of [[true, false], [true, true], [false]]) {
       socket.write("x");
       await once(socket, "data");
-      if (completes) await client.query("SELECT", [], false);
+      if (completes) await client.query("SELECT", [], prepare);
       assert.deepEqual([client.hasReceived(), client.hasReceived()], [!completes, false]);
     }
   } finally {

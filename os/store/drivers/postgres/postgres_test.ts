@@ -256,6 +256,37 @@ describe("the store postgres", { skip }, () => {
     }
   });
 
+  for (
+    const [operation, perform] of Object.entries({
+      "a read": (kv) => Promise.all([1, 2, 3, 4].map(() => kv.get("a/1"))),
+      "a list": (kv) => Promise.all([1, 2, 3, 4].map(() => Array.fromAsync(kv.list("a/")))),
+      "a conditional write": async (kv) => {
+        for (let n = 0; n < 4; n++) await kv.commit([{ key: "a/1", value: utf8("2"), revision: 1 }]);
+      },
+    })
+  ) {
+    test(`${operation} stops scanning the whole table when a small table has grown`, async () => {
+      const { url, name } = newDatabase();
+      {
+        await using store = await openStore(url);
+        await store.kv.commit(put("a/1"));
+        psql({ url }, "ALTER TABLE muon_kv SET (autovacuum_enabled = off); ANALYZE muon_kv");
+        // The server keeps a statement's plan after five executions on a connection.
+        for (let n = 0; n < 25; n++) await perform(store.kv);
+        psql({ url }, "INSERT INTO muon_kv SELECT 'b/' || n, 1, NULL, '1' FROM generate_series(1, 5000) n");
+        for (let n = 0; n < 750; n++) await perform(store.kv);
+      }
+      // A connection reports its statistics when it ends.
+      await until(() =>
+        Number(psql(server, `SELECT count(*) FROM pg_stat_activity WHERE datname = '${name}'`)) === 0
+      );
+      const scans = Number(
+        psql({ url }, "SELECT seq_scan FROM pg_stat_user_tables WHERE relname = 'muon_kv'"),
+      );
+      assert.ok(scans > 100 && scans < 1_500, `${scans} of 3,100 statements scanned the table`);
+    });
+  }
+
   test("TLS is used if the server has it, and a demand for it is kept", async () => {
     const database = newDatabase();
     const folder = server.setup.folder;
