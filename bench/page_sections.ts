@@ -316,7 +316,8 @@ memory is measured after garbage collections. The idle services have each called
       ...rows("memory", "growth", { "memory that stays of each of ten million calls, bytes": [OWN] }),
     ],
   }, {
-    text: "The peak memory for a backlog of 1,000,000 events, divided by the peak for 100,000 events.",
+    text: "The peak memory for a backlog of 1,000,000 events, divided by the peak for 100,000 events. " +
+      "The peak includes garbage: during the longer run, Node can enlarge its heap although the live data does not grow.",
     head: "growth of memory",
     rows: Object.entries(BROKERS).flatMap(([broker, title]) =>
       rows(`publish_backlog_${broker}`, "growth", { [title]: [OWN] })

@@ -14,6 +14,8 @@ const HANDLER = "muon, from one handler";
 const question: Question = {
   name: "calls_at_once",
   asks: "What does a call cost if one handler makes 16,000 at the same moment?",
+  // On Bun, a round can take twice as long as the next.
+  rounds: 11,
   calls: 16_000,
   quickCalls: 100,
   variants: [
