@@ -70,8 +70,12 @@ export async function openNpmKv(
  * Only a Bun binary can contain the package's native addon; other bundlers fail on it. `bun build --compile` knows
  * `process.versions.bun`, and so is the only one that sees a literal name here.
  */
-function importKv(): Promise<KvPackage> {
-  return import((process.versions.bun || process.version) && "@deno/kv").catch(rethrow);
+async function importKv(): Promise<KvPackage> {
+  try {
+    return await import((process.versions.bun || process.version) && "@deno/kv");
+  } catch (error) {
+    rethrow(error);
+  }
 }
 
 /** Number of open handles per file in this process. */

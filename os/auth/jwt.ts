@@ -131,7 +131,13 @@ export async function checkJose(clock?: Clock): Promise<void> {
 async function loadJose(): Promise<typeof import("jose")> {
   return jose ??= await loadPackage<typeof import("jose")>("jose", {
     neededBy: "A JSON Web Token",
-    load: () => import("jose").catch(rethrow),
+    load: async () => {
+      try {
+        return await import("jose");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
   });
 }
 

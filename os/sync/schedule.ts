@@ -200,7 +200,7 @@ async function parse({ when, timezone = "UTC" }: ScheduleOptions, clock: Clock):
   if (typeof when === "number") return (after) => (Math.floor(after / when) + 1) * when;
   const { Cron } = await loadPackage<typeof import("croner")>("croner", {
     neededBy: "A cron expression",
-    load: () => outsideOfTime(clock, import("croner").catch(rethrow)),
+    load: () => outsideOfTime(clock, importCroner()),
   });
   try {
     const cron = new Cron(when, { timezone });
@@ -217,5 +217,13 @@ async function parse({ when, timezone = "UTC" }: ScheduleOptions, clock: Clock):
     throw new TypeError(`@Every("${when}") in the time zone ${timezone} is invalid: ${messageOf(cause)}`, {
       cause,
     });
+  }
+}
+
+async function importCroner(): Promise<unknown> {
+  try {
+    return await import("croner");
+  } catch (error) {
+    rethrow(error);
   }
 }

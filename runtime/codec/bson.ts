@@ -39,7 +39,7 @@ export async function createBsonCodec(options: BsonOptions = {}): Promise<Codec>
   const maxDepth = checkMaxDepth(options.maxDepth ?? LIMITS.maxDepth);
   const library = await loadPackage<{ serialize: typeof serialize; deserialize: typeof deserialize }>(
     "bson",
-    { neededBy: 'The codec "bson"', load: options.load ?? (() => import("bson").catch(rethrow)) },
+    { neededBy: 'The codec "bson"', load: options.load ?? importBson },
   );
   const marshal: Marshal = {
     encode(value) {
@@ -93,4 +93,12 @@ function plain(value: unknown, levels: number): unknown {
     if (typeof item === "object" && item !== null) fields[key] = plain(item, levels - 1);
   }
   return value;
+}
+
+async function importBson(): Promise<unknown> {
+  try {
+    return await import("bson");
+  } catch (error) {
+    rethrow(error);
+  }
 }

@@ -42,7 +42,7 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     "@msgpack/msgpack",
     {
       neededBy: 'The codec "msgpack"',
-      load: options.load ?? (() => import("@msgpack/msgpack").catch(rethrow)),
+      load: options.load ?? importMsgpack,
     },
   );
   const encoder = new library.Encoder({ useBigInt64: true, ignoreUndefined: true, maxDepth: maxDepth + 1 });
@@ -66,4 +66,12 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     },
   };
   return { contentType: "application/msgpack", bind: () => marshal };
+}
+
+async function importMsgpack(): Promise<unknown> {
+  try {
+    return await import("@msgpack/msgpack");
+  } catch (error) {
+    rethrow(error);
+  }
 }

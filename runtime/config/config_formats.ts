@@ -87,13 +87,25 @@ async function parserOf(
   if (format === "YAML") {
     const yaml: typeof import("yaml") = await loadPackage("yaml", {
       neededBy,
-      load: () => import("yaml").catch(rethrow),
+      load: async () => {
+        try {
+          return await import("yaml");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
     });
     return (text) => readingsOfYaml(text, yaml);
   }
   const toml: typeof import("smol-toml") = await loadPackage("smol-toml", {
     neededBy,
-    load: () => import("smol-toml").catch(rethrow),
+    load: async () => {
+      try {
+        return await import("smol-toml");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
   });
   return (text) => readingsOfToml(text, toml);
 }

@@ -56,7 +56,13 @@ export interface RunOptions extends TransferOptions {
  * @throws {StartError} If it is not installed.
  */
 export async function loadMysql(): Promise<Mysql> {
-  const load = () => import("mysql2").catch(rethrow);
+  const load = async () => {
+    try {
+      return await import("mysql2");
+    } catch (error) {
+      rethrow(error);
+    }
+  };
   const loaded = await loadPackage<Mysql & { default?: Mysql }>("mysql2", { neededBy: "MySQL", load });
   return loaded.default ?? loaded;
 }

@@ -303,11 +303,23 @@ function loadLibrary(over: keyof typeof OPEN): Promise<Library> {
   return over === "TCP"
     ? loadPackage("@nats-io/transport-node", {
       neededBy: "NATS",
-      load: () => import("@nats-io/transport-node").catch(rethrow),
+      load: async () => {
+        try {
+          return await import("@nats-io/transport-node");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
     })
     : loadPackage("@nats-io/nats-core", {
       neededBy: "NATS over WebSocket",
-      load: () => import("@nats-io/nats-core").catch(rethrow),
+      load: async () => {
+        try {
+          return await import("@nats-io/nats-core");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
     });
 }
 

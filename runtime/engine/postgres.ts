@@ -85,7 +85,13 @@ interface Pool<State> {
  * @throws {StartError} If it is not installed.
  */
 export async function loadPostgres(): Promise<Postgres> {
-  const load = () => import("postgres").catch(rethrow);
+  const load = async () => {
+    try {
+      return await import("postgres");
+    } catch (error) {
+      rethrow(error);
+    }
+  };
   return (await loadPackage<{ default: Postgres }>("postgres", { neededBy: "PostgreSQL", load })).default;
 }
 

@@ -102,7 +102,13 @@ export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitM
   const { address, clock } = options;
   const library = await loadPackage<Library>("amqplib", {
     neededBy: "RabbitMQ",
-    load: () => import("amqplib").catch(rethrow),
+    load: async () => {
+      try {
+        return await import("amqplib");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
   });
   const rabbit = new RabbitMq(library, options);
   for (const deadline = clock.now() + START;; await sleep(clock, RECONNECT)) {

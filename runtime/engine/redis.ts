@@ -141,7 +141,13 @@ export class RedisLink implements AsyncDisposable {
   static async load(options: RedisLinkOptions): Promise<RedisLink> {
     const library = await loadPackage<Library>("ioredis", {
       neededBy: "Redis",
-      load: () => import("ioredis").catch(rethrow),
+      load: async () => {
+        try {
+          return await import("ioredis");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
     });
     // npm accepts version 5, so that a project that uses it for other things can install muon.
     if (new library.Redis({ lazyConnect: true }).options.protocol === undefined) {

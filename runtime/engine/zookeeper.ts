@@ -72,7 +72,13 @@ interface Credentials {
 export async function openEnsemble(address: Address, clock: Clock): Promise<Ensemble> {
   const module = await loadPackage<{ readonly default?: unknown }>("node-zookeeper-client", {
     neededBy: "ZooKeeper",
-    load: () => import("node-zookeeper-client").catch(rethrow),
+    load: async () => {
+      try {
+        return await import("node-zookeeper-client");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
   });
   return { address, clock, library: module.default ?? module };
 }

@@ -76,15 +76,24 @@ export function providePackages(packages: Packages = {}): void {
  * Returns a package that the program has passed in, or imports it.
  *
  * Write `load` as in the example. A bundler includes the package because its name is a literal, and builds without it
- * because of the `catch`. The import stands in the file that needs it, so that other bundles never meet it: one for
- * the edge would fail on `ioredis`.
+ * because of the `try`. Turbopack does not accept `.catch()` instead. The import stands in the file that needs it, so
+ * that other bundles never meet it: one for the edge would fail on `ioredis`.
  *
  * @param how `neededBy` begins the error. `version`: the one to install, if not the latest.
  * @throws {PackageError} If it cannot be loaded. The error says how to install it.
  *
  * @example
  * ```ts
- * const { Redis } = await loadPackage("ioredis", { neededBy: "Redis", load: () => import("ioredis").catch(rethrow) });
+ * const { Redis } = await loadPackage("ioredis", {
+ *   neededBy: "Redis",
+ *   load: async () => {
+ *     try {
+ *       return await import("ioredis");
+ *     } catch (error) {
+ *       rethrow(error);
+ *     }
+ *   },
+ * });
  * ```
  */
 export async function loadPackage<T>(
@@ -110,7 +119,7 @@ export async function loadPackage<T>(
   }
 }
 
-/** Marks an `import()` as optional for bundlers: see {@link loadPackage}. */
+/** Throws an error again. A `try` that ends with this call marks an `import()` as optional: see {@link loadPackage}. */
 export function rethrow(error: unknown): never {
   throw error;
 }

@@ -95,7 +95,13 @@ export class OpenTelemetry {
     try {
       const api = await loadPackage<Api>("@opentelemetry/api", {
         neededBy: "OpenTelemetry",
-        load: () => import("@opentelemetry/api").catch(rethrow),
+        load: async () => {
+          try {
+            return await import("@opentelemetry/api");
+          } catch (error) {
+            rethrow(error);
+          }
+        },
       });
       return new OpenTelemetry(api, new SpanConventions(platform.env("OTEL_SEMCONV_STABILITY_OPT_IN")));
     } catch (error) {

@@ -108,7 +108,13 @@ export class PubSubLink implements AsyncDisposable {
   static async open({ project, endpoint }: PubSubAddress): Promise<PubSubLink> {
     const { PubSub, v1 } = await loadPackage<typeof Package>("@google-cloud/pubsub", {
       neededBy: "Google Cloud Pub/Sub",
-      load: () => import("@google-cloud/pubsub").catch(rethrow),
+      load: async () => {
+        try {
+          return await import("@google-cloud/pubsub");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
     });
     try {
       const client = new PubSub({

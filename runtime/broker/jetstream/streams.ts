@@ -96,7 +96,13 @@ export interface JetStream {
 export async function openJetStream(nats: Nats, namespace?: string): Promise<JetStream> {
   const library = await loadPackage<typeof import("@nats-io/jetstream")>("@nats-io/jetstream", {
     neededBy: "NATS",
-    load: () => import("@nats-io/jetstream").catch(rethrow),
+    load: async () => {
+      try {
+        return await import("@nats-io/jetstream");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
   });
   try {
     const manager = await patiently(() => library.jetstreamManager(nats.connection));

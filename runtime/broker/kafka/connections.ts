@@ -33,7 +33,13 @@ export type Kafka = typeof Package;
 export function loadKafka(): Promise<Kafka> {
   return loadPackage<Kafka>("@platformatic/kafka", {
     neededBy: "Kafka",
-    load: () => import("@platformatic/kafka").catch(rethrow),
+    load: async () => {
+      try {
+        return await import("@platformatic/kafka");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
   }).catch(({ message, cause }: PackageError) => {
     throw new PackageError(messageOf(cause).includes("native.wasm") ? WITHOUT_WASM : message, { cause });
   });

@@ -105,7 +105,13 @@ export interface Subscribe {
 export async function loadNsq(): Promise<Library> {
   const module = await loadPackage<Library & { readonly default?: Library }>("nsqjs", {
     neededBy: "NSQ",
-    load: () => import("nsqjs").catch(rethrow),
+    load: async () => {
+      try {
+        return await import("nsqjs");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
   });
   return module.default ?? module;
 }

@@ -161,7 +161,13 @@ export class CassandraClient implements AsyncDisposable {
   ): Promise<CassandraClient> {
     const loaded = await loadPackage<Package & { readonly default?: Package }>("cassandra-driver", {
       neededBy: "Cassandra",
-      load: () => import("cassandra-driver").catch(rethrow),
+      load: async () => {
+        try {
+          return await import("cassandra-driver");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
     });
     const { options, secure } = address;
     const file = options.get("ca");

@@ -332,7 +332,13 @@ export default definePlugin({
     const { clock, platform } = system;
     const { Kvm } = await loadPackage<typeof import("@nats-io/kv")>("@nats-io/kv", {
       neededBy: "NATS",
-      load: () => import("@nats-io/kv").catch(rethrow),
+      load: async () => {
+        try {
+          return await import("@nats-io/kv");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
     });
     const nats = await connectNats({ address, tls, log, clock, platform }).catch((cause) => {
       throw isNatsDown(cause) ? new MuonError("unavailable", cause.message, { id: "muon.kv", cause }) : cause;
