@@ -13,6 +13,7 @@ import { setUp } from "./setup.ts";
 const FILES: Readonly<Record<string, string>> = {
   demo: "tools/demo.ts",
   test: "tools/test.ts",
+  "test:released": "tools/released_tests/main.ts",
   mutate: "tools/mutate/main.ts",
   ok: "tools/ok.ts",
   check: "tools/check.ts",

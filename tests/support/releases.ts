@@ -4,7 +4,6 @@
  * @module
  */
 
-import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,6 +11,7 @@ import { after } from "node:test";
 import { pathToFileURL } from "node:url";
 import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
+import { hasCommit, unpack } from "../../tools/releases.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
 /** A commit in a folder. */
@@ -38,13 +38,11 @@ function linkPackages(folder: string): void {
 
 /** Unpacks a commit until the file's last test has run. */
 export function release<Commit extends string>(commit: Commit): Unpacked<Commit> {
-  const skip = without("git") ||
-    spawnSync("git", ["cat-file", "-e", commit], { cwd: ROOT }).status !== 0 && "the git history is missing";
+  const skip = without("git") || !hasCommit(commit) && "the git history is missing";
   const folder = mkdtempSync(join(tmpdir(), `muon-${commit}-`));
   after(() => rmSync(folder, { recursive: true }));
   if (!skip) {
-    execFileSync("git", ["archive", "-o", join(folder, "source.tar"), commit], { cwd: ROOT });
-    execFileSync("tar", ["-xf", "source.tar"], { cwd: folder });
+    unpack(commit, folder);
     linkPackages(folder);
   }
   const load = (path: string) => import(pathToFileURL(join(folder, path)).href);

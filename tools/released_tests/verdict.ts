@@ -1,0 +1,38 @@
+/**
+ * Compares the failures of a test file with the accepted failures.
+ *
+ * @module
+ */
+
+import type { Outcome } from "../test_file.ts";
+
+/** A test of the release that fails, although no correct program breaks. */
+export interface AcceptedFailure {
+  /** The path of the test file in the release. */
+  readonly file: string;
+  /** The name of the test, as the task prints it after `FAILED`. If several failed tests have it, list each. */
+  readonly test: string;
+  /** There are no other kinds. A step in the upgrade guide does not excuse a break. */
+  readonly kind: "corrected wrong result" | "private detail" | "text of a message";
+  /** What the test expects, and what happens now. */
+  readonly reason: string;
+}
+
+/**
+ * Returns the failures of a file that are not accepted. An entry whose test no longer fails is a failure, too, because
+ * the entry would hide a later break.
+ */
+export function unacceptedFailures(
+  { file, failed, missing }: Pick<Outcome, "file" | "failed" | "missing">,
+  accepted: readonly AcceptedFailure[],
+): string[] {
+  const left = [...failed];
+  for (const { test } of accepted.filter((entry) => entry.file === file)) {
+    if (left.includes(test)) left.splice(left.indexOf(test), 1);
+    // Without its server, the test may not have run.
+    else if (missing.length === 0) {
+      left.push(`did not fail, so remove it from the accepted failures: ${test}`);
+    }
+  }
+  return left;
+}
