@@ -21,6 +21,13 @@ import {
  */
 export type Names = Map<string, Type[]>;
 
+/** The members of an object type. */
+export interface Shape {
+  readonly members: ReadonlySet<string>;
+  /** The members that are not optional. */
+  readonly required: ReadonlySet<string>;
+}
+
 /** Asks the compiler about a checkout. Runs on Node alone. */
 export class Declarations implements Disposable {
   readonly #root: string;
@@ -69,14 +76,22 @@ export class Declarations implements Disposable {
       return names;
     }
     for (const member of this.#checker.getPropertiesOfType(type)) {
-      const symbol = /^__@(\w+)@/.exec(member.name)?.[1];
-      if (symbol !== undefined) {
-        if (symbol in Symbol) names.set(`[${symbol}]`, []);
-      } else if (!isForeign(member) && !/#|^prototype$/.test(member.name)) {
-        this.#add(names, encodeURI(member.name), this.#checker.getTypeOfSymbol(member));
-      }
+      const name = nameOf(member);
+      if (name?.startsWith("[")) names.set(name, []);
+      else if (name !== undefined) this.#add(names, name, this.#checker.getTypeOfSymbol(member));
     }
     return names;
+  }
+
+  /** Returns the shape of a type; `undefined` if it has no members, or private members, which nobody else can provide. */
+  shapeOf(type: Type): Shape | undefined {
+    const all = type.isObjectType() ? this.#checker.getPropertiesOfType(type) : [];
+    if (all.every(isForeign) || all.some(({ name }) => name.includes("#"))) return undefined;
+    const namesOf = (members: readonly Declared[]) => new Set(members.flatMap((one) => nameOf(one) ?? []));
+    return {
+      members: namesOf(all),
+      required: namesOf(all.filter(({ flags }) => !(flags & SymbolFlags.Optional))),
+    };
   }
 
   [Symbol.dispose](): void {
@@ -143,6 +158,13 @@ export class Declarations implements Disposable {
       ? [type, ...within(checker.getIndexInfosOfType(type).map(({ valueType }) => valueType))]
       : [];
   }
+}
+
+/** Returns the name of a member in the list, such as `close` or `[asyncDispose]`; `undefined` if it is not listed. */
+function nameOf(member: Declared): string | undefined {
+  const symbol = /^__@(\w+)@/.exec(member.name)?.[1];
+  if (symbol !== undefined) return symbol in Symbol ? `[${symbol}]` : undefined;
+  return isForeign(member) || /#|^prototype$/.test(member.name) ? undefined : encodeURI(member.name);
 }
 
 function isForeign({ declarations }: Declared): boolean {

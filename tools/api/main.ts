@@ -1,6 +1,7 @@
 /**
  * Compares the public names with `names.txt`, or with the given list. It fails if a listed name is gone, or a new one is
- * not listed. `--add` adds the new ones, and never removes any.
+ * not listed. `--add` adds the new ones, and never removes any. It also fails if a listed type has a new required
+ * member, even with `--add`.
  *
  * ```
  * npx tsx tools/api/main.ts [--add] [list]
@@ -17,6 +18,7 @@ import { parseArgs } from "node:util";
 import { ROOT } from "../runtimes.ts";
 import { Declarations, type Names } from "./declarations.ts";
 import { add, declaredNames, difference, type List, parseList } from "./list.ts";
+import { newlyRequired, REQUIRED, requiredMembers, type Shapes, shapesAt } from "./required.ts";
 import { runningNames } from "./running.ts";
 
 const { values: flags, positionals: [file = join(ROOT, "tools/api/names.txt")] } = parseArgs({
@@ -25,12 +27,19 @@ const { values: flags, positionals: [file = join(ROOT, "tools/api/names.txt")] }
 });
 const lines = (await readFile(file, "utf8")).split(/\r?\n/).filter((line) => line !== "");
 const listed = parseList(lines);
-const found = new Map([...await packageNames(), ...await runningNames()]);
+const { names, shapes } = await readPackage();
+const broken = newlyRequired(shapes, listed);
+const required = [...requiredMembers(shapes)].filter(([place]) => !broken.has(place));
+const found = new Map([...names, ...required, ...await runningNames()]);
 const added = difference(found, listed);
 
 report(
   "Programs may use these names, which are gone. Restore them as @deprecated aliases",
-  difference(listed, found),
+  difference(listed, found).filter((line) => !line.startsWith(REQUIRED)),
+);
+report(
+  "Users' implementations and fakes lack these members. Make each optional, a function, or a member of a new subtype",
+  difference(broken, new Map()),
 );
 if (flags.add) await writeFile(file, `${[...lines, ...added].sort().join("\n")}\n`);
 else report('These names are new. List them with "npx tsx tools/api/main.ts --add"', added);
@@ -41,7 +50,7 @@ function report(problem: string, lines: readonly string[]): void {
   process.exitCode = 1;
 }
 
-async function packageNames(): Promise<List> {
+async function readPackage(): Promise<{ readonly names: List; readonly shapes: Shapes }> {
   const manifest: { exports: Record<string, string | { default: string }>; bin: Record<string, string> } =
     JSON.parse(
       await readFile(join(ROOT, "package.json"), "utf8"),
@@ -62,7 +71,9 @@ async function packageNames(): Promise<List> {
       new Map([...declared.values].filter(([name]) => name.split("(")[0]! in module)),
     );
   }
-  const list = declaredNames(declarations, { exports: new Map([...types, ...values]), listed });
-  add(list, "programs", Object.keys(manifest.bin));
-  return list;
+  const exports = new Map([...types, ...values]);
+  const names = declaredNames(declarations, { exports, listed });
+  const shapes = shapesAt(declarations, { exports, places: names.keys() });
+  add(names, "programs", Object.keys(manifest.bin));
+  return { names, shapes };
 }
