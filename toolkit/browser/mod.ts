@@ -7,7 +7,7 @@
 import { RESERVED_MEMBERS } from "../../runtime/model/call.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
-import { CallError, isStream, silenceError, valuesOf } from "./response.ts";
+import { CallError, IdempotentCallError, isStream, silenceError, valuesOf } from "./response.ts";
 import { TIMEOUT_PATH, timeoutIn, unlessSilent } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
 import { type CallToken, tokensOf } from "./tokens.ts";
@@ -178,7 +178,7 @@ async function open(client: Caller, asked: Call, stopped: Promise<never>): Promi
     const { status, notProcessed } = error as CallError;
     // A declared error is a result of the method, which has run.
     if (status !== "unauthenticated" || declaredOf(error)) throw error;
-    if (notProcessed === false) {
+    if (notProcessed === false && !(error instanceof IdempotentCallError)) {
       // The handler may have refused the token, so the next call needs a new one.
       renew().catch(() => {});
       throw error;

@@ -1,4 +1,4 @@
-/** The browser's client repeats only a call that has not run. */
+/** The browser's client repeats only a call that has not run, or whose method is idempotent. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -164,4 +164,61 @@ test("calls share a renewal, also one whose refusal arrives after it", async () 
   valid = 2;
   await shop.early();
   assert.equal(renewals, 2);
+});
+
+/** Starts a node for each version, whose handlers refuse all tokens but `new`. Returns a client and the tokens seen. */
+async function checkingTokens(world, versions, renewed = "new") {
+  const seen = [];
+  for (const [version, options] of Object.entries(versions)) {
+    @Service("notes", { version })
+    class Notes {
+      @Method(options)
+      read(_: void, { metadata }: Context) {
+        seen.push(metadata.get("authorization").replace("Bearer ", ""));
+        if (seen.at(-1) !== "new") throw new MuonError("unauthenticated", "expired");
+        return "text";
+      }
+
+      @Method(options)
+      async *follow(before: string[], ctx: Context) {
+        yield* before;
+        yield this.read(undefined, ctx);
+      }
+    }
+    await world.serve((service) => service.handle(Notes));
+  }
+  const gateway = world.own(
+    await createGateway({ mesh: await world.mesh(), clock: world.clock, expose: "notes" }),
+  );
+  const notes = createClient("notes", {
+    url: "http://localhost",
+    fetch: (request) => gateway.fetch(request),
+    token: ({ renew }) => renew ? renewed : "old",
+  });
+  return { notes, seen };
+}
+
+for (const option of ["idempotent", "readOnly"]) {
+  test(`a handler's refusal is repeated if the method is ${option}, but not after an item`, async () => {
+    await using world = new AuthWorld();
+    const { notes, seen } = await checkingTokens(world, { "1.0.0": { [option]: true } });
+    assert.equal(await notes.read(), "text");
+    assert.deepEqual(await Array.fromAsync(notes.follow([])), ["text"]);
+    await assert.rejects(Array.fromAsync(notes.follow(["first"])), { status: "unauthenticated" });
+    assert.deepEqual(seen, ["old", "new", "old", "new", "old"]);
+  });
+}
+
+test("an idempotent call is repeated once, and its error still says that the handler has run", async () => {
+  await using world = new AuthWorld();
+  const { notes, seen } = await checkingTokens(world, { "1.0.0": { idempotent: true } }, "wrong");
+  await assert.rejects(notes.read(), { name: "CallError", status: "unauthenticated", notProcessed: false });
+  assert.deepEqual(seen, ["old", "wrong"]);
+});
+
+test("a call is not repeated while a version runs in which its method is not idempotent", async () => {
+  await using world = new AuthWorld();
+  const { notes, seen } = await checkingTokens(world, { "1.0.0": {}, "1.1.0": { idempotent: true } });
+  await assert.rejects(notes.read(), { status: "unauthenticated" });
+  assert.deepEqual(seen, ["old"]);
 });

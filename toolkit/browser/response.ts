@@ -43,6 +43,9 @@ export class CallError extends Error {
   }
 }
 
+/** The error of a call whose method may run twice. */
+export class IdempotentCallError extends CallError {}
+
 /** Creates the error for a connection on which nothing arrives. */
 export function silenceError(): CallError {
   return new CallError("unavailable", `the connection was silent for ${LONGEST_SILENCE} ms`);
@@ -131,9 +134,12 @@ function unreadable(cause?: unknown): CallError {
 /** Returns `undefined` if the text is not an error of the gateway. */
 function errorOf(text: string): CallError | undefined {
   try {
-    const { status, detail, details, notProcessed } = JSON.parse(text);
+    const { status, detail, details, notProcessed, idempotent } = JSON.parse(text);
     if (!STATUSES.includes(status) || typeof detail !== "string") return undefined;
-    return new CallError(status, detail, { details, notProcessed });
+    return new (idempotent === true ? IdempotentCallError : CallError)(status, detail, {
+      details,
+      notProcessed,
+    });
   } catch {
     return undefined;
   }

@@ -10,25 +10,39 @@ import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
 import { TIMEOUT_PATH } from "../browser/silence.ts";
 import { type Limits, refusal } from "../serving/rest.ts";
 import type { GatewayHandler } from "./handler.ts";
+import type { ExposedMethod } from "./routes.ts";
 
 /** An error whose JSON has `notProcessed`. A header would not do: a stream may have sent its headers already. */
 class ErrorWithProgress extends MuonError {
-  override toJSON(): ReturnType<MuonError["toJSON"]> & { notProcessed: boolean } {
-    return { ...super.toJSON(), notProcessed: this.notProcessed };
+  /** Whether the call may be repeated even if its handler has run. */
+  idempotent = false;
+
+  override toJSON(): ReturnType<MuonError["toJSON"]> & { notProcessed: boolean; idempotent?: true } {
+    return { ...super.toJSON(), notProcessed: this.notProcessed, ...this.idempotent && { idempotent: true } };
   }
 }
 
 /**
- * Adds to an `unauthenticated` error whether the handler certainly did not run.
+ * Adds to an `unauthenticated` error whether the handler certainly did not run, and whether the method is idempotent.
  *
  * @param error The error that the client may see.
  * @param original The error of the gateway's call. @default {the gateway itself ends a running call}
  */
-export function errorForBrowser(error: MuonError, original?: MuonError): MuonError {
+export function errorForBrowser(error: MuonError, target: ExposedMethod, original?: MuonError): MuonError {
   const { status, detail, id, code, details } = error;
   if (status !== "unauthenticated") return error;
   const notProcessed = original !== undefined && isRefusedBeforeHandler(original);
-  return new ErrorWithProgress(status, detail, { id, code, notProcessed, ...details && { details } });
+  const refused = new ErrorWithProgress(status, detail, {
+    id,
+    code,
+    notProcessed,
+    ...details && { details },
+  });
+  // The call and its repeat may each reach any version.
+  refused.idempotent = (target.versions ?? [target]).every(({ method }) =>
+    method.metadata.idempotent === "true"
+  );
+  return refused;
 }
 
 function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: MuonError): boolean {
