@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Peer } from "../../mod.ts";
+import { type Logger, MuonError, type Peer } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import { type BareRequest, isPromise, RateLimit } from "../serving/rest.ts";
@@ -37,9 +37,12 @@ export class Admission {
   readonly #trustedProxies: number;
   /** Headers in which only a proxy can say who the client is. */
   readonly #untrusted: readonly string[];
+  readonly #log: Logger | undefined;
+  #hasHinted = false;
 
   /** @throws {CommandError} If `rate` is wrong. */
-  constructor({ authorize, rate, trustedProxies = 0 }: AdmissionOptions, clock: Clock) {
+  constructor({ authorize, rate, trustedProxies = 0 }: AdmissionOptions, clock: Clock, log?: Logger) {
+    this.#log = log;
     this.#authorize = authorize && withPublicMethods(authorize);
     this.#rate = rate === undefined ? undefined : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
     this.#trustedProxies = trustedProxies;
@@ -63,12 +66,17 @@ export class Admission {
     const { record: { name: service }, method: { name, metadata } } = called;
     const method = metadata.member ?? name;
     const { first, again } = rememberHeaders((name) => request.headers.get(name));
+    let hasPassedAgain = false;
     const pass = (admitted: Account): Passed =>
       this.#pass(address, admitted, async () => {
-        checkSameAccount(
-          admitted,
-          await authorize({ header: again, address, service, method, admitted }, called),
-        );
+        try {
+          const current = await authorize({ header: again, address, service, method, admitted }, called);
+          checkSameAccount(admitted, current);
+          hasPassedAgain = true;
+        } catch (error) {
+          if (!hasPassedAgain) this.#hintAtTickets(error, { service, method });
+          throw error;
+        }
       });
     let account: Account | Promise<Account>;
     try {
@@ -77,6 +85,18 @@ export class Admission {
       return failed(error);
     }
     return isPromise(account) ? account.then(pass, failed) : pass(account);
+  }
+
+  /** A ticket that works once ends every stream after 4 s, and only the client would see an error. */
+  #hintAtTickets(error: unknown, called: { readonly service: string; readonly method: string }): void {
+    const { status } = MuonError.from(error);
+    if (this.#hasHinted || status !== "unauthenticated" && status !== "permission_denied") return;
+    this.#hasHinted = true;
+    this.#log?.warn(
+      "authorize has refused an open stream at its first repeated check. If a ticket works only once, accept the " +
+        "repeated checks: a function gets request.admitted, and a service gets the metadata muon-recheck",
+      called,
+    );
   }
 
   #pass(address: string, caller?: Account, recheck?: Recheck): Passed {

@@ -156,7 +156,7 @@ class GatewayCore implements Gateway {
       setting: options.corsFlag ?? "--api_cors (or the option cors)",
       methods: "GET, POST, PUT, PATCH, DELETE",
     });
-    this.#admission = new Admission(options, clock);
+    this.#admission = new Admission(options, clock, log);
     if (!Array.isArray(expect)) {
       throw new TypeError(`expect must be an array of services' names: current value is ${String(expect)}`);
     }
