@@ -37,7 +37,8 @@ export type {
 } from "./store/kv.ts";
 export { type Backend, type Swap, type Versioned, VersionedKv } from "./store/versioned.ts";
 export { event, type EventToPublish } from "./outbox/waiting_event.ts";
-export { type Outbox, outbox, type OutboxPublishOptions } from "./outbox/outbox.ts";
+export type { FirstOptions } from "./outbox/first.ts";
+export { type DatabaseOutbox, type Outbox, outbox, type OutboxPublishOptions } from "./outbox/outbox.ts";
 export type {
   EmbeddedDatabase,
   MysqlPool,

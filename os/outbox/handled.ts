@@ -1,77 +1,80 @@
 /**
  * What `first` records in the table `muon_handled`.
  *
- * An id that the program chooses gets one row. `ctx.eventId` gets two, because different events may share it: a row for
- * the unique id, and a row for the plain id, which is all that earlier releases read and write. So a row for the plain id
- * must show whether it stands alone. A new column would need a role that may change the schema, so its time shows that.
+ * Every claim writes a common row, which has the id under the name that earlier releases give the handler. Their nodes
+ * find a repeat by that row. But several methods, services and events may have the same common row, so a claim also has
+ * rows of its own, and a further row notes that the common row is only a copy. A common row without that note counts for
+ * all who share it. The note cannot be a column, because earlier releases insert rows without naming their columns.
  *
  * @module
  */
 
-import { FURTHER_METHODS } from "../../runtime/events/queue_handlers.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
 
 /** A second in µs. */
 const SECOND = 1_000_000;
-/** The fraction of a second, in µs, of rows that were written together with a unique id. */
+/** The fraction of a second, in µs, by which earlier releases recognize a row that was written with a unique id. */
 const WITH_UNIQUE_ID = 999_999;
 
-/** A handler's claim to be the first that handles an id. */
-export interface Claim {
-  /** Names the handler and its namespace. */
-  readonly handler: string;
-  /** The id that `first` got. */
+/** The primary key of a row. */
+export interface HandledRow {
+  /** The column `event`. */
   readonly id: string;
-  /** The event's unique id, if `id` is `ctx.eventId`. */
-  readonly uniqueId: string | undefined;
+  /** Names a handler and its namespace. */
+  readonly handler: string;
+}
+
+/** A handler's claim to be the first that handles an event or a key. */
+export type Claim = EventClaim | KeyClaim;
+
+interface BaseClaim {
+  /** The row that all releases read and write. */
+  readonly common: HandledRow;
+  /** The current time, in µs since the epoch. */
+  readonly now: number;
+}
+
+interface EventClaim extends BaseClaim {
+  /** The event's unique id. */
+  readonly uniqueId: string;
   /** A time before which the event cannot have been handled, in µs since the epoch. */
   readonly notBefore: number;
-  /** The time of the new rows, in µs since the epoch. */
-  readonly time: number;
+  /** Whether the program has passed the event's id as a text, which it may also mean as a key. */
+  readonly mayBeKey: boolean;
 }
 
-/** Returns the claim for a call of `first`. */
-export function claimOf(
-  id: string,
-  call: ServerCall | undefined,
-  { namespace, system }: Pick<ResourceContext, "namespace" | "system">,
-): Claim {
-  const uniqueId = id === call?.eventId ? call.uniqueEventId : undefined;
-  const now = Math.floor(system.clock.wall()) * 1_000;
-  return {
-    handler: nameIn(namespace, handlerOf(call)),
-    id,
-    uniqueId,
-    notBefore: (call?.eventNotBefore ?? 0) * 1_000,
-    time: uniqueId === undefined ? now : now - now % SECOND + WITH_UNIQUE_ID,
-  };
+interface KeyClaim extends BaseClaim {
+  /** The handlers of the claim's own rows. If there are none, the common row is the whole record. */
+  readonly owners: readonly string[];
 }
 
-/**
- * Whether an existing row for the plain id belongs to another event, given that the claim's unique id is new.
- *
- * @param time The row's time in µs since the epoch.
- */
-export function isOfAnotherEvent(time: number, { notBefore }: Claim): boolean {
-  return time % SECOND === WITH_UNIQUE_ID || time < notBefore;
+/** The table, within a transaction. Times are in µs since the epoch. */
+export interface HandledRows<Inserted = Promise<boolean>, Time = Promise<number | undefined>> {
+  /** Adds a row. Returns `false` if it exists. */
+  insert(row: HandledRow, time: number): Inserted;
+  /** Returns the time of a row; `undefined` if it does not exist. */
+  timeOf(row: HandledRow): Time;
 }
 
-/** The rows of one handler, within a transaction. */
-export interface HandledRows {
-  /** Adds a row for an id. Returns `false` if it exists. */
-  insert(id: string): Promise<boolean>;
-  /** Returns the time of an id's row, in µs since the epoch. */
-  timeOf(id: string): Promise<number>;
-}
+type AnyRows = HandledRows<unknown, unknown>;
+
+/** Yields the result of each statement and gets its value back, so that one procedure works with and without promises. */
+type Steps<T> = Generator<unknown, T, unknown>;
 
 /** Records a claim. Returns `false` if it is a repeat. */
 export async function record(claim: Claim, rows: HandledRows): Promise<boolean> {
-  const { id, uniqueId } = claim;
-  if (uniqueId === undefined) return await rows.insert(id);
-  if (!await rows.insert(uniqueId)) return false;
-  return await rows.insert(id) || isOfAnotherEvent(await rows.timeOf(id), claim);
+  const steps = stepsOf(claim, rows);
+  let step = steps.next();
+  while (!step.done) step = steps.next(await step.value);
+  return step.value;
+}
+
+/** As {@link record}, for SQLite. */
+export function recordSync(claim: Claim, rows: HandledRows<boolean, number | undefined>): boolean {
+  const steps = stepsOf(claim, rows);
+  let step = steps.next();
+  while (!step.done) step = steps.next(step.value);
+  return step.value;
 }
 
 /** Returns the column `handler` of the rows that note when the timers of a topic were last moved or canceled. */
@@ -79,11 +82,45 @@ export function timersOf(topic: string, namespace: string | undefined): string {
   return nameIn(namespace, `timer ${topic}`);
 }
 
-/** Which handler an event is for: each method of a queue handles it once, and so does each method without a queue. */
-function handlerOf(call: ServerCall | undefined): string {
-  if (call === undefined) return "";
-  const { service, subscription } = call;
-  if (subscription?.queue === undefined) return `${service}.${subscription?.member ?? ""}`;
-  // The first method keeps what it has handled when the queue gets a second.
-  return `queue ${subscription.queue}${FURTHER_METHODS.has(subscription) ? ` ${subscription.member}` : ""}`;
+function stepsOf(claim: Claim, rows: AnyRows): Steps<boolean> {
+  return "uniqueId" in claim ? recordEvent(claim, rows) : recordKey(claim, rows);
+}
+
+function* recordEvent(
+  { common, now, uniqueId, notBefore, mayBeKey }: EventClaim,
+  rows: AnyRows,
+): Steps<boolean> {
+  const time = now - now % SECOND + WITH_UNIQUE_ID;
+  if (!(yield rows.insert({ ...common, id: uniqueId }, time))) return false;
+  if (yield rows.insert(common, time)) {
+    if (!mayBeKey) yield noteCopy(common, time, rows);
+    return true;
+  }
+  const written = Number((yield rows.timeOf(common)) ?? 0);
+  const isOfAnotherEvent = written % SECOND === WITH_UNIQUE_ID || written < notBefore;
+  return isOfAnotherEvent || (!mayBeKey && (yield* isCopy(common, rows)));
+}
+
+function* recordKey({ common, now, owners }: KeyClaim, rows: AnyRows): Steps<boolean> {
+  const isNew = Boolean(yield rows.insert(common, now));
+  if (owners.length === 0) return isNew;
+  if (isNew) yield noteCopy(common, now, rows);
+  else if (!(yield* isCopy(common, rows))) return false;
+  for (const handler of owners) {
+    if (!(yield rows.insert({ ...common, handler }, now))) return false;
+  }
+  return true;
+}
+
+/** Old rows are deleted in batches. The note has a later time than the copy, so that the copy does not outlast it. */
+function noteCopy(common: HandledRow, time: number, rows: AnyRows): unknown {
+  return rows.insert(noteOf(common), time + SECOND);
+}
+
+function* isCopy(common: HandledRow, rows: AnyRows): Steps<boolean> {
+  return (yield rows.timeOf(noteOf(common))) !== undefined;
+}
+
+function noteOf({ id, handler }: HandledRow): HandledRow {
+  return { id, handler: `copy for ${handler}` };
 }

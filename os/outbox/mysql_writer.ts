@@ -12,7 +12,7 @@
  */
 
 import { NOW } from "../../runtime/engine/mysql_literal.ts";
-import { type Claim, record } from "./handled.ts";
+import { type Claim, type HandledRow, record } from "./handled.ts";
 import { BY_POSITION, type Changed, type MysqlConnection } from "./mysql_query.ts";
 import type { EventName } from "./outbox_entries.ts";
 import { columnsOf, isTimerOf, type Statement } from "./sql_outbox.ts";
@@ -94,15 +94,18 @@ export class MysqlWriter implements Writer {
   }
 
   first(claim: Claim): Promise<boolean> {
-    const nameOf = (id: string): string => JSON.stringify([id, claim.handler]);
+    const nameOf = ({ id, handler }: HandledRow): string => JSON.stringify([id, handler]);
     const insert = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN}`;
     const select =
       "SELECT CAST(time AS CHAR) AS time FROM muon_handled WHERE name = SHA2($1, 256) LOCK IN SHARE MODE";
     return this.#withToken(() =>
       record(claim, {
-        insert: async (id) =>
-          (await this.#change([insert, this.#token, nameOf(id), claim.time])).affectedRows > 0,
-        timeOf: async (id) => Number((await this.#on.query([select, nameOf(id)]))[0]?.time ?? 0),
+        insert: async (row, time) =>
+          (await this.#change([insert, this.#token, nameOf(row), time])).affectedRows > 0,
+        timeOf: async (row) => {
+          const [found] = await this.#on.query([select, nameOf(row)]);
+          return found && Number(found.time);
+        },
       })
     );
   }

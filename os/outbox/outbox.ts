@@ -19,7 +19,7 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { claimOf } from "./handled.ts";
+import { claimOf, type FirstOptions } from "./first.ts";
 import type {
   EmbeddedDatabase,
   OrmTransaction,
@@ -77,13 +77,31 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
    */
   cancelEvent(transaction: Transaction, topic: Pick<Topic, "name"> | string, id: string): First;
   /**
-   * Returns `false` if the event was handled before. The result is part of the transaction: after a rollback, the event
-   * counts as not handled.
+   * Returns `false` if an id was handled before. Prefer the forms of {@link DatabaseOutbox.first}, which say what the id means.
    *
-   * @param eventId `ctx.eventId`, which here stands for that one event, even if others have the same id. Any other text
-   * counts once for the handler, whatever the topic.
+   * @param eventId A text that equals `ctx.eventId` stands for that one event, even if others have the same id. Any other
+   * text counts once for the handler, whatever the topic.
    */
   first(transaction: Transaction, eventId: string | undefined): First;
+}
+
+/** What {@link outbox} opens: an {@link Outbox} with all forms of `first`. */
+export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promise<boolean>>
+  extends Outbox<Transaction, Id, First> {
+  /**
+   * Returns `false` if this method has handled the current event before, or with `options`, that key. The record is part
+   * of the transaction, so a rollback removes it. It is kept for 30 days.
+   *
+   * @param options A text has the meaning that it has in {@link Outbox.first}.
+   * @throws {TypeError} If the database has no open transaction, or there is neither a key nor an event.
+   *
+   * @example
+   * ```ts
+   * if (await ctx.use(events).first(tx)) await addMail(tx, order);
+   * if (await ctx.use(events).first(tx, { key: payment.id, scope: "credits" })) await credit(tx, payment);
+   * ```
+   */
+  first(transaction: Transaction, options?: FirstOptions | string): First;
 }
 
 /**
@@ -105,11 +123,11 @@ export interface Outbox<Transaction, Id = Promise<string>, First = Promise<boole
  */
 export function outbox(
   database: Resource<EmbeddedDatabase>,
-): Resource<Outbox<EmbeddedDatabase | OrmTransaction, string, boolean>>;
+): Resource<DatabaseOutbox<EmbeddedDatabase | OrmTransaction, string, boolean>>;
 /** As above, for PostgreSQL, MySQL and MariaDB. */
 export function outbox(
   database: Resource<ServerDatabase | Promise<ServerDatabase>>,
-): Resource<Outbox<ServerTransaction>>;
+): Resource<DatabaseOutbox<ServerTransaction>>;
 /**
  * As above, for any other layer on PostgreSQL.
  *
@@ -123,7 +141,7 @@ export function outbox(
 export function outbox<On>(
   database: Resource<NoInfer<On | Promise<On>>>,
   layer: PostgresLayer<On>,
-): Resource<Outbox<On>>;
+): Resource<DatabaseOutbox<On>>;
 export function outbox(database: Resource<unknown>, layer?: PostgresLayer<never>): Resource<unknown> {
   if (layer !== undefined && typeof layer?.run !== "function") {
     throw new TypeError("The second argument of outbox must be { run(on, sql, values) }");
@@ -238,12 +256,9 @@ class Events {
     return writer.cancel({ topic: topic.name, id });
   }
 
-  first(transaction: unknown, eventId: string | undefined): boolean | Promise<boolean> {
+  first(transaction: unknown, ...given: readonly unknown[]): boolean | Promise<boolean> {
     const writer = this.store.writerIn(transaction);
-    if (typeof eventId !== "string" || eventId === "") {
-      throw new TypeError("first needs the id of an event: pass ctx.eventId in a handler of events");
-    }
-    return writer.first(claimOf(eventId, this.#call, this.#parts.context));
+    return writer.first(claimOf(given, { call: this.#call, context: this.#parts.context }));
   }
 
   async close(): Promise<void> {

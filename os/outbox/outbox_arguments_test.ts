@@ -164,8 +164,12 @@ test("first records an id for each handler, under the names that other releases 
   await world.clock.advance(10);
   assert.deepEqual(await world.column("SELECT handler FROM muon_handled ORDER BY handler"), [
     "",
+    "copy for ",
+    "copy for shop.",
+    "method Shop.Pay of service shop",
     "queue mails",
     "queue mails bill",
+    "service shop",
     "shop.",
     "shop.count",
   ]);

@@ -96,7 +96,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     const settings = { sql: `${server.url}?search_path=staging,public` };
     await using staging = await connect({ ...inMemory(), log: SILENT, settings });
     await inPostgres(staging, async ({ first }) => assert.equal(await first("paid"), true));
-    assert.equal((await pool`SELECT * FROM staging.muon_handled`).length, 1);
+    assert.equal((await pool`SELECT DISTINCT event FROM staging.muon_handled`).length, 1);
   });
 
   test("continues after the server was killed and started again", async () => {

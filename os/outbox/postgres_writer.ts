@@ -105,11 +105,14 @@ export class PostgresWriter implements Writer {
   }
 
   async first(claim: Claim): Promise<boolean> {
-    const { handler, time } = claim;
     const transaction = await this.#enter({ needsRelay: false });
     return await record(claim, {
-      insert: async (id) => await this.#change([INSERT_HANDLED, transaction.id, id, handler, time]) > 0,
-      timeOf: async (id) => Number((await this.#on.query([HANDLED_TIME, id, handler]))[0]?.time ?? 0),
+      insert: async ({ id, handler }, time) =>
+        await this.#change([INSERT_HANDLED, transaction.id, id, handler, time]) > 0,
+      timeOf: async ({ id, handler }) => {
+        const [found] = await this.#on.query([HANDLED_TIME, id, handler]);
+        return found && Number(found.time);
+      },
     });
   }
 

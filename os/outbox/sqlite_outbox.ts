@@ -9,7 +9,7 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { sqlFailure } from "../../runtime/system/database.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
-import { type Claim, isOfAnotherEvent, timersOf } from "./handled.ts";
+import { type Claim, recordSync, timersOf } from "./handled.ts";
 import type { SqliteDatabase } from "./layer_types.ts";
 import { clientOf, hasMethods, layerOfTransaction } from "./layers.ts";
 import type { EventName } from "./outbox_entries.ts";
@@ -127,16 +127,15 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return true;
   }
 
-  /** As `record` of `handled.ts`, without promises. */
   first(claim: Claim): boolean {
-    const { id, uniqueId, handler, time } = claim;
     const sql = "INSERT OR IGNORE INTO muon_handled VALUES ($1, $2, $3) RETURNING event";
-    const insert = (event: string): boolean =>
-      this.#runInTransaction([sql, event, handler, time / 1_000]).length > 0;
-    const recordedTime = (): number =>
-      Math.round(Number(this.#run([HANDLED_TIME, id, handler])[0]!.time) * 1_000);
-    if (uniqueId === undefined) return insert(id);
-    return insert(uniqueId) && (insert(id) || isOfAnotherEvent(recordedTime(), claim));
+    return recordSync(claim, {
+      insert: ({ id, handler }, time) => this.#runInTransaction([sql, id, handler, time / 1_000]).length > 0,
+      timeOf: ({ id, handler }) => {
+        const [found] = this.#run([HANDLED_TIME, id, handler]);
+        return found && Math.round(Number(found.time) * 1_000);
+      },
+    });
   }
 
   /** A file does not fall silent, and a query would wait for the program's transaction. */

@@ -160,29 +160,34 @@ export class Meshes {
         return await settings.plugin(choice);
       },
     };
-    const mesh: MeshCore = new MeshCore({
-      system,
-      log,
-      codecs,
-      ...recorder && { recorder },
-      registry,
-      selector,
-      probeResults: this.#probeResults,
-      broker,
-      brokerName() {
-        const known = os.publishes ? os.knownBroker : null;
-        // An outbox names the broker of each event, so that a process can publish what a request has left.
-        if (known === undefined) throw unknownBroker(learn);
-        return known === null || known instanceof MuonError
-          ? placeName(broker.name, chosen?.address ?? broker.address, namespace)
-          : known.place;
+    const serving = { services: this.#options.services };
+    const mesh: MeshCore = new MeshCore(
+      {
+        system,
+        log,
+        codecs,
+        ...recorder && { recorder },
+        registry,
+        selector,
+        probeResults: this.#probeResults,
+        broker,
+        brokerName() {
+          const known = os.publishes ? os.knownBroker : null;
+          // An outbox names the broker of each event, so that a process can publish what a request has left.
+          if (known === undefined) throw unknownBroker(learn);
+          return known === null || known instanceof MuonError
+            ? placeName(broker.name, chosen?.address ?? broker.address, namespace)
+            : known.place;
+        },
+        os,
+        transports: [createHttpTransport({ system, limits, fetch: fetch as typeof globalThis.fetch })],
+        resources,
+        isolate: settings.host?.lasting ? undefined : { memory: this.#memory, waitUntil: visit.waitUntil },
+        owned: lazy === undefined ? [selector] : [lazy, selector],
       },
-      os,
-      transports: [createHttpTransport({ system, limits, fetch: fetch as typeof globalThis.fetch })],
-      resources,
-      isolate: settings.host?.lasting ? undefined : { memory: this.#memory, waitUntil: visit.waitUntil },
-      owned: lazy === undefined ? [selector] : [lazy, selector],
-    }, { ...options, callInterceptors: [finished, ...callInterceptors] } as MeshOptions);
+      { ...options, callInterceptors: [finished, ...callInterceptors] } as MeshOptions,
+      serving,
+    );
     // Not later: an outbox may be the first to publish, while the resources close.
     const caller: Caller = mesh.use(plainCaller);
     return mesh;

@@ -69,6 +69,8 @@ interface Serving {
   readonly accept?: CallHandler;
   /** Returns the address of the node in the registry. */
   readonly address?: () => string | undefined;
+  /** The services of the node. */
+  readonly services?: readonly ServiceDefinition[];
 }
 
 /** Implements {@link Mesh}. Every service contains one, too. */
@@ -85,7 +87,7 @@ export class MeshCore implements Mesh, Outgoing {
   constructor(
     components: Components,
     options: MeshOptions,
-    { accept, address }: Serving = {},
+    { accept, address, services }: Serving = {},
   ) {
     this.#components = components;
     const use = <T>(resource: Resource<T>) => this.resources.use(resource);
@@ -125,6 +127,7 @@ export class MeshCore implements Mesh, Outgoing {
         broker,
         recorder,
         os: components.os,
+        services,
         tls: options.tls,
         countWritten: (topic) => this.#publisher.countOutbox(topic, "written"),
       },

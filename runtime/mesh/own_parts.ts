@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ServiceDefinition } from "../model/definition.ts";
 import type { ResourceContext } from "../model/resource.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import type { Components } from "./components.ts";
@@ -14,6 +15,8 @@ export const OWN_PARTS: unique symbol = Symbol.for("muon.parts");
 /** The parts. */
 export type OwnParts = Pick<Components, "broker" | "recorder" | "os"> & {
   readonly tls: DialTlsOptions | undefined;
+  /** The services that the mesh belongs to. A mesh from `connect` has none. */
+  readonly services?: readonly ServiceDefinition[] | undefined;
   /** Counts an event that this process writes to an outbox. */
   readonly countWritten: (topic: string) => void;
   /** Whether the resources are checked for the start of a service, and not for `/readyz`. */

@@ -28,6 +28,17 @@ export interface Subscribed extends Omit<SubscriptionDefinition, "member"> {
   readonly handler: unknown;
 }
 
+/** Key of the name that {@link lastingNameOf} returns for a function. */
+const FUNCTION_NAME = Symbol("name of a subscribed function");
+
+/**
+ * Returns a name for the handler of a subscription that can be stored. The `member` of a function cannot, because it
+ * changes when a subscription to any topic is added before it.
+ */
+export function lastingNameOf(subscription: SubscriptionDefinition): string {
+  return (subscription as { readonly [FUNCTION_NAME]?: string })[FUNCTION_NAME] ?? subscription.member;
+}
+
 /** Warning for a definition that {@link servesNothing}. */
 export const NOTHING_SERVED =
   "the service has nothing to call: none of its members has @Method or @Subscribe";
@@ -100,7 +111,7 @@ function withSubscriptions(
   const subscriptions = subscribed.map(({ handler, ...subscription }, index) => {
     const member = `on${index + 1}`;
     members[member] = handler;
-    return { ...subscription, member };
+    return { ...subscription, member, [FUNCTION_NAME]: nameOfFunction(subscribed[index]!, subscribed) };
   });
   const name = options.name ?? `${first!.definition.name}.events`;
   const owner = handled.find(({ definition }) => definition.name === name);
@@ -130,6 +141,13 @@ function withSubscriptions(
       }
       : one
   );
+}
+
+/** Names a function by its first topic in its queue, and its place among the functions there. Minifiers change its own name. */
+function nameOfFunction({ handler, queue }: Subscribed, all: readonly Subscribed[]): string {
+  const inQueue = all.filter((other) => other.queue === queue);
+  const first = inQueue.find((other) => other.handler === handler)!;
+  return `${first.topic}#${inQueue.filter(({ topic }) => topic === first.topic).indexOf(first) + 1}`;
 }
 
 /** Returns a proxy that adds members to an object. The object itself does not change. */

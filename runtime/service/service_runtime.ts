@@ -102,6 +102,7 @@ export class ServiceRuntime {
     this.mesh = new MeshCore(this.components, options, {
       accept: (call) => this.server.accept(call),
       address: () => this.#own.records[0]?.nodes[0]?.address,
+      services: handled.map(({ definition }) => definition),
     });
     this.#closing.push(this.mesh);
     this.#storedQueues = new StoredQueues((work) => this.#leftToOthers(work), log);
@@ -123,6 +124,7 @@ export class ServiceRuntime {
       outgoing: this.mesh,
       log,
       interceptors: options.interceptors ?? [],
+      inScope: components.inScope,
       maxConcurrentCalls: options.maxConcurrentCalls,
       stopping: this.#stopping.signal,
       entropy: system.entropy,

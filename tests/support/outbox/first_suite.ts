@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Context, createService, type PublishOptions, SILENT } from "../../../mod.ts";
 import { createVirtualSystem, inMemory } from "../../../testing.ts";
+import { startAsker } from "./asker.ts";
 import type { SqlStorage } from "./storages.ts";
 import { type CreateStorage, start } from "./world.ts";
 
@@ -69,5 +70,62 @@ export function firstTests(create: CreateStorage<SqlStorage>): void {
     assert.equal(await shop.publish("a", { id: "old" }), false);
     assert.equal(await shop.publish("b", { id: "old" }), false);
     assert.equal(await shop.setTimer("old"), true);
+  });
+
+  test("first(tx) passes each event once for each queue, also if its id is a key", async () => {
+    await using world = await start(create);
+    await using shop = await startAsker(world);
+    await using stock = await startAsker(world, { names: ["stock"] });
+    assert.equal(await shop.event("paid", "1"), true);
+    assert.equal(await shop.event("paid", "1"), false);
+    assert.equal(await shop.event("refunded", "1"), true);
+    assert.equal(await stock.event("paid", "1"), true);
+    assert.equal(await shop.event("paid", "1", { key: "1" }), true);
+    assert.equal(await shop.event("paid", "2", { key: "2" }), true);
+    assert.equal(await shop.event("paid", "2"), true);
+  });
+
+  test("a key belongs to its queue and method, and without a context to its service", async () => {
+    await using world = await start(create);
+    await using shop = await startAsker(world);
+    await using stock = await startAsker(world, { names: ["stock"] });
+    for (const expected of [true, false]) {
+      for (const node of [shop, stock]) {
+        for (const id of [{ key: "1" }, "2"]) {
+          assert.equal(await node.call("pay", id), expected);
+          assert.equal(await node.call("refund", id), expected);
+          assert.equal(await node.withoutContext(id), expected);
+        }
+        assert.equal(await node.event("paid", "1", { key: "1" }), expected);
+        assert.equal(await node.event("reconciled", "1", { key: "1" }), false);
+        assert.equal(await node.event("refunded", "1", { key: "1" }), expected);
+      }
+    }
+  });
+
+  test("all who name a scope share its keys", async () => {
+    await using world = await start(create);
+    await using shop = await startAsker(world);
+    await using stock = await startAsker(world, { names: ["stock"] });
+    const credit = { key: "1", scope: "credits" };
+    assert.equal(await shop.call("pay", credit), true);
+    assert.equal(await shop.call("refund", credit), false);
+    assert.equal(await shop.event("paid", "1", credit), false);
+    assert.equal(await stock.withoutContext(credit), false);
+    assert.equal(await shop.call("pay", { key: "1", scope: "mails" }), true);
+    assert.equal(await shop.call("pay", { key: "1" }), true);
+  });
+
+  test("a handler keeps its records when it changes between a text and the other forms of first", async () => {
+    await using world = await start(create);
+    await using shop = await startAsker(world);
+    const forms = { event: () => [], key: (key: string) => [{ key }] };
+    for (const [name, formOf] of Object.entries(forms)) {
+      const [up, down] = [`${name}-up`, `${name}-down`];
+      assert.equal(await shop.event("paid", up, up), true);
+      assert.equal(await shop.event("paid", up, ...formOf(up)), false);
+      assert.equal(await shop.event("paid", down, ...formOf(down)), true);
+      assert.equal(await shop.event("paid", down, down), false);
+    }
   });
 }

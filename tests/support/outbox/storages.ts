@@ -8,7 +8,7 @@ import { DatabaseSync } from "node:sqlite";
 import { z } from "zod";
 import { type Mesh, type Resource, topic } from "../../../mod.ts";
 import { event, kv, outbox } from "../../../os/mod.ts";
-import type { Outbox } from "../../../os/outbox/outbox.ts";
+import type { DatabaseOutbox } from "../../../os/outbox/outbox.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
 import type { Kv, KvAbilities, KvStep } from "../../../os/store/kv.ts";
 import { definePlugin } from "../../../plugin.ts";
@@ -79,7 +79,7 @@ export function inKv(
   return { ...storage, memory, listed, hooks, put, keys, values };
 }
 
-type AnyOutbox = Outbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
+type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
 
 /** What differs between SQL databases. */
 export interface SqlDatabase extends Pick<Storage, "putOld" | "pause" | "polls"> {
