@@ -23,7 +23,7 @@ export interface SqlStatement {
 export interface SqlDatabase {
   /** Runs statements that return nothing. */
   exec(sql: string): void;
-  /** Prepares a statement. */
+  /** Prepares a statement. Write each parameter as `?`: Node 22.18 and 24.2 cannot bind `?1` by position. */
   prepare(sql: string): SqlStatement;
   /**
    * Resolves when everything committed before is on the disk and survives a power failure. It does not block this

@@ -124,10 +124,10 @@ export class History {
     }
     sql("DELETE FROM member WHERE until<=? OR queue NOT IN (SELECT id FROM queue)").run(now - NAMELESS_TTL);
     const nextQueue = sql("SELECT min(queue) AS id FROM work WHERE queue>?");
-    const work = sql(`DELETE FROM work WHERE queue=?1 AND NOT EXISTS(SELECT 1 FROM queue WHERE id=?1) AND
-      position IN (SELECT position FROM work WHERE queue=?1 LIMIT ?2)`);
+    const work = sql(`DELETE FROM work WHERE queue=? AND NOT EXISTS(SELECT 1 FROM queue WHERE id=?) AND
+      position IN (SELECT position FROM work WHERE queue=? LIMIT ?)`);
     for (let id = nextQueue.get(0)!.id!; id !== null; id = nextQueue.get(id)!.id!) {
-      while (work.run(id, STEP.rows).changes > 0) yield;
+      while (work.run(id, id, id, STEP.rows).changes > 0) yield;
     }
     const dead = sql("DELETE FROM dead WHERE time<=? AND id IN (SELECT id FROM dead ORDER BY id LIMIT ?)");
     while (dead.run(now - ABANDONED_TTL, STEP.rows).changes > 0) yield;
@@ -145,10 +145,10 @@ export class History {
         if (next === undefined || Number(next.time) > before || Number(next.position) > Number(begun)) return;
         after = Number(next.position);
         bytes += Number(next.bytes);
-        const { changes } = sql(`DELETE FROM event WHERE position=?1 AND
-          NOT EXISTS(SELECT 1 FROM dead WHERE position=?1) AND
-          NOT EXISTS(SELECT 1 FROM queue q JOIN work w ON w.queue=q.id WHERE q.topic=?2 AND w.position=?1)`)
-          .run(after, topic);
+        const { changes } = sql(`DELETE FROM event WHERE position=? AND
+          NOT EXISTS(SELECT 1 FROM dead WHERE position=?) AND
+          NOT EXISTS(SELECT 1 FROM queue q JOIN work w ON w.queue=q.id WHERE q.topic=? AND w.position=?)`)
+          .run(after, after, topic, after);
         if (changes === 0) continue;
         sql(`INSERT INTO deleted(topic, position, time) VALUES(?, ?, ?) ON CONFLICT DO
           UPDATE SET position=excluded.position, time=excluded.time WHERE excluded.position>position`)

@@ -31,7 +31,7 @@ export function sqliteSchedule(file: EventsFile, clock: Clock): ScheduleStore {
     async findScheduled({ topic = null, id = null, limit, bytes }) {
       const { sql } = await file.current();
       const matching =
-        "FROM later WHERE (?1 IS NULL OR topic=?1) AND (?2 IS NULL OR id=?2) ORDER BY at, number LIMIT ?3";
+        "FROM later WHERE topic=coalesce(?, topic) AND id=coalesce(?, id) ORDER BY at, number LIMIT ?";
       const rows = file.try(() => {
         const sizes = sql(`SELECT length(body) AS size ${matching}`).all(topic, id, limit);
         return sql(`SELECT * ${matching}`).all(

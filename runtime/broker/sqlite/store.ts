@@ -98,7 +98,7 @@ export class EventStore {
     const sql = this.#sql;
     this.#audience = undefined;
     const known = queue === undefined ? undefined : sql.queue.get(topic, queue);
-    const row = known ?? sql.addQueue.get(topic, queue ?? null, start, now)!;
+    const row = known ?? sql.addQueue.get(now, topic, queue ?? null, start, now)!;
     sql.addMember.run(id, row.id!, now + Math.max(lease, MEMBER_TTL));
     return { id, queue: Number(row.id), topic };
   }
@@ -142,7 +142,7 @@ export class EventStore {
     if (row === undefined || row.name !== null) return 0;
     const left = Number(sql.countWork.get(queue)!.n) + Number(sql.countAfter.get(topic, row.next!)!.n);
     sql.dropQueue.run(queue);
-    sql.dropWork.run(queue);
+    sql.dropWork.run(queue, queue);
     return left;
   }
 
@@ -155,7 +155,7 @@ export class EventStore {
     /** Whether others should go first, because this subscription took the last event and is not the only one. */
     readonly yield: boolean;
   } {
-    const row = this.#sql.look.get(queue, topic, now);
+    const row = this.#sql.look.get(queue, topic, queue, now, queue);
     const due = Number(row?.due ?? Infinity);
     const ready = due <= now || row?.more === 1;
     return {
@@ -230,7 +230,7 @@ export class EventStore {
   /** Marks an event as handled, also if another subscriber has taken it over in the meantime. */
   done({ queue }: Place, position: number, now: number): void {
     const key = this.#sql.done.get(queue, position)?.key ?? null;
-    if (key !== null) this.#sql.unblock.run(now, queue, key);
+    if (key !== null) this.#sql.unblock.run(now, queue, queue, key);
   }
 
   /** As {@link done}, for several events without keys. */
@@ -311,8 +311,8 @@ function claimOf(row: Row, attempt: number, interrupted: boolean): Claim {
 function prepare(sql: Sql) {
   return {
     append: sql("INSERT INTO event(topic, id, key, header, body, time) VALUES(?, ?, ?, ?, ?, ?)"),
-    audience: sql(`SELECT count(*) AS n FROM queue q WHERE topic=?1 AND
-      (name IS NOT NULL OR EXISTS(SELECT 1 FROM member WHERE queue=q.id AND until>?2))`),
+    audience: sql(`SELECT count(*) AS n FROM queue q WHERE topic=? AND
+      (name IS NOT NULL OR EXISTS(SELECT 1 FROM member WHERE queue=q.id AND until>?))`),
     head: sql("SELECT seq FROM sqlite_sequence WHERE name='event'"),
     event: sql("SELECT * FROM event WHERE position=?"),
     after: sql(
@@ -325,23 +325,23 @@ function prepare(sql: Sql) {
     queue: sql("SELECT * FROM queue WHERE topic=? AND name=?"),
     byId: sql("SELECT * FROM queue WHERE id=?"),
     // Ids follow the clock, so that no queue gets the id of one that was lost together with the sequence.
-    addQueue: sql(`INSERT INTO queue(id, topic, name, next, seen) VALUES(max(CAST(?4 * 1000 AS INTEGER),
+    addQueue: sql(`INSERT INTO queue(id, topic, name, next, seen) VALUES(max(CAST(? * 1000 AS INTEGER),
       coalesce((SELECT seq FROM sqlite_sequence WHERE name='queue'), 0), coalesce((SELECT max(id) FROM queue), 0)) + 1,
-      ?1, ?2, ?3, ?4) RETURNING *`),
+      ?, ?, ?, ?) RETURNING *`),
     advance: sql("UPDATE queue SET next=?, last=? WHERE id=?"),
     seen: sql("UPDATE queue SET seen=? WHERE id=?"),
     dropQueue: sql("DELETE FROM queue WHERE id=?"),
     dropWork: sql(
-      `DELETE FROM work WHERE queue=?1 AND position IN (SELECT position FROM work WHERE queue=?1 LIMIT ${STEP.rows})`,
+      `DELETE FROM work WHERE queue=? AND position IN (SELECT position FROM work WHERE queue=? LIMIT ${STEP.rows})`,
     ),
 
     addMember: sql("INSERT OR REPLACE INTO member(id, queue, until) VALUES(?, ?, ?)"),
     removeMember: sql("DELETE FROM member WHERE id=?"),
 
     // One statement, as each one outside of a transaction takes and frees a lock on the file.
-    look: sql(`SELECT last, next, (SELECT min(due) FROM work WHERE queue=?1 AND due IS NOT NULL) AS due,
-      EXISTS(SELECT 1 FROM event WHERE topic=?2 AND position>next) AS more,
-      (SELECT count(*) FROM member WHERE queue=?1 AND until>?3) AS members FROM queue WHERE id=?1`),
+    look: sql(`SELECT last, next, (SELECT min(due) FROM work WHERE queue=? AND due IS NOT NULL) AS due,
+      EXISTS(SELECT 1 FROM event WHERE topic=? AND position>next) AS more,
+      (SELECT count(*) FROM member WHERE queue=? AND until>?) AS members FROM queue WHERE id=?`),
     due: sql(
       "SELECT position, attempt, owner FROM work WHERE queue=? AND due<=? ORDER BY due, position LIMIT ?",
     ),
@@ -360,8 +360,8 @@ function prepare(sql: Sql) {
     allDone: sql("DELETE FROM work WHERE queue=? AND position IN (SELECT value FROM json_each(?))"),
     earlier: sql("SELECT 1 FROM work WHERE queue=? AND key=? AND position<? LIMIT 1"),
     anyWith: sql("SELECT 1 FROM work WHERE queue=? AND key=? LIMIT 1"),
-    unblock: sql(`UPDATE work SET due=?1 WHERE queue=?2 AND due IS NULL AND
-      position=(SELECT min(position) FROM work WHERE queue=?2 AND key=?3)`),
+    unblock: sql(`UPDATE work SET due=? WHERE queue=? AND due IS NULL AND
+      position=(SELECT min(position) FROM work WHERE queue=? AND key=?)`),
 
     bury: sql(
       "INSERT INTO dead(queue, topic, name, position, attempts, reason, time) VALUES(?, ?, ?, ?, ?, ?, ?)",
