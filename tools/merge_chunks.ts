@@ -6,7 +6,7 @@
 
 import { build, type BuildOptions, type Metafile, type Plugin } from "esbuild";
 import { writeFile } from "node:fs/promises";
-import { dirname, join, relative, resolve } from "node:path";
+import { dirname, join, relative, resolve, sep } from "node:path";
 import { type Chunk, groupSmallChunks } from "./small_chunks.ts";
 
 /**
@@ -90,7 +90,7 @@ export async function mergeChunks(
         return free;
       });
       merged.set(file, { into, names });
-      return reexport(outputs.get(file)!.exports, names, `./${relative(dirname(into), file)}`);
+      return reexport(outputs.get(file)!.exports, names, `./${specifierOf(dirname(into), file)}`);
     });
     await writeFile(into, lines.join("\n"));
     files.push(into);
@@ -106,14 +106,14 @@ export async function mergeChunks(
         if (namespace === "renamed" || target === undefined) return { path, external: true };
         if (target.into === importer || target.into === merged.get(importer)?.into) return undefined;
         // The path to the merged file depends on the folder of the importer.
-        const suffix = `?${relative(folder, resolveDir)}`;
-        const inside = relative(folder, file);
+        const suffix = `?${specifierOf(folder, resolveDir)}`;
+        const inside = specifierOf(folder, file);
         return { path: inside, namespace: "renamed", suffix, pluginData: resolveDir, sideEffects: false };
       });
       onLoad({ filter: /.*/, namespace: "renamed" }, ({ path, pluginData: resolveDir }) => {
         const file = resolve(folder, path);
         const { into, names } = merged.get(file)!;
-        const from = relative(resolveDir, into);
+        const from = specifierOf(resolveDir, into);
         const contents = reexport(
           names,
           outputs.get(file)!.exports,
@@ -132,6 +132,11 @@ export async function mergeChunks(
     // Bare imports only set the order of evaluation. These files load the merged file through another import.
     logOverride: { "ignored-bare-import": "silent" },
   });
+}
+
+/** Returns a relative path as an import writes it: with `/` on every system. */
+function specifierOf(from: string, to: string): string {
+  return relative(from, to).replaceAll(sep, "/");
 }
 
 function chunksOf(

@@ -67,7 +67,7 @@ export async function pruneDeclarations(folder: string, entries: readonly string
 /** Splits a file into statements. A list of imports or exports becomes one statement for each name. */
 function statementsOf(file: string, source: string): Statement[] {
   const fileOf = (path: string) => join(dirname(file), path.replace(/\.[jt]s$/, ".d.ts"));
-  return [...source.matchAll(STATEMENT)].flatMap(([text]): Statement[] => {
+  return [...source.replaceAll("\r\n", "\n").matchAll(STATEMENT)].flatMap(([text]): Statement[] => {
     const code = text.replaceAll(COMMENT, "").trimStart();
     const exported = code.startsWith("export ");
     const [, verb, type = "", list = "", path] = LIST.exec(code) ?? [];
