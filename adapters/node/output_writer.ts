@@ -156,11 +156,19 @@ function isFull(error: unknown): boolean {
 
 /** Returns the log line that says how many were lost. */
 export function lostNote(lines: number, json: boolean): string {
-  const message = "log lines were lost, as they could not be written";
+  return warningLine("log lines were lost, as they could not be written", { lines }, json);
+}
+
+/** Formats a warning of the platform, which has no logger. */
+export function warningLine(
+  message: string,
+  fields: Readonly<Record<string, string | number>>,
+  json: boolean,
+): string {
   const time = new Date().toISOString();
-  return json
-    ? `${JSON.stringify({ time, level: "warn", message, lines })}\n`
-    : `${time.slice(11)} warn  ${message} lines=${lines}\n`;
+  if (json) return `${JSON.stringify({ time, level: "warn", message, ...fields })}\n`;
+  const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+  return `${time.slice(11)} warn  ${message} ${pairs.join(" ")}\n`;
 }
 
 /**

@@ -5,6 +5,7 @@
  */
 
 import process from "node:process";
+import { isMissing } from "../../runtime/system/system_error.ts";
 
 /** Returns a path from the root. `node:path` is loaded only for one that is not. */
 export function absolute(path: string): string {
@@ -18,8 +19,7 @@ export async function unlessMissing<T>(work: Promise<T>): Promise<T | undefined>
   try {
     return await work;
   } catch (error) {
-    const { code } = error as { code?: string };
-    if (code === "ENOENT" || code === "ENOTDIR") return undefined;
+    if (isMissing(error)) return undefined;
     throw error;
   }
 }
@@ -38,9 +38,11 @@ export async function unlessExists(work: Promise<void>): Promise<void> {
  * the system has no inotify watches left or the file system does not support them, so callers must also poll.
  */
 export function watchPath(path: string, changed: (name?: string) => void): Disposable {
-  const { watch } = process.getBuiltinModule("node:fs");
+  const { realpathSync, watch } = process.getBuiltinModule("node:fs");
   try {
-    const watcher = watch(path, { persistent: false }, (_, name) => changed(name ?? undefined));
+    // Some versions of libuv abort the process if a watched path has a short name, as %TEMP% often has: `RUNNER~1`.
+    const watched = process.platform === "win32" ? realpathSync.native(path) : path;
+    const watcher = watch(watched, { persistent: false }, (_, name) => changed(name ?? undefined));
     watcher.unref(); // Deno ignores `persistent`.
     watcher.on("error", () => watcher.close());
     return { [Symbol.dispose]: () => watcher.close() };

@@ -7,13 +7,16 @@
 import { dirname } from "node:path";
 import process from "node:process";
 import type { DatabaseSync } from "node:sqlite";
-import type { SqlDatabase } from "../../runtime/system/database.ts";
+import { messageOf } from "../../runtime/model/errors.ts";
+import { type SqlDatabase, sqlFailure } from "../../runtime/system/database.ts";
+import { hasCode } from "../../runtime/system/system_error.ts";
 import { watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
 
-const { constants, closeSync, fdatasync, openSync, statSync, writeSync } = process.getBuiltinModule(
-  "node:fs",
-);
+const { accessSync, constants, closeSync, fdatasync, openSync, statSync, writeSync } = process
+  .getBuiltinModule(
+    "node:fs",
+  );
 
 const BYTE = new Uint8Array(1);
 
@@ -58,7 +61,7 @@ export function openSqlite(path: string): SqlDatabase {
   const { DatabaseSync } = loadSqlite();
   // The connections of a process to one file share the index of its log, so a new one would inherit a stale index.
   for (const other of OPEN) if (other.inode === inodeOf(path) && other.hasLostLog()) other.close();
-  const database = new DatabaseSync(path);
+  const database = withCause(path, () => new DatabaseSync(path));
   const own = inodeOf(path);
   /** The inodes of SQLite's log and its index, once they exist. */
   let logs: readonly (number | undefined)[] | undefined;
@@ -73,6 +76,7 @@ export function openSqlite(path: string): SqlDatabase {
   const bell = `${path}-wake`;
   let ringer: number | undefined;
   let log: number | undefined;
+  let isNameOnDisk = false;
   const open = (file: string) => openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
   const connection = { inode: own, hasLostLog, close };
   OPEN.add(connection);
@@ -91,11 +95,11 @@ export function openSqlite(path: string): SqlDatabase {
 
   return {
     exec(sql) {
-      database.exec(sql);
+      withCause(path, () => database.exec(sql));
       noteLogs();
     },
     prepare(sql) {
-      const statement = database.prepare(sql);
+      const statement = withCause(path, () => database.prepare(sql));
       noteLogs();
       return statement as unknown as ReturnType<SqlDatabase["prepare"]>;
     },
@@ -104,7 +108,10 @@ export function openSqlite(path: string): SqlDatabase {
       if (log === undefined) {
         // SQLite locks no range of this file, so it is safe to open it here, too.
         log = openSync(`${path}-wal`, constants.O_RDWR);
+      }
+      if (!isNameOnDisk) {
         await flushDirectory(dirname(path));
+        isNameOnDisk = true;
       }
       await flush(log);
     },
@@ -112,9 +119,17 @@ export function openSqlite(path: string): SqlDatabase {
     notify() {
       checkpoints.whenQuiet();
       writeSync(ringer ??= open(bell), BYTE, 0, 1, 0);
+      if (process.platform === "linux") return;
+      // Windows and macOS may report a write only when the file is closed.
+      closeSync(ringer);
+      ringer = undefined;
     },
     watch(changed) {
-      ringer ??= open(bell);
+      try {
+        ringer ??= open(bell);
+      } catch {
+        // The process may be out of files. Watchers also poll.
+      }
       // Bun drops a notification that follows another one within about a millisecond, so each is repeated.
       let repeat: ReturnType<typeof setTimeout> | undefined;
       const watching = watchPath(bell, () => {
@@ -133,6 +148,27 @@ export function openSqlite(path: string): SqlDatabase {
     replaced: () => !OPEN.has(connection) || inodeOf(path) !== own || hasLostLog(),
     close,
   };
+}
+
+/** SQLite says only that it is "unable to open" a file. This adds the system's reason and its code. */
+function withCause<T>(path: string, work: () => T): T {
+  try {
+    return work();
+  } catch (error) {
+    const cause = sqlFailure(error) === "missing" ? obstacleIn(dirname(path)) : undefined;
+    if (cause === undefined) throw error;
+    throw Object.assign(new Error(`${messageOf(error)}: ${cause.message}`, { cause }), { code: cause.code });
+  }
+}
+
+/** Returns why no file can be opened in a folder. Closing the database file itself would release SQLite's locks. */
+function obstacleIn(folder: string): NodeJS.ErrnoException | undefined {
+  try {
+    accessSync(folder, constants.W_OK);
+    closeSync(openSync(folder, constants.O_RDONLY));
+  } catch (error) {
+    if (hasCode(error, ["EACCES", "EROFS", "EMFILE", "ENFILE"])) return error as NodeJS.ErrnoException;
+  }
 }
 
 function inodeOf(path: string): number | undefined {

@@ -5,6 +5,7 @@
  */
 
 import { StartError } from "../../runtime/system/start_error.ts";
+import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../runtime/system/system_error.ts";
 
 /**
  * Returns `host:port`, with an IPv6 address in brackets.
@@ -38,7 +39,7 @@ export function listenError(address: string, cause: unknown): StartError {
   let why = message ?? String(cause);
   if (known(IN_USE) || /in use/i.test(why)) {
     why =
-      `the address is in use; see who has it with \`ss -ltnp 'sport = :${port}'\`, or choose another with ` +
+      `the address is in use; see who has it with \`ss -ltnp 'sport = :${port}'\` on Linux, or choose another with ` +
       "--server_address";
   } else if (known(DENIED)) {
     why = Number(port) < 1024
@@ -47,7 +48,7 @@ export function listenError(address: string, cause: unknown): StartError {
       : `the system does not permit it (${why}); choose another with --server_address`;
   } else if (known(NOT_HERE) || /lookup address/i.test(why)) {
     why =
-      "this machine has no such address; see those it has with `ip addr`, and choose one with --server_address";
-  }
+      "this machine has no such address; see those it has with `ip addr` on Linux, and choose one with --server_address";
+  } else if (isOutOfFiles(cause)) why += `; ${RAISE_FILE_LIMIT}`;
   return new StartError(`Cannot listen on ${address}: ${why}`, { cause });
 }

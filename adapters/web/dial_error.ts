@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
+import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../runtime/system/system_error.ts";
 
 /** No server responded, or the connection broke during the upgrade. */
 export function noConnection(url: string, cause: unknown): MuonError {
@@ -47,6 +48,7 @@ export function badAnswer(
 function reason(cause: unknown): string {
   const { code, message } = cause as { code?: string; message?: string };
   if (code === "ECONNREFUSED") return "connection refused";
+  if (isOutOfFiles(cause)) return `${message}; ${RAISE_FILE_LIMIT}`;
   // If a host name has several addresses, Node throws an AggregateError with an empty message.
   if (cause instanceof AggregateError) return [...new Set(cause.errors.map(reason))].join(", ");
   return message || code || String(cause);

@@ -9,6 +9,8 @@ import type { DialTlsOptions } from "../system/platform.ts";
 import { text } from "../util/bytes.ts";
 import { type AddressForm, hostAndPort, parseAddress } from "./address.ts";
 import { type Environment, readNamedFile } from "./files.ts";
+import { isDenied, withCure } from "../system/system_error.ts";
+import { StartError } from "../system/start_error.ts";
 
 /** One server of an address. */
 export interface PostgresServer {
@@ -277,12 +279,12 @@ async function tlsOf(
   };
 }
 
-/** Where libpq looks for a file that no parameter names, in the user's home. */
+/** Where libpq looks for a file that no parameter names, by the variable that has the folder. Windows has `APPDATA`. */
 const FILES = {
-  passfile: ".pgpass",
-  sslrootcert: ".postgresql/root.crt",
-  sslcert: ".postgresql/postgresql.crt",
-  sslkey: ".postgresql/postgresql.key",
+  passfile: { HOME: ".pgpass", APPDATA: "postgresql/pgpass.conf" },
+  sslrootcert: { HOME: ".postgresql/root.crt", APPDATA: "postgresql/root.crt" },
+  sslcert: { HOME: ".postgresql/postgresql.crt", APPDATA: "postgresql/postgresql.crt" },
+  sslkey: { HOME: ".postgresql/postgresql.key", APPDATA: "postgresql/postgresql.key" },
 } as const;
 
 async function fileOf(
@@ -292,10 +294,27 @@ async function fileOf(
 ): Promise<string | undefined> {
   const named = given[setting];
   if (named !== undefined && setting !== "passfile") return await readNamedFile(named, { setting, platform });
-  const home = platform?.env("HOME");
-  const path = named ?? (home && `${home}/${FILES[setting]}`);
-  const bytes = path ? await platform?.files?.read(path).catch((): undefined => undefined) : undefined;
-  return bytes && text(bytes);
+  const files = platform?.files;
+  if (files === undefined) return undefined;
+  for (const path of named === undefined ? defaultPaths(setting, platform!) : [named]) {
+    const bytes = await files.read(path).catch(async (cause): Promise<undefined> => {
+      // Without a login's file, the server refuses. Without the root certificate, nobody would check the server.
+      if (isDenied(cause) && setting !== "sslrootcert") return;
+      // As for libpq, a home that this user cannot enter has no files.
+      const found = await files.stat(path).catch((): undefined => undefined);
+      if (found === undefined || found.kind === "directory") return;
+      const reason = withCure(cause, `let this user read the file, or name another with ${setting}`);
+      throw new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`, { cause });
+    });
+    if (bytes !== undefined) return text(bytes);
+  }
+}
+
+function defaultPaths(setting: keyof typeof FILES, platform: Environment): readonly string[] {
+  return Object.entries(FILES[setting]).flatMap(([variable, path]): string[] => {
+    const folder = platform.env(variable);
+    return folder ? [`${folder}/${path}`] : [];
+  });
 }
 
 /** Returns the password of the first line `host:port:database:user:password` that fits. */

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { seeded } from "../system/random.ts";
 import { utf8 } from "../util/bytes.ts";
 import { readPostgresAddress } from "./postgres_address.ts";
+import { systemError } from "../../tests/support/systems.ts";
 
 const FILES = { "/ca.pem": "CA", "/home/.pgpass": "# why\nother:*:*:*:no\nh:5432:db:u:a\\:b\n*:*:*:*:any" };
 
@@ -100,4 +101,22 @@ test("what muon cannot do is refused, without the password", async () => {
     );
   }
   await assert.rejects(read("h", { PGSSLMODE: "on" }), /cannot use this value of PGSSLMODE/);
+});
+
+test("on Windows, the files of libpq are below APPDATA", async () => {
+  FILES["C:/postgresql/pgpass.conf"] = "*:*:*:*:windows\r\n";
+  assert.match(JSON.stringify(await first("u@h/db", { APPDATA: "C:" })), /"windows"/);
+});
+
+test("a default file that cannot be read does not count as missing", async () => {
+  const failing = (name, code, stat = () => Promise.resolve({ kind: "file" })) => {
+    const read = (path) => path.endsWith(name) ? Promise.reject(systemError(code)) : Promise.resolve();
+    const platform = { env: (name) => ({ HOME: "/home" })[name], files: { read, stat } };
+    return readPostgresAddress("u@h/db?sslmode=require", { platform });
+  };
+  await assert.rejects(failing("root.crt", "EACCES"), /root\.crt: EACCES.*sslrootcert/);
+  await assert.rejects(failing(".pgpass", "EMFILE"), /\.pgpass: EMFILE.*ulimit -n/);
+  await assert.doesNotReject(failing(".pgpass", "EACCES"));
+  await assert.doesNotReject(failing("root.crt", "EACCES", () => Promise.reject(systemError("EACCES"))));
+  await assert.doesNotReject(failing("root.crt", "EISDIR", () => Promise.resolve({ kind: "directory" })));
 });

@@ -4,9 +4,15 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../model/errors.ts";
+import { MuonError } from "../model/errors.ts";
 import type { Logger } from "../system/log.ts";
 import type { FileInfo, Files } from "../system/platform.ts";
+import { withCure } from "../system/system_error.ts";
+
+const MOVE_DEFAULT = "move the default directory with TMPDIR (TEMP on Windows)";
+
+/** Says how to choose another place for a registry's files. */
+export const MOVE_REGISTRY = `choose another place with --registry_address, or ${MOVE_DEFAULT}`;
 
 /** Options of {@link PrivateDirectory}. */
 export interface PrivateDirectoryOptions {
@@ -57,7 +63,7 @@ export class PrivateDirectory {
       return { info, replaced: made || (before !== undefined && before !== this.#identity) };
     } catch (error) {
       if (error instanceof MuonError) throw error;
-      const why = messageOf(error);
+      const why = withCure(error, registry === "gossip" ? MOVE_DEFAULT : MOVE_REGISTRY);
       throw new MuonError(
         "unavailable",
         `The ${registry} registry cannot use its directory "${path}": ${why}`,

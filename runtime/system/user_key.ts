@@ -10,6 +10,7 @@ import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 import { outsideOfTime } from "./clock.ts";
 import type { System } from "./platform.ts";
 import { checkFormat, markerIn } from "../model/stored_format.ts";
+import { isOutOfFiles, RAISE_FILE_LIMIT } from "./system_error.ts";
 
 /** Metadata key of a proof. */
 export const PROOF = "muon-proof";
@@ -140,7 +141,8 @@ function messageOfProof(purpose: string, node: string, time: string): Uint8Array
 }
 
 function unusable(why: string, todo: string, cause?: unknown): MuonError {
-  return new MuonError("failed_precondition", `The user's key file cannot be used: ${why}; ${todo}`, {
+  const cure = isOutOfFiles(cause) ? RAISE_FILE_LIMIT : todo;
+  return new MuonError("failed_precondition", `The user's key file cannot be used: ${why}; ${cure}`, {
     id: "muon.key",
     cause,
   });

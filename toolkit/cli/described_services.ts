@@ -4,13 +4,13 @@
  * @module
  */
 
-import { existsSync } from "node:fs";
 import type { CommandLine, Description } from "../process/command_line.ts";
 import { metadataOf } from "../inspect/unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
 import { describeFile } from "./describe_file.ts";
 import { type Described, describeRecord } from "./nodes.ts";
 import { allServices, findService } from "./services.ts";
+import { pathExists } from "./local_file.ts";
 
 /**
  * Whether a word names a source file instead of a service.
@@ -20,7 +20,7 @@ import { allServices, findService } from "./services.ts";
 export function namesFile(io: Pick<Io, "guest">, word: string): boolean {
   if (!/[\\/]|\.[cm]?[jt]sx?$/.test(word)) return false;
   if (io.guest !== undefined) throw wrongUse("Files cannot be run here", "name a service that is running");
-  if (!existsSync(word)) {
+  if (!pathExists(word)) {
     throw wrongUse(`There is no file ${word}`, "check the path, or name a service that is running");
   }
   return true;

@@ -4,10 +4,11 @@
  * @module
  */
 
-import { readFile } from "node:fs/promises";
+import { readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { parseValue, UsageError } from "../process/command_line.ts";
+import { fileReason } from "../process/file_error.ts";
 
 /** Name of the file. */
 export const PROJECT_FILE = "muon.json";
@@ -27,11 +28,15 @@ export async function namespaceHere(): Promise<string | undefined> {
  * Returns the namespace in the nearest `muon.json`, in a folder or above it. Its other entries count only if
  * `--config_file` names it.
  *
- * @throws {UsageError} If the namespace is invalid, or the file mentions one and is no JSON.
+ * @throws {UsageError} If the file cannot be read, if the namespace is invalid, or if the file mentions one and is no JSON.
  */
 export async function projectNamespace(folder: string): Promise<string | undefined> {
   const path = join(folder, PROJECT_FILE);
-  const text = await readFile(path, "utf8").catch((): undefined => undefined);
+  const text = await readFile(path, "utf8").catch(async (error): Promise<undefined> => {
+    // A folder that this user cannot enter is not the user's project.
+    const isThere = await stat(path).then((found) => found.isFile(), () => false);
+    if (isThere) throw new UsageError(`Cannot read the namespace in ${path}: ${fileReason(error)}`);
+  });
   if (text === undefined) {
     return dirname(folder) === folder ? undefined : await projectNamespace(dirname(folder));
   }

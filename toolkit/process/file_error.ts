@@ -4,9 +4,12 @@
  * @module
  */
 
+import { RAISE_FILE_LIMIT } from "../../runtime/system/system_error.ts";
+
 const REASONS: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
   EISDIR: "it is a folder",
+  EMFILE: `too many open files; ${RAISE_FILE_LIMIT}`,
   ENOENT: "no such file or folder",
   ENOSPC: "the disk is full",
   ENOTDIR: "a part of the path is not a folder",

@@ -7,6 +7,7 @@
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { type SqlDatabase, type SqlFailure, sqlFailure } from "../../system/database.ts";
 import type { System } from "../../system/platform.ts";
+import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../system/system_error.ts";
 
 /** Maximum number of writes in one transaction, so that a burst does not block the event loop. */
 const BATCH = 1_024;
@@ -216,6 +217,8 @@ const ADVICE: Readonly<Record<SqlFailure, readonly [MuonError["status"], string]
   other: ["unavailable", "it cannot be used"],
 };
 
+const OUT_OF_FILES = ["unavailable", RAISE_FILE_LIMIT] as const;
+
 const NO_DIRECTORY =
   "this user may not create it: give another file with FLAG, or move the default one with XDG_STATE_HOME";
 
@@ -240,7 +243,7 @@ export function fileError(
 ): MuonError {
   if (error instanceof MuonError) return error;
   const { notProcessed = true, kind: { name, flag, id } = EVENTS } = how;
-  const [status, usual] = ADVICE[sqlFailure(error)];
+  const [status, usual] = isOutOfFiles(error) ? OUT_OF_FILES : ADVICE[sqlFailure(error)];
   const advice = /^(?:EACCES|EPERM|EROFS)$/.test(Object(error).code) ? NO_DIRECTORY : usual;
   const text = `The ${name} "${path}": ${advice.replace("FLAG", flag)} (${messageOf(error)})`;
   return new MuonError(status, text, { id, cause: error, notProcessed });

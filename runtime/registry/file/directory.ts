@@ -6,13 +6,14 @@
  */
 
 import type { Clock } from "../../system/clock.ts";
-import { messageOf, MuonError } from "../../model/errors.ts";
+import { MuonError } from "../../model/errors.ts";
 import type { Logger } from "../../system/log.ts";
 import type { FileInfo, Files } from "../../system/platform.ts";
-import { PrivateDirectory } from "../private_directory.ts";
+import { MOVE_REGISTRY, PrivateDirectory } from "../private_directory.ts";
 import { groupOfName, MAX_RECORD } from "../stored/format.ts";
 import type { RecordStore, StoredValue } from "../stored/record_store.ts";
 import { Sweeper } from "./sweeper.ts";
+import { isDenied, withCure } from "../../system/system_error.ts";
 
 /** A file whose time of change is this near to now may change again unseen: file systems count in up to 2 s. */
 const RACY = 2_000;
@@ -52,6 +53,7 @@ export class RecordDirectory implements RecordStore {
   #watch: Disposable | undefined;
   /** Whether the directory is another than at the last look. */
   #replaced = false;
+  #warnedOfRenewal = false;
 
   constructor(options: RecordDirectoryOptions) {
     this.#options = options;
@@ -96,12 +98,11 @@ export class RecordDirectory implements RecordStore {
   }
 
   async renewals(names: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {
-    const { files } = this.#options;
     const found = new Map<string, Uint8Array>();
     for (let i = 0; i < names.length; i += WIDTH) {
       await Promise.all(
         names.slice(i, i + WIDTH).map(async (name) => {
-          const bytes = await files.read(this.#pathOf("renewal", name)).catch((): undefined => undefined);
+          const bytes = await this.#readRenewal(name);
           if (bytes !== undefined) found.set(name, bytes);
         }),
       );
@@ -167,6 +168,19 @@ export class RecordDirectory implements RecordStore {
     return this.#sweeper.sweep();
   }
 
+  /** A file that stays forbidden must not hide all other nodes, so only its own node expires. */
+  async #readRenewal(name: string): Promise<Uint8Array | undefined> {
+    const { files, log } = this.#options;
+    try {
+      return await files.read(this.#pathOf("renewal", name));
+    } catch (error) {
+      if (!isDenied(error)) throw this.#away("read", error);
+      if (!this.#warnedOfRenewal) log.warn("registry renewal cannot be read, so its node expires", { error });
+      this.#warnedOfRenewal = true;
+      return undefined;
+    }
+  }
+
   #pathOf(kind: "record" | "endpoints" | "renewal", name: string): string {
     const { path } = this.#options;
     return `${path}/${kind === "record" ? "" : kind === "renewal" ? "renewals/" : "endpoints/"}${name}${END}`;
@@ -180,7 +194,7 @@ export class RecordDirectory implements RecordStore {
       name,
       stamp: this.#isRacy(modified) ? undefined : `${identity} ${modified} ${size} ${owner}`,
       ...(unfit === undefined ? {} : { unfit }),
-      read: () => this.#options.files.read(this.#pathOf("record", name)),
+      read: () => this.read("record", name),
     };
   }
 
@@ -224,7 +238,7 @@ export class RecordDirectory implements RecordStore {
   #away(doing: string, cause: unknown): MuonError {
     return new MuonError(
       "unavailable",
-      `The file registry cannot ${doing} its directory "${this.address}": ${messageOf(cause)}`,
+      `The file registry cannot ${doing} its directory "${this.address}": ${withCure(cause, MOVE_REGISTRY)}`,
       { id: "muon.registry", cause },
     );
   }

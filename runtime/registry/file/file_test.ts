@@ -12,13 +12,14 @@ import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { text, utf8 } from "../../util/bytes.ts";
 import { sleep } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
-import { lineLogger } from "../../system/log.ts";
+import { lineLogger, SILENT } from "../../system/log.ts";
 import type { Platform, Processes, System } from "../../system/platform.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { type Registry, renewOrRegister } from "../registry.ts";
 import { recordName } from "../stored/format.ts";
 import { createFileRegistry } from "./file.ts";
-import { SWEEP_AFTER } from "./sweeper.ts";
+import { SWEEP_AFTER, Sweeper } from "./sweeper.ts";
+import { systemError } from "../../../tests/support/systems.ts";
 
 const HOME = "/run/user/1000";
 const DIRECTORY = `${HOME}/muon/registry`;
@@ -204,7 +205,63 @@ test("a node stays alive while its file cannot be read", async () => {
   files.broken.set("read", new Error("too many open files"));
   assert.deepEqual(nodesOf(await registry.getService("greeter")), ["a"]);
   await clock.advance(60_000);
-  assert.deepEqual(nodesOf(await registry.getService("greeter")), []);
+  await assert.rejects(registry.getService("greeter"), /too many open files/);
+});
+
+/** Makes the reads of some files fail, until the result is disposed. */
+function failingReads(files, { pattern, code }) {
+  const read = files.read;
+  files.read = (path) => pattern.test(path) ? Promise.reject(systemError(code)) : read.call(files, path);
+  return { [Symbol.dispose]: () => files.read = read };
+}
+
+const KINDS_OF_FILE = { record: /registry\/greeter/, endpoints: /endpoints/, renewal: /renewals/ };
+
+for (const [kind, pattern] of Object.entries(KINDS_OF_FILE)) {
+  for (const code of ["EMFILE", "EACCES"]) {
+    test(`${code} for a node's ${kind} is reported, and the node is found afterwards`, async () => {
+      const { files, open, clock, lines } = machine();
+      await using writer = open();
+      await using reader = open();
+      const record = { ...greeter("1", "a"), endpoints: [{ name: "Greeter.Hello", metadata: {} }] };
+      for (let round = 0; round < 3; round++) {
+        await renewOrRegister(writer, record, { ttl: 60_000 });
+        await clock.advance(30_000);
+      }
+      {
+        using _ = failingReads(files, { pattern, code });
+        if (code === "EMFILE") await assert.rejects(reader.getService("greeter"), /EMFILE.*ulimit -n/);
+        else {
+          assert.deepEqual(await reader.getService("greeter"), []);
+          assert.match(lines.join(), /warn.*EACCES/);
+        }
+      }
+      await clock.advance(15_000);
+      assert.deepEqual(nodesOf(await reader.getService("greeter")), ["a"]);
+    });
+  }
+}
+
+test("a record that cannot be read is not replaced, as a later release may have written it", async () => {
+  const { files, open } = machine();
+  await using registry = open();
+  using _ = failingReads(files, { pattern: KINDS_OF_FILE.record, code: "EIO" });
+  await assert.rejects(registry.register(greeter("1", "a"), { ttl: 60_000 }), /EIO.*--registry_address/);
+});
+
+test("the endpoints of a record that cannot be checked are not swept", async () => {
+  const { files, open, clock } = machine();
+  await using registry = open();
+  const endpoints = [{ name: "Greeter.Hello", metadata: {} }];
+  await registry.register({ ...greeter("1", "a"), endpoints }, { ttl: 9 * SWEEP_AFTER });
+  const before = files.paths();
+  const stat = files.stat.bind(files);
+  files.stat = (path) => path.includes("renewals") ? Promise.reject(systemError("EIO")) : stat(path);
+  const sweeper = new Sweeper({ path: DIRECTORY, files, clock, log: SILENT });
+  await sweeper.sweep();
+  await clock.advance(SWEEP_AFTER);
+  await sweeper.sweep();
+  assert.deepEqual(files.paths(), before);
 });
 
 test("a directory that is removed is created and watched again", async () => {

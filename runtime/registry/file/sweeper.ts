@@ -50,7 +50,7 @@ export class Sweeper {
     const before = this.#seen;
     this.#seen = new Map();
     const used = new Set<string | undefined>();
-    let newer = false;
+    let unsure = false;
     const records = new Set((await files.list(path)).filter((file) => file.endsWith(".json")));
     for (const file of records) {
       const name = file.slice(0, -5);
@@ -67,11 +67,12 @@ export class Sweeper {
           await this.#remove(renewal);
         }
       } catch (error) {
-        newer ||= error instanceof NewerFormatError;
+        const isDamaged = error instanceof TypeError || error instanceof SyntaxError;
+        unsure ||= error instanceof NewerFormatError || !isDamaged;
       }
     }
-    // A record of a later release may need any of the other files.
-    if (newer) return;
+    // A record of a later release, or one that could not be checked, may need any of the other files.
+    if (unsure) return;
     const abandoned = [
       ...(await files.list(`${path}/endpoints`)).filter((file) => !used.has(file.slice(0, -5)))
         .map((file) => `endpoints/${file}`),

@@ -28,6 +28,7 @@ import {
   type StoredRecord,
 } from "./format.ts";
 import type { RecordStore, StoredValue } from "./record_store.ts";
+import { isDenied } from "../../system/system_error.ts";
 
 /** Records read at a time. */
 const WIDTH = 16;
@@ -293,12 +294,16 @@ export class StoredRecords implements PolledBackend {
         this.#known.set(name, { ...before, stamp: undefined });
         return;
       }
+      if (isOutage(error)) throw error;
+      // A change of the file's rights does not change its stamp.
+      if (!broken) stamp = undefined;
       problem = broken ? messageOf(error) : `it cannot be read: ${messageOf(error)}`;
     }
     if (stored !== undefined) {
       try {
         record = { ...stored.service, endpoints: await this.#endpointsOf(stored) };
       } catch (error) {
+        if (isOutage(error)) throw error;
         problem = messageOf(error);
         stamp = undefined;
       }
@@ -325,7 +330,10 @@ export class StoredRecords implements PolledBackend {
     }
     // An equal record keeps its identity, by which others see that nothing has changed.
     if (before?.record !== undefined && sameContent(before, stored)) record = before.record;
-    if (before?.stored?.written === stored.written && before.stored.ttl === stored.ttl) {
+    if (
+      before?.record !== undefined && before.stored?.written === stored.written &&
+      before.stored.ttl === stored.ttl
+    ) {
       this.#known.set(name, { ...before, stamp, record, stored });
       return;
     }
@@ -435,7 +443,8 @@ export class StoredRecords implements PolledBackend {
       const bytes = await this.#store.read("record", name);
       if (bytes !== undefined) decodeRecord(name, bytes);
     } catch (error) {
-      // A damaged record may be replaced, and a store that fails says so at the write.
+      if (isOutage(error)) throw error;
+      // A damaged record may be replaced.
       if (!(error instanceof NewerFormatError)) return;
       throw new MuonError(
         "failed_precondition",
@@ -481,6 +490,11 @@ function deadlineOf(
   { now, wall, lastLook }: { readonly now: number; readonly wall: number; readonly lastLook: number },
 ): number {
   return Math.max(now + ttl - Math.max(0, wall - written), lastLook + ttl);
+}
+
+/** Whether the store has failed, so that a record is neither missing nor damaged. A forbidden file is only skipped. */
+function isOutage(error: unknown): boolean {
+  return error instanceof MuonError && error.status === "unavailable" && !isDenied(error.cause);
 }
 
 function sameRenewal(a: Renewal, b: Renewal): boolean {

@@ -7,6 +7,7 @@ import { checked, CommandError, defineCommand, type Io, wrongUse } from "../comm
 import { changedFiles, readSources, runsService, type Sources } from "../dev/sources.ts";
 import type { DevServers } from "../dev/servers.ts";
 import { type DevEvent, Supervisor } from "../dev/supervisor.ts";
+import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
@@ -52,7 +53,8 @@ export default defineCommand({
     if (missing !== undefined) {
       throw wrongUse(`There is no source file ${relative("", missing)}`, "muon help dev");
     }
-    const servicesIn = async (sources: Sources) => named.length > 0 ? named : await runsService(sources);
+    const servicesIn = async (sources: Sources) =>
+      named.length > 0 ? named : await runsService(sources, ({ message }) => writeNote(io, message));
     const files = await servicesIn(known);
     if (files.length === 0) {
       throw new CommandError("No file below this folder imports run or createService from muon", {
@@ -74,15 +76,24 @@ export default defineCommand({
       ? undefined
       : await (await import("../dev/servers.ts")).startDevServers(line, addresses);
     if (servers !== undefined) reportServers(io, servers);
+    // The services keep running while the files cannot be read.
+    let trouble: string | undefined;
+    const tryAgain = ({ message }: Error): undefined => {
+      if (message !== trouble) writeNote(io, message);
+      trouble = message;
+    };
     for (let last = known;;) {
       await delay(changedFiles(known, last).length > 0 ? SETTLE : INTERVAL, undefined, { signal: io.signal });
-      const now = await readSources(process.cwd(), named);
+      const now = await readSources(process.cwd(), named).catch(tryAgain);
+      if (now === undefined) continue;
       const isSettled = changedFiles(last, now).length === 0;
       last = now;
       const changed = changedFiles(known, now);
       if (!isSettled || changed.length === 0) continue;
+      const current = (await servicesIn(now).catch(tryAgain))?.filter((file) => now.has(file));
+      if (current === undefined) continue;
       known = now;
-      const current = (await servicesIn(now)).filter((file) => now.has(file));
+      trouble = undefined;
       // Any service may import a file that is none.
       const isShared = changed.some((file) => !current.includes(file) && !supervisor.files.includes(file));
       for (const file of supervisor.files) if (!current.includes(file)) supervisor.stop(file);

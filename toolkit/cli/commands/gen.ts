@@ -1,11 +1,12 @@
 /** `muon gen` */
-import { existsSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { buf, commandOf } from "../../codegen/buf.ts";
 import { createPlugin, loadPackages } from "../../codegen/protoc_plugin.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { writeOutput } from "../output_file.ts";
 import { jsonLine } from "../view/json.ts";
+import { pathExists } from "../local_file.ts";
 
 const OPTIONS = "target=ts,import_extension=ts";
 
@@ -23,15 +24,15 @@ export default defineCommand({
   flags: { out: { type: "string", help: "Folder for the generated files (default: FOLDER)" } },
   needs: "nothing",
   async run(io, line) {
-    const [folder = existsSync("proto") ? "proto" : ".", extra] = line.words;
+    const [folder = pathExists("proto") ? "proto" : ".", extra] = line.words;
     if (extra !== undefined) throw wrongUse(`gen takes one folder, but also got ${extra}`, "muon help gen");
-    if (!existsSync(folder)) throw wrongUse(`There is no folder ${folder}`, "muon help gen");
+    if (!pathExists(folder)) throw wrongUse(`There is no folder ${folder}`, "muon help gen");
     if (!statSync(folder).isDirectory()) {
       throw wrongUse("gen takes a folder, not a file", `muon gen ${dirname(folder)}`);
     }
     const { out = folder } = line.flags;
     const packages = join(folder, "node_modules");
-    const input = [`${folder}#format=dir`, ...existsSync(packages) ? ["--exclude-path", packages] : []];
+    const input = [`${folder}#format=dir`, ...pathExists(packages) ? ["--exclude-path", packages] : []];
     const how = {
       signal: io.signal,
       next: `check the .proto files in ${folder}; imports are relative to that folder`,

@@ -1,5 +1,4 @@
 /** `muon proto` */
-import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
@@ -11,6 +10,7 @@ import { readInputFile } from "../input.ts";
 import { OUT_FLAG, writeOutput } from "../output_file.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
+import { pathExists } from "../local_file.ts";
 
 export default defineCommand({
   summary: "Writes the .proto file of a service, for gRPC clients in other languages",
@@ -32,7 +32,7 @@ export default defineCommand({
       throw wrongUse("proto takes the file that starts a service", "muon proto main.ts");
     }
     for (const path of [file, against ?? file]) {
-      if (!existsSync(path)) throw wrongUse(`There is no file ${path}`, "muon help proto");
+      if (!pathExists(path)) throw wrongUse(`There is no file ${path}`, "muon help proto");
     }
     const sources = await describeFile<ProtoSource>(file, { flag: "--describe=proto", signal: io.signal });
     const source = choose(sources, { file, service });

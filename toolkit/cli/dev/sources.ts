@@ -8,6 +8,8 @@
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { VENDOR } from "../own_package.ts";
+import { isDenied, isMissing } from "../../../runtime/system/system_error.ts";
+import { unreadableFile } from "../local_file.ts";
 
 /** Source files, each with what differs after a change. */
 export type Sources = ReadonlyMap<string, string>;
@@ -24,16 +26,17 @@ const IMPORT =
  *
  * @param folder Where to look, with the folders below it.
  * @param others Files that are watched wherever they are.
+ * @throws {CommandError} If the system fails. The files would otherwise count as deleted.
  */
 export async function readSources(folder: string, others: readonly string[]): Promise<Sources> {
   const found = new Map<string, string>();
   const add = async (path: string) => {
-    // A file may be deleted meanwhile.
-    const stats = await stat(path).catch(() => undefined);
+    const stats = await stat(path).catch(others.includes(path) ? unlessGone : unlessForeign);
     if (stats?.isFile()) found.set(path, `${stats.mtimeMs} ${stats.size} ${stats.ino}`);
   };
   const visit = async (path: string): Promise<void> => {
-    const entries = await readdir(path, { withFileTypes: true }).catch(() => []);
+    const entries =
+      await readdir(path, { withFileTypes: true }).catch(path === folder ? unlessGone : unlessForeign) ?? [];
     await Promise.all(entries.map(async (entry) => {
       const inner = join(path, entry.name);
       if (SKIPPED.test(entry.name) || inner === join(folder, VENDOR)) return;
@@ -53,11 +56,34 @@ export function changedFiles(before: Sources, after: Sources): readonly string[]
   );
 }
 
-/** The files that import `run` or `createService`. */
-export async function runsService(sources: Sources): Promise<readonly string[]> {
-  const files = await Promise.all([...sources.keys()].map(async (file) => {
-    const text = await readFile(file, "utf8").catch(() => "");
-    return IMPORT.test(text) ? [file] : [];
-  }));
-  return files.flat().sort();
+/**
+ * The files that import `run` or `createService`.
+ *
+ * @param skipped Receives the error for each file that this user may not read.
+ */
+export async function runsService(
+  sources: Sources,
+  skipped: (error: Error) => void,
+): Promise<readonly string[]> {
+  const files: string[] = [];
+  // One at a time: a project may have more files than a process may open.
+  for (const file of sources.keys()) {
+    const text = await readFile(file, "utf8").catch((error): undefined => {
+      if (isDenied(error)) skipped(unreadableFile(file, error));
+      return unlessForeign(error);
+    });
+    if (text !== undefined && IMPORT.test(text)) files.push(file);
+  }
+  return files.sort();
+}
+
+/** A project may contain what belongs to another user, such as the volume of a container. No service can run from there. */
+function unlessForeign(error: NodeJS.ErrnoException): undefined {
+  return isDenied(error) ? undefined : unlessGone(error);
+}
+
+/** A file may be deleted at any time, and a link may lead nowhere. */
+function unlessGone(cause: NodeJS.ErrnoException): undefined {
+  if (isMissing(cause) || cause.code === "ELOOP") return undefined;
+  throw unreadableFile(cause.path ?? "the sources", cause);
 }

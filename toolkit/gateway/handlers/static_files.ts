@@ -7,7 +7,8 @@
 import { getMimeType } from "hono/utils/mime";
 import { type Stats, statSync } from "node:fs";
 import { open, realpath, stat } from "node:fs/promises";
-import { join, resolve, sep } from "node:path";
+import { join, relative, resolve, sep } from "node:path";
+import process from "node:process";
 import { withConditions } from "../../../runtime/rest/conditional.ts";
 import { withRange } from "../../../runtime/rest/ranges.ts";
 import { type BareAnswer, type BareRequest, pathOfUrl } from "../../serving/rest.ts";
@@ -30,7 +31,7 @@ const INDEX = "index.html";
 const CHUNK = 262_144;
 /** Hidden files such as `.env`, `..`, and the characters with which a name could become a path. */
 const FORBIDDEN_NAME = /^\.(?!well-known$)|[/\\:\0]/;
-const NO_FILE: readonly unknown[] = ["ENOENT", "ENOTDIR", "ENAMETOOLONG", "ELOOP", "EACCES"];
+const NO_FILE: readonly unknown[] = ["ENOENT", "ENOTDIR", "ENAMETOOLONG", "ELOOP"];
 
 /** They replace the policies for muon's own pages, which would block an application's fonts, forms and login popups. */
 const HEADERS: Readonly<Record<string, string>> = {
@@ -98,8 +99,12 @@ async function find(root: string, names: readonly string[]): Promise<Entry | und
     // The folder may be a link that a deployment points at each new release.
     const realRoot = await realpath(root);
     const path = join(realRoot, ...names);
-    const isInside = join(await realpath(path), sep).startsWith(join(realRoot, sep));
-    return isInside ? { path, stats: await stat(path) } : undefined;
+    const realPath = await realpath(path);
+    const isInside = join(realPath, sep).startsWith(join(realRoot, sep));
+    // On Windows, `.env` also has a short name without the dot: `ENV~1`.
+    const isHidden = process.platform === "win32" &&
+      relative(realRoot, realPath).split(sep).some((name) => FORBIDDEN_NAME.test(name));
+    return isInside && !isHidden ? { path, stats: await stat(path) } : undefined;
   } catch (error) {
     if (NO_FILE.includes((error as NodeJS.ErrnoException).code)) return undefined;
     throw error;
@@ -112,7 +117,7 @@ function redirectToFolder(request: BareRequest, path: string): BareAnswer {
   return { status: 302, headers: { location: `./${path.split("/").at(-1)}/${query}` }, body: null };
 }
 
-function fileAnswer(request: BareRequest, file: Entry): BareAnswer {
+async function fileAnswer(request: BareRequest, file: Entry): Promise<BareAnswer> {
   const { size, ctimeMs } = file.stats;
   const headers = {
     ...HEADERS,
@@ -123,7 +128,10 @@ function fileAnswer(request: BareRequest, file: Entry): BareAnswer {
   };
   const body = request.method === "HEAD" ? null : contentOf(file);
   const answer = withConditions(request, { status: 200, headers, body });
-  return answer.status === 200 ? withRange(request, answer) : answer;
+  if (answer.status !== 200) return answer;
+  // Once the headers are sent, a file that cannot be opened could only end the connection.
+  await (await open(file.path)).close();
+  return withRange(request, answer);
 }
 
 /** Opens the file for each chunk, so that a client that stops reading holds no descriptor. */

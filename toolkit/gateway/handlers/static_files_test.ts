@@ -9,6 +9,7 @@ import { inMemory } from "../../../testing.ts";
 import { runMuon, startMuon } from "../../../tests/support/command.ts";
 import type { Unrouted } from "../handler.ts";
 import { staticFiles } from "./static_files.ts";
+import { imitate, NEEDS_POSIX } from "../../../tests/support/systems.ts";
 
 const parent = mkdtempSync(join(tmpdir(), "muon-static-"));
 after(() => rmSync(parent, { recursive: true }));
@@ -28,7 +29,7 @@ for (const [name, text] of Object.entries(FILES)) {
   mkdirSync(dirname(join(folder, name)), { recursive: true });
   writeFileSync(join(folder, name), text);
 }
-symlinkSync(join(parent, "public2"), join(folder, "link"));
+symlinkSync(join(parent, "public2"), join(folder, "link"), "junction");
 
 /** Asks the handler itself, as `fetch` would normalize the path. */
 function answerTo(path: string) {
@@ -105,4 +106,11 @@ test("a missing folder or fallback is refused at the start", async () => {
   assert.match(await start(`--api_static ${folder}/none`), /no such folder[^]*exit 2/);
   assert.match(await start(`--api_static ${folder} --api_static_fallback help`), /must be a file[^]*exit 2/);
   assert.match(await start("--api_static_fallback index.html"), /needs the folder[^]*exit 2/);
+});
+
+test("on Windows, the short name of a hidden file is hidden, too", { skip: NEEDS_POSIX }, async () => {
+  symlinkSync(".env", join(folder, "ENV~1"));
+  using _ = imitate("win32");
+  assert.equal(await answerTo("/ENV~1"), undefined);
+  assert.equal((await answerTo("/.well-known/a.txt")).status, 200);
 });

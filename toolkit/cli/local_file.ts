@@ -1,0 +1,30 @@
+/**
+ * Looks for the files that a command needs.
+ *
+ * @module
+ */
+
+import { statSync } from "node:fs";
+import { isMissing } from "../../runtime/system/system_error.ts";
+import { fileReason } from "../process/file_error.ts";
+import { type CommandError, wrongUse } from "./command.ts";
+
+/**
+ * Whether a file or folder exists.
+ *
+ * @throws {CommandError} If the system cannot tell, where `existsSync` would return `false`.
+ */
+export function pathExists(path: string): boolean {
+  try {
+    statSync(path);
+    return true;
+  } catch (error) {
+    if (isMissing(error)) return false;
+    throw unreadableFile(path, error as NodeJS.ErrnoException);
+  }
+}
+
+/** Returns the error for a file or folder that the system could not read. */
+export function unreadableFile(path: string, cause: NodeJS.ErrnoException): CommandError {
+  return wrongUse(`Cannot read ${path}: ${fileReason(cause)}`, "muon help");
+}
