@@ -8,6 +8,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import process from "node:process";
 import { type Command, ROOT, runCommand, type Runtime } from "../tools/runtimes.ts";
+import { askToStop, stoppable } from "../toolkit/process/child_process.ts";
 
 /** How a program is started. */
 export interface SpawnOptions {
@@ -63,16 +64,19 @@ export function spawnProgram(file: string, options: SpawnOptions = {}): Spawned 
 
 function start(command: Command, options: SpawnOptions & { readonly name: string }): Spawned {
   const inherited = Object.entries(process.env).filter(([name]) => !/^(MICRO|MUON)_/.test(name));
-  const child = spawn(command.file, command.args, {
-    cwd: options.cwd ?? ROOT,
-    env: {
-      ...Object.fromEntries(inherited),
-      NO_COLOR: "1",
-      MICRO_LOG_FORMAT: "text",
-      ...command.env,
-      ...options.env,
-    },
-  });
+  const child = stoppable((variables) =>
+    spawn(command.file, command.args, {
+      cwd: options.cwd ?? ROOT,
+      env: {
+        ...Object.fromEntries(inherited),
+        NO_COLOR: "1",
+        MICRO_LOG_FORMAT: "text",
+        ...command.env,
+        ...options.env,
+        ...variables,
+      },
+    })
+  );
   return new Spawned(options.name, child);
 }
 
@@ -185,6 +189,7 @@ export class Spawned implements AsyncDisposable {
   signal(signal: NodeJS.Signals): void {
     // By its number: after child.kill() Deno reports the signal, not the code with which a program answered it.
     if (this.#ended || this.#child.pid === undefined) return;
+    if (signal === "SIGTERM") return askToStop(this.#child);
     try {
       process.kill(this.#child.pid, signal);
     } catch (error) {

@@ -18,6 +18,8 @@ const ALWAYS =
 export async function createBarePath(folder: string): Promise<string> {
   const all = (process.env.PATH ?? "").split(delimiter);
   const installed = all.filter((path) => path.endsWith(join("node_modules", ".bin")));
+  // On Windows, links need a privilege, and npm finds its files only from its own folder.
+  if (process.platform === "win32") return all.join(delimiter);
   await mkdir(folder);
   for (const program of ALWAYS) {
     const path = which(program, all.filter((path) => !installed.includes(path)));

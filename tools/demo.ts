@@ -57,7 +57,7 @@ async function demonstrate(): Promise<void> {
     await service.ready(new RegExp(`(?:welcome .*id=42[^]*){${index + 1}}`));
   }
 
-  say("\nThe service is asked to stop, by SIGTERM: it leaves the registry, finishes its calls, ends.");
+  say("\nThe service is asked to stop: it leaves the registry, finishes its calls, ends.");
   const code = await service.stop("SIGTERM");
   await shown;
   if (code !== 0) throw new Error(`the service ended with code ${code} instead of 0`);

@@ -6,12 +6,15 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { readFile } from "node:fs/promises";
+import { mkdtemp, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { readReport, type Report } from "./junit.ts";
 import type { ProgramName } from "./programs.ts";
 import { type Command, ROOT, type Runtime, testCommand } from "./runtimes.ts";
+import { ownState } from "./test_state.ts";
+import { hasCode } from "../runtime/system/system_error.ts";
+import { killProcess } from "../toolkit/process/child_process.ts";
 
 /** How a file is run. */
 export interface RunOptions {
@@ -61,6 +64,7 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
   // The runtime's own timeout is longer, so that this tool ends a hanging test.
   const command = testCommand(runtime, join(root, file), { report, timeout: timeout * 2, shared, bail });
   const env = {
+    ...ownState(await mkdtemp(join(shared, "home-"))),
     MUON_TEST_RUNTIME: runtime,
     MUON_TEST_SHARED: shared,
     MUON_TEST_MISSING: `${report}.missing`,
@@ -111,7 +115,8 @@ function run(command: Command, timeout: number): Promise<{ ended: string; output
       cwd: ROOT,
       env: { ...Object.fromEntries(inherited), NO_COLOR: "1", ...command.env },
       stdio: ["ignore", "pipe", "pipe"],
-      detached: true,
+      // On Windows, this would open a console for each program that the test starts.
+      detached: process.platform !== "win32",
     });
     children.add(child);
     let output = "";
@@ -142,9 +147,11 @@ function run(command: Command, timeout: number): Promise<{ ended: string; output
 }
 
 function killGroup(child: ChildProcess): void {
+  if (process.platform === "win32") return killProcess(child);
   try {
     process.kill(-child.pid!, "SIGKILL");
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+    // macOS reports EPERM for a group that has only zombies left.
+    if (!hasCode(error, ["ESRCH", "EPERM"])) throw error;
   }
 }

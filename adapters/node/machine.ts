@@ -6,10 +6,9 @@
  */
 
 import type { Cluster } from "node:cluster";
-import { homedir, hostname, tmpdir } from "node:os";
+import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { messageOf } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
 import type { Datagrams, PeerTlsOptions, Platform, System } from "../../runtime/system/platform.ts";
@@ -21,8 +20,11 @@ import { logFileWriter, standardOutputAt } from "./log_file.ts";
 import { outputWriter, surviveLostOutput } from "./output_writer.ts";
 import { ownAddress } from "./own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
+import { stateDirectory } from "./state_directory.ts";
+import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "./tls_check.ts";
 import { containRejections } from "./unhandled_rejections.ts";
+import { windowsFiles } from "./windows_files.ts";
 
 /** The part of the system that each runtime provides itself. */
 export type Own =
@@ -99,6 +101,8 @@ function machinePlatform(
   let outlivesTerminal: boolean | undefined;
   const writeError = own.writeError ?? outputWriter(2);
   const write = outputWriter(1);
+  const surroundings = { env, writeError, isTerminal: own.isTerminal };
+  acceptStopRequest(surroundings);
   return {
     writeError,
     openLog(path) {
@@ -108,6 +112,7 @@ function machinePlatform(
     },
     openDenoKv: async (address) => (await import("./kv.ts")).openNpmKv(address),
     ...own,
+    files: process.platform === "win32" && own.files ? windowsFiles(own.files, machineClock) : own.files,
     // `node:https` takes other names for a certificate in the same way on each runtime. Their own `fetch` does not.
     fetchWith: (tls) =>
       own.fetchWith === undefined || tls.serverNames?.length
@@ -138,7 +143,7 @@ function machinePlatform(
       return env("XDG_RUNTIME_DIR");
     },
     get stateDirectory() {
-      return stateDirectory(env);
+      return stateDirectory(surroundings);
     },
     removeAtExit,
     // Loaded when first needed: a program that stores nothing needs no SQLite.
@@ -177,7 +182,9 @@ function machinePlatform(
         if (bunWatches()) process.once("beforeExit", () => process.exit());
         callback();
       };
-      const events = signal === "SIGTERM" && inCluster() ? [signal, "disconnect"] : [signal];
+      const events = signal === "SIGTERM"
+        ? [terminationEvent(), ...inCluster() ? ["disconnect"] : []]
+        : [signal];
       for (const event of events) process.on(event, listener);
       return {
         [Symbol.dispose]() {
@@ -201,26 +208,6 @@ function lazyFetch(
     fetch ??= (await import("./fetch.ts")).fetchWithNode(tls, how);
     return await fetch(input, init);
   };
-}
-
-/** Returns the directory for a user's program data that is not configuration. */
-function stateDirectory(env: (name: string) => string | undefined): string {
-  const { platform } = process;
-  if (platform === "win32") return env("LOCALAPPDATA") ?? join(homedir(), "AppData", "Local");
-  if (platform === "darwin") return join(homedir(), "Library", "Application Support");
-  return env("XDG_STATE_HOME") || join(home(), ".local", "state");
-}
-
-/** A container may run as a user that the system does not know. */
-function home(): string {
-  try {
-    // Deno returns null.
-    const path = homedir();
-    if (path) return path;
-  } catch (error) {
-    if (!/\bENOENT\b/.test(messageOf(error))) throw error;
-  }
-  throw new Error("this user has no home directory: set XDG_STATE_HOME to a directory for muon's files");
 }
 
 const temporary = new Set<string>();

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { startOfName } from "./file_path.ts";
+
 /** What a namespace must be, for errors. */
 export const NAMESPACE_RULE =
   'up to 32 lower-case letters, digits and "-", from a letter to a letter or digit, and not "key" or a device of Windows';
@@ -32,6 +34,6 @@ export function nameIn(namespace: string | undefined, name: string): string {
  */
 export function fileIn(namespace: string | undefined, path: string): string {
   if (namespace === undefined || path === ":memory:") return path;
-  const name = Math.max(path.lastIndexOf("/"), path.lastIndexOf("\\")) + 1;
+  const name = startOfName(path);
   return `${path.slice(0, name)}${namespace}/${path.slice(name)}`;
 }

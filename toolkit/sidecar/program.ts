@@ -12,9 +12,9 @@ import process from "node:process";
 import type { Clock } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
 import { fileReason } from "../process/file_error.ts";
-import { signalProcess } from "../process/signal_process.ts";
+import { askToStop, killProcess, stoppable } from "../process/child_process.ts";
 
-/** A running program. Disposing it sends SIGTERM, and SIGKILL after its stop timeout. */
+/** A running program. Disposing it asks it to stop, and kills it after its stop timeout. */
 export interface Program extends AsyncDisposable {
   /** Its exit code. As in a shell, that is 128 plus the signal's number if a signal ended it. */
   readonly exited: Promise<number>;
@@ -26,7 +26,7 @@ export interface ProgramOptions {
   readonly env: Readonly<Record<string, string>>;
   /** Where its stdout goes: 1, or 2 for stderr. */
   readonly output: 1 | 2;
-  /** Time between SIGTERM and SIGKILL, in ms. */
+  /** Time between the request to stop and the kill, in ms. */
   readonly stopTimeout: number;
   /** Clock for that timeout. */
   readonly clock: Clock;
@@ -43,21 +43,24 @@ export async function startProgram(
   { env, output, stopTimeout, clock }: ProgramOptions,
 ): Promise<Program> {
   const [file = "", ...args] = command;
-  const child = spawn(file, args, { env: { ...process.env, ...env }, stdio: ["ignore", output, 2] });
-  const kill = () => signalProcess(child, "SIGKILL");
+  const child = stoppable((variables) =>
+    spawn(file, args, { env: { ...process.env, ...env, ...variables }, stdio: ["ignore", output, 2] })
+  );
+  const kill = () => killProcess(child);
   const exited = new Promise<number>((resolve) => {
     child.once("exit", (code, signal) => resolve(code ?? 128 + constants.signals[signal!]));
   });
   await once(child, "spawn").catch((error: NodeJS.ErrnoException) => {
     const reason = error.code === "ENOENT" ? "there is no such program" : fileReason(error);
-    throw wrongUse(`Cannot start ${file}: ${reason}`, "check the command after --");
+    const hint = process.platform === "win32" ? ". A script such as npm needs cmd /c before its name" : "";
+    throw wrongUse(`Cannot start ${file}: ${reason}`, `check the command after --${hint}`);
   });
   // A second Ctrl-C ends this process at once.
   process.on("exit", kill);
   return {
     exited,
     async [Symbol.asyncDispose]() {
-      signalProcess(child, "SIGTERM");
+      askToStop(child);
       const timer = clock.after(stopTimeout, kill);
       await exited;
       timer.cancel();

@@ -85,6 +85,8 @@ export async function writeBackup(
   try {
     const entries = await streamBackup((lines) => file.appendFile(lines).catch(failed), source, about);
     await file.sync().catch(failed);
+    // Windows may refuse to rename a file that is open.
+    await file.close().catch(failed);
     await rename(partial, target).catch(failed);
     return entries;
   } finally {

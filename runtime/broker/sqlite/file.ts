@@ -17,6 +17,7 @@ import { prepareTables, type Sql, statementsOf } from "./schema.ts";
 import { shrink } from "./space.ts";
 import { EventStore } from "./store.ts";
 import { fileError, replacedError, Writer } from "./writer.ts";
+import { folderToCreate } from "../../system/file_path.ts";
 
 /** How often a subscriber reads the file if no change is reported, in ms. */
 const LOOK = 1_000;
@@ -215,9 +216,7 @@ export class EventsFile implements AsyncDisposable {
     const { system, log } = this.#options;
     const { path } = this;
     const { clock, random, platform } = system;
-    await platform.files!.makeDirectory(path.slice(0, Math.max(0, path.lastIndexOf("/"))) || ".", {
-      mode: 0o700,
-    });
+    await platform.files!.makeDirectory(folderToCreate(path), { mode: 0o700 });
     const database = await platform.openDatabase!(path);
     const sql = statementsOf(database);
     const repairs = new Repairs({ database, sql, path, log });

@@ -9,7 +9,7 @@ import { randomUUID } from "node:crypto";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Clock, Registry } from "../../../plugin.ts";
-import { signalProcess } from "../../process/signal_process.ts";
+import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
 import { isReady, UNREADY } from "../../../runtime/model/readiness.ts";
 import { placeOf } from "../services.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
@@ -78,7 +78,7 @@ export class Supervisor implements AsyncDisposable {
   /** All that have not ended, each with its end. */
   readonly #alive = new Map<ChildProcess, Promise<string>>();
   readonly #killAll = () => {
-    for (const child of this.#alive.keys()) signalProcess(child, "SIGKILL");
+    for (const child of this.#alive.keys()) killProcess(child);
   };
 
   constructor(options: SupervisorOptions) {
@@ -160,21 +160,21 @@ export class Supervisor implements AsyncDisposable {
     });
     if (old !== undefined) {
       await delay(HANDOVER, undefined, { signal });
-      signalProcess(old.child, "SIGTERM");
+      askToStop(old.child);
     }
     const unready = nodeOf(id)!.metadata[UNREADY];
     report({ event: "ready", file, id, pid: child.pid!, ms, ...unready !== undefined && { unready } });
   }
 
   #fail({ file, child }: Started, detail: string): void {
-    signalProcess(child, "SIGTERM");
+    askToStop(child);
     this.#options.report({ event: "failed", file, detail, running: this.#current.has(file) });
   }
 
   #end(processes: Map<string, Started>, file: string): void {
     const started = processes.get(file);
     processes.delete(file);
-    if (started !== undefined) signalProcess(started.child, "SIGTERM");
+    if (started !== undefined) askToStop(started.child);
   }
 
   /** Stops the processes of a file. */
@@ -186,7 +186,7 @@ export class Supervisor implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const child of this.#alive.keys()) signalProcess(child, "SIGTERM");
+    for (const child of this.#alive.keys()) askToStop(child);
     await Promise.race([Promise.all(this.#alive.values()), delay(STOP_TIMEOUT, undefined, { ref: false })]);
     this.#killAll();
     await Promise.all(this.#alive.values());
@@ -197,10 +197,12 @@ export class Supervisor implements AsyncDisposable {
     const at = performance.now();
     const id = randomUUID();
     const { env, runtimeArgs, output } = this.#options;
-    const child = spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file], {
-      env: { ...process.env, ...env, ...RUNTIME_VARIABLES, MUON_SERVER_ID: id },
-      stdio: ["ignore", output, 2],
-    });
+    const child = stoppable((variables) =>
+      spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file], {
+        env: { ...process.env, ...env, ...RUNTIME_VARIABLES, ...variables, MUON_SERVER_ID: id },
+        stdio: ["ignore", output, 2],
+      })
+    );
     const ended = new Promise<string>((resolve) => {
       child.once("error", (error) => resolve(error.message));
       child.once("exit", (code, signal) => resolve(`it ended with ${signal ?? `exit code ${code}`}`));

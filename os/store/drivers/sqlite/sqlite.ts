@@ -30,6 +30,7 @@ import { Watches, type WatchSession } from "../../watches.ts";
 import { fileIn } from "../../../../runtime/system/namespace.ts";
 import { inPages } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
+import { folderToCreate } from "../../../../runtime/system/file_path.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPENING = 5_000;
@@ -277,8 +278,7 @@ export class SqliteKv implements Db, WithOrigin {
   async #openFile(): Promise<OpenFile> {
     const { clock, random, platform } = this.#system;
     const path = this.#path;
-    const folder = path.slice(0, Math.max(0, path.lastIndexOf("/"))) || ".";
-    await platform.files!.makeDirectory(folder, { mode: 0o700 });
+    await platform.files!.makeDirectory(folderToCreate(path), { mode: 0o700 });
     const database = await platform.openDatabase!(path);
     try {
       for (const until = clock.now() + OPENING;;) {

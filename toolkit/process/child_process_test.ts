@@ -1,0 +1,34 @@
+/** How a parent on Windows stops its children. Each signal kills, as it does there. */
+import assert from "node:assert/strict";
+import process from "node:process";
+import { test } from "node:test";
+import { spawnProgram } from "../../tests/processes.ts";
+import { imitate } from "../../tests/support/systems.ts";
+import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
+
+async function stopOnWindows(how) {
+  const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/stopping.ts");
+  const windows = imitate("win32");
+  await using child = spawnProgram(file, { args, env: { ...env, HOW: how } });
+  windows[Symbol.dispose]();
+  await child.ready(/ready/);
+  const { kill } = process;
+  process.kill = (pid) => kill.call(process, pid, "SIGKILL");
+  try {
+    return { code: await child.stop(), printed: child.stdout.trim() };
+  } finally {
+    process.kill = kill;
+  }
+}
+
+test("a service stops in order, and does not pass the request on to its children", async () => {
+  assert.deepEqual(await stopOnWindows("run"), { code: 0, printed: "ready, children get undefined" });
+});
+
+test("a program of muon without a listener ends, as it would at SIGTERM", async () => {
+  assert.equal((await stopOnWindows("start")).code, 143);
+});
+
+test("a program that does not know the request is killed", async () => {
+  assert.notEqual((await stopOnWindows("foreign")).code, 0);
+});
