@@ -1,11 +1,13 @@
-/** The operations of muon's own resources count as the work of a detached context. */
+/** How long a stop waits for the resources that a detached context has used. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, SILENT } from "../mod.ts";
-import { config, eventHistory, kv, lock, table } from "../os/mod.ts";
+import { config, eventHistory, kv, lock, once, table } from "../os/mod.ts";
+import { sleep } from "../runtime/system/clock.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../testing.ts";
 import { elapse } from "./support/elapse.ts";
+import { twoNodes } from "./support/shortcuts.ts";
 
 const OPERATIONS: Readonly<Record<string, (ctx: Context) => Promise<unknown>>> = {
   "a bucket": (ctx) => ctx.use(kv("notes", z.string())).set("a", "b"),
@@ -38,3 +40,45 @@ for (const [name, operate] of Object.entries(OPERATIONS)) {
     assert.deepEqual(steps, ["used", "stopped"]);
   });
 }
+
+const audit = { name: "audit", open: () => ({}), bind: () => ({ write() {} }) };
+
+/** Returns how many seconds a stop takes after a call. */
+async function secondsOfStop(run, interceptors = []) {
+  await using w = await twoNodes({ interceptors }, (_, ctx) => run(ctx, w.clock), { nodes: 1 });
+  await w.shop.run();
+  const began = w.clock.now();
+  const stopped = w.services[0].stop().then(() => w.clock.now());
+  await elapse(w.clock, 60_000);
+  return Math.floor((await stopped - began) / 1_000);
+}
+
+test("a stop waits for the deadline of a detached context that has handed out a bound resource", async () => {
+  const besideEvent = (resource) => (ctx) => {
+    const detached = ctx.detach({ timeout: 3_000 });
+    detached.publish("refunded", 1);
+    detached.use(resource);
+  };
+  assert.equal(await secondsOfStop(besideEvent(audit)), 3);
+  assert.equal(await secondsOfStop(besideEvent({ ...audit, bind: () => () => {} })), 3);
+  assert.equal(await secondsOfStop(besideEvent({ ...audit, bind: () => "a tenant" })), 0);
+  assert.equal(await secondsOfStop(besideEvent({ ...audit, bind: undefined })), 0);
+});
+
+test("a bound resource makes an idle detached context busy again, but not after its deadline", async () => {
+  const usedAfter = (ms) => (ctx, clock) => {
+    const detached = ctx.detach({ timeout: 3_000 });
+    detached.publish("refunded", 1);
+    ctx.waitUntil(sleep(clock, ms).then(() => detached.use(audit)));
+  };
+  assert.equal(await secondsOfStop(usedAfter(1_000)), 3);
+  assert.equal(await secondsOfStop(usedAfter(4_000)), 4);
+});
+
+test("a bound resource does not delay a stop after a handler with once has returned", async () => {
+  const run = (ctx, clock) => {
+    ctx.use(audit);
+    ctx.waitUntil(sleep(clock, 1_000).then(() => (ctx.use(audit), ctx.publish("refunded", 1))));
+  };
+  assert.equal(await secondsOfStop(run, [once()]), 1);
+});

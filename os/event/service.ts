@@ -132,5 +132,5 @@ export const eventHistory: Resource<EventHistory> = {
   bind: (opened, ctx) =>
     opened instanceof BrokerHistory
       ? counted(historyOf(ctx), ctx)
-      : remote(ctx.client(eventDefinition, { credentials: ctx.use(osCredentials) })),
+      : counted(remote(ctx.client(eventDefinition, { credentials: ctx.use(osCredentials) })), ctx),
 };

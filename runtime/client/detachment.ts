@@ -16,6 +16,9 @@ export const DETACH_TIMEOUT = 5_000;
 /** The longest delay of a timer, in ms. */
 const LONGEST = 2 ** 31 - 1;
 
+/** The results of {@link counted}. */
+const countedResources = new WeakSet<object>();
+
 /** Options of {@link Detachment}. */
 export interface DetachmentOptions {
   /** Time until the deadline, in ms. */
@@ -35,6 +38,8 @@ export class Detachment extends SignalCalls {
   readonly #running = new Set<unknown>();
   readonly #timer: Timer;
   #idle: (() => void) | undefined;
+  #hasUnseenWork = false;
+  #isFinished = false;
 
   /** @throws {RangeError} If the timeout is not valid. */
   constructor({ timeout = DETACH_TIMEOUT, waitUntil }: DetachmentOptions, { clock, platform }: System) {
@@ -79,8 +84,18 @@ export class Detachment extends SignalCalls {
     return work;
   }
 
+  /** Notes what `bind` of a resource has returned. Unless it is {@link counted}, it may be at work until the deadline. */
+  handOut(bound: unknown): void {
+    const mayWork = Object(bound) === bound && !countedResources.has(bound as object);
+    if (!mayWork || this.#isFinished || this.signal.aborted) return;
+    this.#hasUnseenWork = true;
+    this.#hold();
+  }
+
   /** Says that no more work is to come. Unless some still runs, nothing waits for the deadline any more. */
   finish(): void {
+    this.#isFinished = true;
+    this.#hasUnseenWork = false;
     if (this.#running.size > 0) return;
     this.#timer.cancel();
     this.#release();
@@ -93,7 +108,7 @@ export class Detachment extends SignalCalls {
   #ended(work: unknown): void {
     if (!this.#running.delete(work) || this.#running.size > 0) return;
     // The code that has awaited it may start more.
-    this.#platform.endOfTurn(() => this.#running.size === 0 && this.#release());
+    this.#platform.endOfTurn(() => this.#running.size === 0 && !this.#hasUnseenWork && this.#release());
   }
 
   #release(): void {
@@ -109,11 +124,13 @@ export class Detachment extends SignalCalls {
 export function counted<T extends object>(bound: T, context: Context): T {
   const { calls } = context as Context & { readonly calls?: SignalCalls };
   if (!(calls instanceof Detachment)) return bound;
-  return new Proxy(bound, {
+  const proxy = new Proxy(bound, {
     get(target, key) {
       const member = Reflect.get(target, key);
       if (typeof member !== "function" || key === "constructor") return member;
       return (...parameters: unknown[]) => calls.during(member.apply(target, parameters));
     },
   });
+  countedResources.add(proxy);
+  return proxy;
 }

@@ -350,6 +350,11 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
         setTrailer: (trailer) => this.setTrailer(trailer),
         publish: (topic, event, options) => life.during(publish.call(detached, topic, event, options)),
         cancelEvent: (topic, id) => life.during(cancelEvent.call(detached, topic, id)),
+        use: (resource) => {
+          const used = this.#host.outgoing.use(resource, detached);
+          if (resource.bind !== undefined) life.handOut(used);
+          return used;
+        },
       } satisfies Partial<ServerCall>,
     );
   }
