@@ -18,6 +18,7 @@ import { stores } from "../kv/stores.ts";
 import { CallerFields, FOR_CACHE } from "./caller.ts";
 import { digest, exactDigest } from "./digest.ts";
 import { isOver, Loads, type Shared } from "./loads.ts";
+import { Misses } from "./misses.ts";
 import { Reads } from "./reads.ts";
 import { decode, encode, replay, type Response, watchMetadata } from "./response.ts";
 import {
@@ -29,7 +30,7 @@ import {
   type ShelfLimits,
   StoreShelf,
 } from "./shelves.ts";
-import { type By, checkShared, chosenOwner, shortcut, unfit } from "./shortcut.ts";
+import { type By, checkShared, resultOf, shortcut, unfit } from "./shortcut.ts";
 
 /** Options of {@link cached}. */
 export interface CacheOptions {
@@ -48,7 +49,7 @@ export interface CacheOptions {
   /**
    * Returns whose call it is. Calls with the same result share responses: `() => "everyone"`.
    *
-   * @default {calls with the same account that agree in all that the guards and the handler read, also if it returns `undefined`}
+   * @default {calls with the same account, metadata and values that the handler reads, also if it returns `undefined`}
    */
   readonly by?: By;
 }
@@ -89,7 +90,7 @@ export function cached(options: CacheOptions): Interceptor {
       throw unfit(site, 'on the edge, an event reaches only one isolate, so invalidatedBy needs in: "store"');
     }
     const shelf = (needsStore || place === "store" ? inStore : inMemory)(site, { ttl, maxBytes });
-    const cache = new Cache(site, { shelf, by, missesEvents: topics.length > 0 && !site.edge });
+    const cache = new Cache(site, { shelf, by, ttl, missesEvents: topics.length > 0 && !site.edge });
     return {
       respond: (call, handler) => cache.respond(call, handler),
       uses: shelf,
@@ -122,6 +123,7 @@ function inStore({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {
 /** What a node remembers of a cache besides its responses. */
 interface State {
   readonly loads: Loads;
+  readonly misses: Misses;
   /** The problems that are in the log. */
   readonly logged: Set<string>;
   /** Whether the node's subscriptions are in place. */
@@ -139,12 +141,16 @@ const MAX_LOOKUPS = 8;
 interface Lookup {
   readonly call: Invocation;
   readonly handler: Handler;
+  /** Digest of the account and the input. */
+  readonly request: string;
   /** `undefined` if the option `by` has said whose call it is. */
   readonly caller: CallerFields | undefined;
 }
 
 const UNREADABLE = "the cache cannot be read, so calls run the handler";
 const UNWRITABLE = "a response cannot be cached";
+const KEEPS_MISSING = "the cache keeps missing, because calls with the same input differ in these fields. " +
+  "If they do not change the response, say whose call it is with the option by of cached()";
 
 /** A range, and "not modified", answer the headers of one request, whatever `by` says about its caller. */
 function isForOneRequest({ header = [] }: Response): boolean {
@@ -164,7 +170,12 @@ class Cache {
   /** @param options `missesEvents`: whether invalidations are lost until a node subscribes. The edge's wait in a queue. */
   constructor(
     { definition, endpoint, edge }: Site,
-    { shelf, by, missesEvents }: { shelf: Resource<Shelf>; by: By | undefined; missesEvents: boolean },
+    { shelf, by, ttl, missesEvents }: {
+      shelf: Resource<Shelf>;
+      by: By | undefined;
+      ttl: number;
+      missesEvents: boolean;
+    },
   ) {
     this.#missesEvents = missesEvents;
     this.#version = definition.version;
@@ -175,6 +186,7 @@ class Cache {
       lasting: true,
       open: ({ system, address }) => ({
         loads: new Loads(system.clock, { polls: edge }),
+        misses: new Misses(system.clock, ttl),
         logged: new Set(),
         // A node subscribes before it registers.
         isSubscribed: () => address() !== undefined,
@@ -188,11 +200,12 @@ class Cache {
    */
   async respond(call: Invocation, handler: Handler): Promise<unknown> {
     const context = call.context!;
-    const chosen = await chosenOwner(this.#by, context);
+    const chosen = await resultOf("by", this.#by?.(context));
     const caller = chosen === undefined ? new CallerFields(context, FOR_CACHE) : undefined;
-    let key = exactDigest(FORMAT, this.#version, chosen, caller?.identity, call.input);
+    const request = exactDigest(FORMAT, this.#version, chosen, caller?.accountId, call.input);
+    let key = caller === undefined ? request : exactDigest(request, caller.identity());
     for (let lookups = 0; lookups < MAX_LOOKUPS; lookups++) {
-      const result = await this.#findOrLoad(key, { call, handler, caller });
+      const result = await this.#findOrLoad(key, { call, handler, request, caller });
       if ("output" in result) return result.output;
       if (result.varies !== undefined && caller?.differenceFrom(result.varies) !== undefined) {
         key = digest(key, caller.digestFor(result.varies));
@@ -200,6 +213,7 @@ class Cache {
       }
       if ("error" in result) throw result.error;
       if (result.response === undefined) break;
+      context.use(this.#state).misses.hit(request);
       return replay(decode<Response>(result.response), context);
     }
     return await handler(call);
@@ -250,7 +264,7 @@ class Cache {
   async #keep(
     loaded: Response,
     { key, generation }: Found & { key: string },
-    { call, caller }: Lookup,
+    { call, request, caller }: Lookup,
   ): Promise<Shared> {
     const context = call.context!;
     if (isOver(context) || isForOneRequest(loaded)) return {};
@@ -260,6 +274,10 @@ class Cache {
       shared = { response: encode(loaded), ...caller && { varies: caller.varies() } };
       return context.use(this.#shelf).set(key, { generation, response: encode(shared) }, context);
     });
+    const fields = caller && context.use(this.#state).misses.missed(request, { caller, generation });
+    if (fields !== undefined) {
+      context.log.warn(KEEPS_MISSING, { method: context.endpoint, fields: fields.join(", ") });
+    }
     return shared;
   }
 

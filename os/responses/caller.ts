@@ -18,6 +18,7 @@ import {
   SCOPE_CLAIMS,
   SESSION_CLAIMS,
   TOKEN_CLAIMS,
+  unlistedMetadata,
 } from "./changing_fields.ts";
 import { type Comparable, comparables } from "./comparable.ts";
 import { canonical, digest } from "./digest.ts";
@@ -86,9 +87,25 @@ export class CallerFields {
     this.#identifying = this.#findIdentifying();
   }
 
-  /** Who calls, for a key. */
-  get identity(): unknown {
-    return this.#identifying.toSorted().map((field) => [field, this.#valueOf(field)]);
+  /** The id of the caller's account, as a guard or the gateway has verified it. */
+  get accountId(): string | undefined {
+    return this.#reads.account?.id ?? this.#metadata.get("muon-account");
+  }
+
+  /**
+   * Returns all that may say who calls, for a key. That includes metadata which nobody was seen to read, because a
+   * middleware in front of muon may have read it.
+   */
+  identity(): ReadonlyMap<Field, unknown> {
+    const { sent } = this.#reads;
+    const fields = [...this.#identifying, "certificate" as const].sort();
+    const identity = new Map(fields.map((field) => [field, this.#valueOf(field)]));
+    for (
+      const key of Object.keys({ ...unlistedMetadata(sent), ...unlistedMetadata(this.#metadata) }).sort()
+    ) {
+      identity.set(`metadata ${key}`, [sent.get(key), this.#metadata.get(key)]);
+    }
+    return identity;
   }
 
   /** Returns what the response depends on, according to the reads so far. */
@@ -99,10 +116,14 @@ export class CallerFields {
   }
 
   /** Returns a field in which this call differs from the call that a response was for; `undefined` if there is none. */
-  differenceFrom({ fields, allMetadata }: Varies): Field | undefined {
+  differenceFrom(varies: Varies): Field | undefined {
+    return this.differencesFrom(varies)[0];
+  }
+
+  /** Returns all fields in which this call differs from the call that a response was for. */
+  differencesFrom({ fields, allMetadata }: Varies): readonly Field[] {
     const stored = new Map(fields);
-    return this.#digests([...stored.keys()], allMetadata).find(([field, own]) => stored.get(field) !== own)
-      ?.[0];
+    return differingFields(new Map(this.#digests([...stored.keys()], allMetadata)), stored);
   }
 
   /** Returns a digest of this call's values in the fields that another response depends on. */
@@ -199,7 +220,16 @@ export class CallerFields {
   }
 }
 
-function partsOf(field: Field): readonly [kind: string, name: string] {
+/** Returns the fields that have different digests, or are missing on one side. */
+export function differingFields(
+  a: ReadonlyMap<Field, string>,
+  b: ReadonlyMap<Field, string>,
+): readonly Field[] {
+  return [...new Set([...a.keys(), ...b.keys()])].filter((field) => a.get(field) !== b.get(field));
+}
+
+/** Splits a field such as `claim iss`. */
+export function partsOf(field: Field): readonly [kind: string, name: string] {
   const [kind] = field.split(" ", 1) as [string];
   return [kind, field.slice(kind.length + 1)];
 }
@@ -212,16 +242,16 @@ function isLastingClaim(name: string): boolean {
  * Returns the claims of a JSON Web Token that a renewal keeps; `undefined` for another credential. Anybody can have written
  * them. But code that checks the token must read it, and then its whole text counts.
  */
-function lastingClaimsIn(credential = ""): string | undefined {
+export function lastingClaimsIn(
+  credential = "",
+  toText: (claims: object) => string | undefined = (claims) => canonical(claims, false),
+): string | undefined {
   const payload = /^(?:Bearer +)?[\w-]+\.([\w-]+)\.[\w-]+$/i.exec(credential)?.[1];
   if (payload === undefined) return undefined;
   try {
     const claims = JSON.parse(text(fromBase64Url(payload)));
     if (typeof claims.sub !== "string") return undefined;
-    return canonical(
-      Object.fromEntries(Object.entries(claims).filter(([name]) => isLastingClaim(name))),
-      false,
-    );
+    return toText(Object.fromEntries(Object.entries(claims).filter(([name]) => isLastingClaim(name))));
   } catch {
     return undefined;
   }

@@ -4,11 +4,13 @@ import { test } from "node:test";
 import { valueKey } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { seeded } from "../../runtime/system/random.ts";
+import { mounted } from "../../tests/support/mounted.ts";
 import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
 import { accountOf, allowAnyone, cached, once } from "../mod.ts";
 
 const SEED = 48;
 const ROUNDS = 180;
+const ROUNDS_IN_FRONT = 60;
 const PLAN = valueKey("plan", undefined);
 /** What a guard hands to the handler in a way that muon cannot see. */
 const regions = new WeakMap();
@@ -42,6 +44,7 @@ const READERS = {
   region: (ctx) => regions.get(ctx.values),
   forwarded: (ctx) => ctx.call("shop", "Shop.Echo"),
   passedOn: (ctx) => ctx.call("shop", "Shop.Echo", undefined, { metadata: ctx.metadata }),
+  remaining: (ctx) => ctx.metadata.without("cookie").get("x-language"),
   all: (ctx) => [...ctx.metadata].filter(([key]) => key.startsWith("x-")),
 };
 
@@ -62,7 +65,9 @@ const CHANGES = {
   order: (call) => ({ ...call, sort: { name: 1, price: 1 } }),
 };
 
-function retryOf(call, readers) {
+/** Returns the call again, with the changes that an interceptor must ignore. */
+function retryOf(call, readers, interceptor) {
+  if (interceptor === "cached") return withHeaders({ "request-id": "2" })(call);
   const readsAll = readers.includes("all") || readers.includes("passedOn");
   return withHeaders({
     "request-id": "2",
@@ -136,10 +141,61 @@ for (const [name, create] of Object.entries({ once, cached })) {
       } else assert.equal(got, right, where);
 
       const runs = w.runs.length;
-      assert.equal(await send("Shop.Run", retryOf(first, readers)), stored, where);
-      if (name === "cached") assert.equal(await send("Shop.Run", retryOf(second, readers)), right, where);
+      assert.equal(await send("Shop.Run", retryOf(first, readers, name)), stored, where);
+      if (name === "cached") {
+        assert.equal(await send("Shop.Run", retryOf(second, readers, name)), right, where);
+      }
       assert.equal(w.runs.length, runs, where);
     }
     assert.deepEqual(changes.filter((change) => !mattered.has(change)), name === "once" ? ["order"] : []);
+  });
+}
+
+/** The headers by which a middleware in front may recognize a caller. */
+const IN_FRONT = ["cookie", "x-tenant", "x-language", "x-region", "baggage"];
+
+for (
+  const [name, create, withAccounts] of [
+    ["cached", () => cached({ ttl: 60_000 }), true],
+    ["once", () => once(), false],
+    ["once with compare", (session) => once({ compare: session }), true],
+  ]
+) {
+  test(`${name} keeps callers apart whom only a middleware in front knows`, async () => {
+    let read;
+    const site = mounted((session) => [allowAnyone, create(session)], {
+      recognize: (headers) => read.map((name) => headers.get(name)).join(),
+      plugins: [provider],
+      settings: { auth: "plain" },
+    });
+    const random = seeded(SEED);
+    const changes = ["header", "addedHeader", "removedHeader", "cookie", "baggage"];
+    const mattered = new Set();
+    for (let round = 0; round < ROUNDS_IN_FRONT; round++) {
+      const change = changes[round % changes.length];
+      read = IN_FRONT.filter(() => random.next() < 0.5);
+      const send = ({ claims, headers }) =>
+        site.send(round, { ...headers, ...claims && { authorization: `Bearer ${JSON.stringify(claims)}` } });
+      const base = {
+        claims: withAccounts && random.next() < 0.5 && { sub: "7", scope: "a" },
+        headers: { "x-tenant": "a", "x-region": "a", cookie: "session=a", baggage: "team=a" },
+      };
+      const pair = [base, CHANGES[change](base)];
+      const [first, second] = random.next() < 0.5 ? pair : pair.reverse();
+      const where = `seed ${SEED}, round ${round}: another ${change}, and the middleware reads ${read}`;
+
+      const stored = await send(first);
+      const right = read.map((name) => second.headers[name]).join();
+      if (right !== stored.user) mattered.add(change);
+      const got = await send(second);
+      if (name !== "cached" && got.refusal) assert.match(got.refusal, /differs from it in .* compare/, where);
+      else assert.equal(got.user, right, where);
+
+      const retry = retryOf(first, [], name);
+      // Sentry's members would change what this middleware takes for the user.
+      const { baggage } = (read.includes("baggage") ? first : retry).headers;
+      assert.deepEqual(await send(withHeaders({ baggage })(retry)), stored, where);
+    }
+    assert.deepEqual([...mattered].sort(), changes.toSorted());
   });
 }

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Metadata, MuonError, valueKey } from "../../mod.ts";
+import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { Values } from "../../runtime/model/context.ts";
 import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import { bearer } from "../../tests/support/auth_world.ts";
@@ -26,6 +27,16 @@ class Hidden {
 class Visible {
   id = 1;
 }
+class User {
+  constructor(tenant) {
+    this.tenant = tenant;
+  }
+  belongsTo(tenant) {
+    return this.tenant === tenant;
+  }
+}
+const ORDERS = [["a", "b"], ["b", "a"]];
+const reordered = (name) => ORDERS.map((list) => ({ claims: { [name]: list } }));
 const withKind = () => ({ tenant: Object.assign(new (class extends Hidden {})(), { kind: "tenant" }) });
 const unlisted = (value) => Object.defineProperty({}, "id", { value });
 const guardSetting = (derive) => (next) => (call) => (call.values.set(USER, derive(call)), next(call));
@@ -38,8 +49,8 @@ cyclic.self = cyclic;
  * second call for. `cached` misses if there is such a field, or with `misses`.
  */
 const PAIRS = {
-  "a header that nobody reads": { metadata: differing("x-vercel-id") },
-  "a cookie that nobody reads": { metadata: differing("cookie") },
+  "a header that nobody reads": { metadata: differing("x-vercel-id"), misses: true },
+  "a cookie that nobody reads": { metadata: differing("cookie"), misses: true },
   "a request id that a guard reads": {
     metadata: differing("x-request-id"),
     guards: [guardReading("x-request-id")],
@@ -70,6 +81,16 @@ const PAIRS = {
     read: (ctx) => ctx.metadata.with({ b: "1" }).toJSON(),
     field: "metadata a",
   },
+  "a header in what remains without another": {
+    metadata: differing("a"),
+    read: (ctx) => ctx.metadata.without("b").get("a"),
+    field: "metadata a",
+  },
+  "a header that a guard removes unread": {
+    metadata: differing("a"),
+    guards: [(next) => (call) => next(Object.assign(call, { metadata: call.metadata.without("a") }))],
+    misses: true,
+  },
   "a header in the pairs": {
     metadata: differing("a"),
     read: (ctx) => ctx.metadata.pairs,
@@ -90,8 +111,12 @@ const PAIRS = {
   "a key that nobody reads": { metadata: differing("x-api-key"), field: "credential x-api-key" },
   "a token for the account that the gateway names": {
     metadata: differing("authorization", { "muon-account": "ada" }),
+    misses: true,
   },
-  "a renewed token that nobody reads": { metadata: [jwt({ sub: "7", exp: 1 }), jwt({ sub: "7", exp: 2 })] },
+  "a renewed token that nobody reads": {
+    metadata: [jwt({ sub: "7", exp: 1 }), jwt({ sub: "7", exp: 2 })],
+    misses: true,
+  },
   "an issuer in a token that nobody reads": {
     metadata: [jwt({ sub: "7", iss: "a" }), jwt({ sub: "7", iss: "b" })],
     field: "credential authorization",
@@ -102,7 +127,7 @@ const PAIRS = {
     field: "metadata authorization",
   },
   "a claim that nobody reads": { accounts: [{}, { claims: { tenant: "b" } }], field: "claim tenant" },
-  "a new login": { accounts: SESSIONS, read: (ctx) => accountOf(ctx).id },
+  "a new login": { accounts: SESSIONS, read: (ctx) => accountOf(ctx).id, misses: true },
   "a login that the output contains": { accounts: SESSIONS, read: accountOf, field: "claim sid" },
   "a token's id that the handler reads": {
     accounts: [{}, {}],
@@ -116,6 +141,37 @@ const PAIRS = {
   },
   "a value that the handler does not read": { values: [1, 2], read() {} },
   "equal instances": { values: [new Visible(), new Visible()] },
+  "an entity that is loaded again": { values: [new User("a"), new User("a")], misses: true },
+  "an entity of another tenant": {
+    accounts: [{}, {}],
+    values: [new User("a"), new User("b")],
+    field: "value user",
+  },
+  "a tenant under a second key of the same name": {
+    values: [new User("a"), new User("b")],
+    guards: [(next) => (call) => (call.values.set(valueKey("user", 0), 1), next(call))],
+    field: "value user",
+  },
+  "the order of groups": {
+    accounts: reordered("groups"),
+    read: (ctx) => accountOf(ctx).claims.groups,
+    misses: true,
+  },
+  "the order of scopes": { accounts: ORDERS.map((scopes) => ({ scopes })), read: accountOf, misses: true },
+  "the order of a claim that nobody reads": { accounts: reordered("tenants"), misses: true },
+  "the order of a claim that is read": {
+    accounts: reordered("tenants"),
+    read: (ctx) => accountOf(ctx).claims.tenants[0],
+    field: "claim tenants",
+  },
+  "the order of groups in a token that nobody reads": {
+    metadata: ORDERS.map((groups) => jwt({ sub: "7", groups })),
+    misses: true,
+  },
+  "another group": {
+    accounts: [{ claims: { groups: ["a"] } }, { claims: { groups: ["b"] } }],
+    field: "claim groups",
+  },
   "the same cyclic object": { values: [cyclic, cyclic] },
   "instances with private fields": { values: [new Hidden(), new Hidden()], field: "value user" },
   "instances with public and private fields": { values: [withKind(), withKind()], field: "value user" },
@@ -130,7 +186,11 @@ const PAIRS = {
     guards: [guardSetting((call) => void accountOf(call).claims.sid)],
     field: "claim sid",
   },
-  "a new login of an account that is a value": { accounts: SESSIONS, guards: [guardSetting(accountOf)] },
+  "a new login of an account that is a value": {
+    accounts: SESSIONS,
+    guards: [guardSetting(accountOf)],
+    misses: true,
+  },
   "a login that is read through a value": {
     accounts: SESSIONS,
     guards: [guardSetting(accountOf)],
@@ -203,11 +263,29 @@ test("cached lets no call wait for a handler that has already read another tenan
 });
 
 test("cached runs the handler for a call that differs from eight responses in a row", async () => {
-  const keys = [..."abcdefghi"];
+  // Headers of tracers count only if they are read, so all these calls begin at the same key.
+  const keys = [..."abcdefghi"].map((letter) => `x-b3-${letter}`);
   const handler = (_, ctx) => keys.find((key) => ctx.metadata.has(key));
   await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000, in: "store" })] }, handler);
   for (const key of [...keys, ...keys]) assert.equal(await w.shop.run(1, { metadata: { [key]: "1" } }), key);
   assert.equal(w.runs.length, keys.length + 1);
+});
+
+test("for cached, the certificate counts beside a verified account", () => {
+  const identityWith = (identity) => {
+    const call = {
+      metadata: Metadata.EMPTY,
+      peer: { identity },
+      values: new Values(),
+      use: () => (value) => value,
+    };
+    return recordReads(({ context }) => {
+      context.values.set(ACCOUNT, { id: "7" });
+      return new CallerFields(context, FOR_CACHE).identity();
+    })(Object.assign(call, { context: call }));
+  };
+  assert.deepEqual(identityWith("CN=a"), identityWith("CN=a"));
+  assert.notDeepEqual(identityWith("CN=a"), identityWith("CN=b"));
 });
 
 test("the certificate, an address that is read, and baggage that OpenTelemetry has taken count", () => {

@@ -1,6 +1,6 @@
 /**
- * The fields that are known to change between the calls of one caller. The lists need not be complete: metadata that is
- * missing here counts only if it is read, and a missing claim leads to a miss or a refusal, never to a wrong response.
+ * The fields that are known to change between the calls of one caller. The lists need not be complete: a field that is
+ * missing here leads to a miss or a refusal, never to a wrong response.
  *
  * @module
  */
@@ -21,6 +21,21 @@ export const CLIENT_METADATA: RegExp = anyOf(
   "via|forwarded|x-forwarded-(?:for|port|proto)|(?:x-real|true-client|cf-connecting)-ip",
 );
 
+/** Further metadata that platforms and HTTP clients change in a retry. Only `once` ignores it, and only if it is not read. */
+export const RETRY_METADATA: RegExp = anyOf(
+  "postman-token|amz-sdk-(?:invocation-id|request)|x-(?:stainless-)?retry-count|date|referer|newrelic",
+  "x-vercel-(?:id|ip-.*|(?:forwarded|proxied)-for|proxy-signature(?:-ts)?)|x-azure-ref|x-arr-log-id",
+  "(?:fly|x-nf|x-ms-client)-request-id|fly-client-ip|x-nf-client-connection-ip|cloudfront-viewer-address",
+);
+
+/** Cookies of analytics and load balancers. */
+const CHANGING_COOKIES = anyOf("_ga(?:_.*)?|_gat(?:_.*)?|_gid|_fbp|_dd_s|__cf_bm|AWSALB(?:CORS)?");
+
+/** The names of claims and fields whose lists are sets. They may have a namespace, as `cognito:groups` has. */
+export const UNORDERED: RegExp = anyOf(
+  "(?:.*[:/])?(?:groups|roles|permissions|entitlements)|scopes?|scp|aud|amr|(?:realm|resource)_access",
+);
+
 /** The times and ids of one token. `uti`, `aio` and `rh` are those of Microsoft Entra. */
 export const TOKEN_CLAIMS: RegExp = anyOf("iat|nbf|exp|auth_time|jti|nonce|at_hash|c_hash|uti|aio|rh");
 
@@ -31,8 +46,8 @@ export const SESSION_CLAIMS: RegExp = anyOf("sid|session_state|origin_jti|event_
 export const SCOPE_CLAIMS: RegExp = anyOf("scope|scp");
 
 /**
- * Returns the metadata that is on neither list. Nodes of earlier releases compare a stored digest of the result, so the
- * two lists of metadata must together stay as they are.
+ * Returns the metadata that is in neither {@link ATTEMPT_METADATA} nor {@link CLIENT_METADATA}. Nodes of earlier releases
+ * compare a stored digest of the result, so these two lists must together stay as they are.
  */
 export function unlistedMetadata(metadata: Metadata): Readonly<Record<string, string>> {
   return Object.fromEntries(
@@ -44,6 +59,12 @@ export function unlistedMetadata(metadata: Metadata): Readonly<Record<string, st
 export function baggageWithoutTrace(baggage = ""): string {
   return baggage.split(",").map((member) => member.trim()).filter((member) => !member.startsWith("sentry-"))
     .join();
+}
+
+/** Returns a header `cookie` without the cookies that change by themselves. */
+export function cookiesWithoutAnalytics(cookies: string): string {
+  return cookies.split(";").map((cookie) => cookie.trim())
+    .filter((cookie) => !CHANGING_COOKIES.test(cookie.split("=", 1)[0]!)).join(";");
 }
 
 function anyOf(...patterns: readonly string[]): RegExp {

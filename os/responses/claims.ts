@@ -12,7 +12,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { type Store, type StoreCall, stores } from "../kv/stores.ts";
-import type { CallerFields, Varies } from "./caller.ts";
+import type { RepeatingCaller, StoredCaller } from "./repeats.ts";
 import { decode, encode, type Response } from "./response.ts";
 
 /** Id of the errors, and name of the bucket. */
@@ -39,7 +39,9 @@ export interface Wanted {
   /** The same with the metadata of a caller without an account. Earlier releases store and compare only this digest. */
   readonly request: string;
   /** Who calls; `undefined` if the option `by` has decided that. */
-  readonly caller: CallerFields | undefined;
+  readonly caller: RepeatingCaller | undefined;
+  /** Digest of the result of the option `compare`; `undefined` if there is none. */
+  readonly compared: string | undefined;
   /** Time for the handler, in ms. It begins with the write of the claim. */
   readonly timeout: number;
   /** Whether the handler may run again after a failure. */
@@ -64,12 +66,12 @@ export interface Claim extends Attempt {
   readonly revision: number;
 }
 
-interface Entry {
+interface Entry extends StoredCaller {
   readonly request: string;
   /** Missing in the entries of earlier releases, as is `varies`. */
   readonly input?: string;
-  /** What the ending depends on. That is not known while the handler runs. */
-  readonly varies?: Varies;
+  /** As {@link Wanted.compared}, once the handler has ended. */
+  readonly compared?: string;
   /** Id of a claim. */
   readonly claim?: string;
   /** When a claim's node counts as dead, in ms since 1970. */
@@ -161,9 +163,18 @@ export class Claims {
 
   /** Returns what replaces a claim; `null`: nothing. */
   async #valueOf(attempt: Attempt, ending: Ending): Promise<Uint8Array | null> {
-    const { request, input, caller, again, maxBytes, context } = attempt;
+    const { request, input, caller, compared, again, maxBytes, context } = attempt;
+    const compares = compared !== undefined;
     const entryWith = (end: Pick<Entry, "response" | "failure">): Uint8Array =>
-      encode({ request, input, ...caller && { varies: caller.varies() }, ...end } satisfies Entry);
+      encode(
+        {
+          request,
+          input,
+          ...compares && { compared },
+          ...caller?.toStored({ compares }),
+          ...end,
+        } satisfies Entry,
+      );
     if (ending === "no effect" || (again && "failure" in ending)) return null;
     if ("failure" in ending) return entryWith(ending);
     try {
@@ -228,16 +239,20 @@ const NOT_KEPT = {
 } as const;
 
 const BY_ADVICE = "The service can say whose call it is with the option by of once()";
+const COMPARE_ADVICE =
+  `${BY_ADVICE}, or which values count with the option compare, which keeps the stored keys`;
 
 /** @throws {MuonError} `invalid_argument` if a call is no repeat of the call that an entry belongs to. */
-function checkRepeat(entry: Entry, { request, input, caller }: Wanted): void {
+function checkRepeat(entry: Entry, { request, input, caller, compared }: Wanted): void {
   if (entry.input === undefined) {
     if (entry.request !== request) throw reused(`its method, input or metadata. ${BY_ADVICE}`);
     return;
   }
   if (entry.input !== input) throw reused("its method or input");
-  const field = entry.varies && caller?.differenceFrom(entry.varies);
-  if (field !== undefined) throw reused(`the ${field}. ${BY_ADVICE}`);
+  const isCompared = compared !== undefined && entry.compared !== undefined;
+  if (isCompared && entry.compared !== compared) throw reused("the result of the option compare of once()");
+  const field = caller?.differenceFrom(entry, { compared: isCompared, request: entry.request === request });
+  if (field !== undefined) throw reused(`the ${field}. ${isCompared ? BY_ADVICE : COMPARE_ADVICE}`);
 }
 
 /** It advises no new key, with which an honest retry would take effect twice. */

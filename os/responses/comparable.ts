@@ -10,7 +10,7 @@ import { isBytes } from "../../runtime/util/bytes.ts";
 import { isPlainObject } from "../freeze.ts";
 
 /** Deepest nesting of a value that counts as data. Each cycle exceeds it. */
-const MAX_DEPTH = 32;
+export const MAX_DEPTH = 32;
 
 /** Returns what stands for a value in a digest. Data is compared by its content. Anything else equals only itself. */
 export type Comparable = (value: unknown) => unknown;

@@ -17,13 +17,13 @@ import type { Handler, Interceptor, Invocation } from "../../runtime/model/inter
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { refusedValueOf } from "../../runtime/model/schema.ts";
-import { CallerFields, forRetries } from "./caller.ts";
 import { unlistedMetadata } from "./changing_fields.ts";
 import { type Ending, ID, idempotencyKeys } from "./claims.ts";
 import { digest } from "./digest.ts";
 import { Reads, unwatched } from "./reads.ts";
+import { RepeatingCaller } from "./repeats.ts";
 import { replay, watchMetadata } from "./response.ts";
-import { type By, checkShared, chosenOwner, shortcut, unfit } from "./shortcut.ts";
+import { type By, checkFunction, checkShared, resultOf, shortcut, unfit } from "./shortcut.ts";
 import { isFailure } from "./failures.ts";
 
 /** Options of {@link once}. */
@@ -38,6 +38,13 @@ export interface OnceOptions {
    * @default {the account, also if it returns `undefined`}
    */
   readonly by?: By;
+  /**
+   * Returns what must be the same in a repeat, such as the ids of the tenant and the user in `ctx.values`. The result counts
+   * in place of `ctx.values`, and of the claims and headers that nobody reads. Unlike `by`, it keeps the stored keys.
+   *
+   * @default {the values that the handler reads, also if it returns `undefined`}
+   */
+  readonly compare?: By;
   /** Whether a call without a key fails with `invalid_argument`. muon's client then creates no key. @default {false} */
   readonly required?: boolean;
 }
@@ -68,9 +75,10 @@ export const ONCE = {
  * ```
  */
 export function once(options: OnceOptions = {}): Interceptor {
-  checkNames(options, { names: ["ttl", "maxBytes", "by", "required"], of: "once" });
-  const { ttl = ONCE.ttl, maxBytes = ONCE.maxBytes, by, required = false } = options;
+  checkNames(options, { names: ["ttl", "maxBytes", "by", "compare", "required"], of: "once" });
+  const { ttl = ONCE.ttl, maxBytes = ONCE.maxBytes, by, compare, required = false } = options;
   checkShared("once", { ttl, maxBytes, by });
+  checkFunction("once: compare", compare);
   if (typeof required !== "boolean") {
     throw new TypeError(`once: required must be true or false: current value is ${valueText(required)}`);
   }
@@ -90,7 +98,9 @@ export function once(options: OnceOptions = {}): Interceptor {
         if (required) throw keyMissing(name);
         return await handler(call);
       }
-      const chosen = await chosenOwner(by, context);
+      const chosen = await resultOf("by", by?.(context));
+      // If `compare` takes one cookie out of the header, the other cookies must not count.
+      const compared = await resultOf("compare", Reads.of(context).unrecorded(() => compare?.(context)));
       const { owner, proof } = ownerOf(context, chosen);
       const input = digest(name, call.input, undefined);
       // A handler that ended with an impatient caller would leave the key without a response.
@@ -100,7 +110,8 @@ export function once(options: OnceOptions = {}): Interceptor {
         key: `${call.service}/${digest(owner, key)}`,
         input,
         request: proof === undefined ? input : digest(name, call.input, proof),
-        caller: chosen === undefined ? new CallerFields(context, forRetries(key)) : undefined,
+        caller: chosen === undefined ? new RepeatingCaller(context, { key, mounted: site.edge }) : undefined,
+        compared: compared === undefined ? undefined : digest(key, compared),
         timeout: Math.min(limit, ONCE.longest),
         again: idempotent,
         ttl,

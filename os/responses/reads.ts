@@ -36,6 +36,7 @@ export class Reads {
   /** Whether the metadata was read as a whole, so that a missing key counts, too. */
   allMetadata = false;
   #inHandler = false;
+  #isPaused = false;
 
   constructor({ metadata, peer }: Context) {
     this.sent = metadata;
@@ -54,8 +55,19 @@ export class Reads {
     this.#inHandler = true;
   }
 
+  /** Runs a function without recording what it reads before its first `await`. Other code may run after that. */
+  unrecorded<T>(read: () => T): T {
+    this.#isPaused = true;
+    try {
+      return read();
+    } finally {
+      this.#isPaused = false;
+    }
+  }
+
   /** Records a read. `byName` is false if the field is only passed on. */
   add(field: Field, byName = true): void {
+    if (this.#isPaused) return;
     if (this.fields.get(field) !== true) this.fields.set(field, byName && this.#inHandler);
     if (field === "metadata authorization" && this.#inHandler) this.addAccount();
   }
@@ -68,6 +80,7 @@ export class Reads {
 
   /** Records a read of all metadata. */
   addAllMetadata(): void {
+    if (this.#isPaused) return;
     this.allMetadata = true;
     this.add("metadata authorization", false);
   }

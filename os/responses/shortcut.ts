@@ -105,14 +105,19 @@ export function checkShared(
       `${name}: maxBytes must be a whole number above 0: current value is ${valueText(maxBytes)}`,
     );
   }
-  if (by !== undefined && typeof by !== "function") {
-    throw new TypeError(`${name}: by must be a function: current value is ${valueText(by)}`);
+  checkFunction(`${name}: by`, by);
+}
+
+/** @throws {TypeError} If an option is set to something other than a function. */
+export function checkFunction(option: string, value: unknown): void {
+  if (value !== undefined && typeof value !== "function") {
+    throw new TypeError(`${option} must be a function: current value is ${valueText(value)}`);
   }
 }
 
-/** Returns what the option `by` says about a call. */
-export async function chosenOwner(by: By | undefined, context: Context): Promise<string | undefined> {
-  const owner: unknown = await by?.(context);
-  if (owner === undefined || typeof owner === "string") return owner;
-  throw new TypeError(`by must return a text: it returned a value of type ${typeof owner}`);
+/** Awaits and checks what the option `by` or `compare` has returned for a call. */
+export async function resultOf(option: string, returned: unknown): Promise<string | undefined> {
+  const result = await returned;
+  if (result === undefined || typeof result === "string") return result;
+  throw new TypeError(`${option} must return a text: it returned a value of type ${typeof result}`);
 }
