@@ -1,0 +1,72 @@
+/** A node of an earlier release and a current node call `first` on one database. */
+// test: once
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
+import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { createPool } from "mysql2/promise";
+import postgres from "postgres";
+import { ROOT } from "../../tools/runtimes.ts";
+import { transaction } from "../fixtures/mysql_orders.ts";
+import { startAsker } from "../support/outbox/asker.ts";
+import { inSqlite } from "../support/outbox/storages.ts";
+import { release } from "../support/releases.ts";
+import { serverOrSkip } from "../support/server.ts";
+
+const SERVERS = { postgres: await serverOrSkip("postgres"), mariadb: await serverOrSkip("mariadb") };
+const DATABASES = {
+  sqlite() {
+    const sql = new DatabaseSync(":memory:");
+    return { sql, transact: inSqlite(undefined, sql).transact, [Symbol.asyncDispose]: () => sql.close() };
+  },
+  postgres() {
+    const sql = postgres(SERVERS.postgres.url, { onnotice() {} });
+    return { sql, transact: (work) => sql.begin(work), [Symbol.asyncDispose]: () => sql.end() };
+  },
+  mariadb() {
+    const sql = createPool(SERVERS.mariadb.url);
+    return { sql, transact: (work) => transaction(sql, work), [Symbol.asyncDispose]: () => sql.end() };
+  },
+};
+
+/** How an earlier program and a current program ask about an id. */
+const PLACES = {
+  event: [(node, id) => node.event("paid", id, id), (node, id) => node.event("paid", id)],
+  "same-id": [
+    (node, id) => node.event("paid", id, id),
+    (node, key) => node.event("reconciled", key, { key }),
+  ],
+  queue: [(node, id) => node.event("paid", "1", id), (node, key) => node.event("paid", "2", { key })],
+  text: [(node, id) => node.call("pay", id), (node, id) => node.call("pay", id)],
+  scope: [(node, id) => node.call("pay", id), (node, key) => node.call("refund", { key, scope: "money" })],
+  service: [(node, id) => node.withoutContext(id), (node, key) => node.withoutContext({ key })],
+};
+
+async function nodeOf(folder, { sql, transact }) {
+  const load = (path) => import(pathToFileURL(join(folder, path)).href);
+  const muon = { ...await load("mod.ts"), ...await load("os/mod.ts"), ...await load("testing.ts") };
+  return await startAsker({ events: muon.outbox({ name: "sql", open: () => sql, close() {} }), transact }, {
+    muon,
+  });
+}
+
+for (const old of [release("7c65f33"), release("eefecb9")]) {
+  for (const [name, open] of Object.entries(DATABASES)) {
+    const skip = old.skip || SERVERS[name]?.skip;
+    test(`in ${name}, either ${old.commit} or a current node is the first`, { skip }, async () => {
+      await using database = open();
+      await using released = await nodeOf(old.folder, database);
+      await using current = await nodeOf(ROOT, database);
+      for (const [place, [askOld, askNew]] of Object.entries(PLACES)) {
+        const [up, down, race] = ["up", "down", "race"].map((order) => `${old.commit}-${place}-${order}`);
+        assert.deepEqual([await askOld(released, up), await askNew(current, up)], [true, false], up);
+        assert.deepEqual([await askNew(current, down), await askOld(released, down)], [true, false], down);
+        // SQLite has one transaction at a time.
+        if (name === "sqlite") continue;
+        const results = await Promise.all([askOld(released, race), askNew(current, race)]);
+        assert.deepEqual(results.sort(), [false, true], race);
+      }
+    });
+  }
+}
