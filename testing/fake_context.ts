@@ -1,0 +1,94 @@
+/**
+ * A context for tests that call a handler directly.
+ *
+ * @module
+ */
+
+import type { PublishOptions } from "../runtime/model/call.ts";
+import { type Context, type Resource, Values } from "../runtime/model/context.ts";
+import { Metadata, type MetadataInit, withHeaders } from "../runtime/model/metadata.ts";
+import { TRACEPARENT } from "../runtime/model/trace.ts";
+import { SILENT } from "../runtime/system/logger.ts";
+import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
+
+/** Options of {@link fakeContext}. Each member of a context replaces the fake's own. */
+export interface FakeContextOptions extends Partial<Omit<Context, "metadata">> {
+  /** Metadata of the caller. @default {only a `traceparent`} */
+  readonly metadata?: MetadataInit;
+  /** Resources, each with the value that `use` returns for it. @default {none} */
+  readonly resources?: Iterable<readonly [Resource<unknown>, unknown]>;
+}
+
+/** A context that records what its handler does. */
+export interface FakeContext extends Context {
+  /** The events of `publish`, oldest first, without those that were canceled or replaced. */
+  readonly published: readonly FakeEvent[];
+  /** What the handler has set with `setHeader`, `setTrailer` and `setHttpStatus`. */
+  readonly response: { readonly header: Metadata; readonly trailer: Metadata; readonly httpStatus?: number };
+  /** The work that the handler has passed to `waitUntil`. */
+  readonly background: readonly PromiseLike<unknown>[];
+}
+
+/** Handlers can rely on a trace in their metadata. */
+const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
+
+/**
+ * Creates a context without a service. It has no deadline, is never aborted, and logs nothing. `client`, `call`, `read`
+ * and `use` throw a `TypeError`, unless the options provide them.
+ *
+ * @example
+ * ```ts
+ * const ctx = fakeContext({ metadata: { tenant: "beta" }, resources: [[events, fakeOutbox()]] });
+ * await new Orders().place({ item: "tea" }, ctx);
+ * ctx.response.httpStatus; // 201
+ * ```
+ */
+export function fakeContext({ metadata, resources, ...members }: FakeContextOptions = {}): FakeContext {
+  const opened = new Map(resources);
+  const events = new FakeEvents();
+  const background: PromiseLike<unknown>[] = [];
+  const response: { header: Metadata; trailer: Metadata; httpStatus?: number } = {
+    header: Metadata.EMPTY,
+    trailer: Metadata.EMPTY,
+  };
+  const neverAborted = new AbortController().signal;
+  const context: FakeContext = {
+    published: events.published,
+    response,
+    background,
+    service: "test",
+    endpoint: "Test.Run",
+    eventId: undefined,
+    signal: neverAborted,
+    stopping: neverAborted,
+    deadline: undefined,
+    remaining: () => Infinity,
+    metadata: Metadata.from(TRACE).with(metadata),
+    peer: { address: "memory" },
+    values: new Values(),
+    log: SILENT,
+    env: {},
+    waitUntil: (work) => void background.push(work),
+    detach: () => ({ ...context, signal: neverAborted, deadline: undefined, remaining: () => Infinity }),
+    setHeader: (header) => void (response.header = withHeaders(response.header, header)),
+    setTrailer: (trailer) => void (response.trailer = response.trailer.with(trailer)),
+    setHttpStatus: (status) => void (response.httpStatus = status),
+    trail: (trailer) => context.setTrailer(trailer),
+    publish: (topic: TopicOrName, event: unknown, options?: PublishOptions) =>
+      Promise.resolve({ id: events.add(topic, event, options), accepted: 1 }),
+    cancelEvent: (topic, id) => Promise.resolve(events.cancel(topic, id)),
+    client: () => missing("ctx.client", "client"),
+    call: () => missing("ctx.call", "call"),
+    read: () => missing("ctx.read", "read"),
+    use: <T>(resource: Resource<T>): T =>
+      opened.has(resource)
+        ? opened.get(resource) as T
+        : missing(`the resource "${resource.name}"`, "resources"),
+    ...members,
+  };
+  return context;
+}
+
+function missing(what: string, option: keyof FakeContextOptions): never {
+  throw new TypeError(`The handler uses ${what}: provide it with fakeContext({ ${option} })`);
+}

@@ -1,0 +1,78 @@
+/**
+ * An outbox for tests without a database. This floor may not import `Outbox`, so fakes_test.ts checks that the types fit.
+ *
+ * @module
+ */
+
+import type { PublishOptions } from "../runtime/model/call.ts";
+import { checkNames } from "../runtime/model/policy.ts";
+import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
+
+type Result<T, Sync extends boolean> = Sync extends true ? T : Promise<T>;
+
+/** An `Outbox` that records its events. It ignores transactions, so a rollback undoes nothing. */
+export interface FakeOutbox<Sync extends boolean = false> {
+  /** The events, oldest first, without those that were canceled or replaced. */
+  readonly published: readonly FakeEvent[];
+  /** Records an event, and returns its id. */
+  publish(
+    transaction: unknown,
+    topic: TopicOrName,
+    event: unknown,
+    options?: PublishOptions,
+  ): Result<string, Sync>;
+  /** Calls `publish` for each event, also if a test has replaced `publish`. */
+  publishAll(
+    transaction: unknown,
+    events: readonly {
+      readonly topic: TopicOrName;
+      readonly event: unknown;
+      readonly options?: PublishOptions;
+    }[],
+  ): Result<string[], Sync>;
+  /** Removes an event with `delay` or `at`. Returns whether there was one. */
+  cancelEvent(transaction: unknown, topic: TopicOrName, id: string): Result<boolean, Sync>;
+  /** Returns `true` once for each key of a scope. All calls without a key count as deliveries of one event. */
+  first(
+    transaction: unknown,
+    id?: string | { readonly key: string; readonly scope?: string | undefined },
+  ): Result<boolean, Sync>;
+}
+
+/**
+ * Creates an outbox that records its events.
+ *
+ * @param options `sync`: its methods return their results without a promise, as on SQLite; `false` by default.
+ * @throws {TypeError} If an option is unknown.
+ *
+ * @example
+ * ```ts
+ * const events = fakeOutbox();
+ * await placeOrder(tx, events);
+ * events.published; // [{ topic: "order.placed", event: { item: "tea" }, id: "event-1" }]
+ * ```
+ */
+export function fakeOutbox<Sync extends boolean = false>(
+  options?: { readonly sync: Sync },
+): FakeOutbox<NoInfer<Sync>>;
+export function fakeOutbox(options: { readonly sync?: boolean } = {}): FakeOutbox<boolean> {
+  checkNames(options, { names: ["sync"], of: "fakeOutbox" });
+  const result = <T>(value: T): T | Promise<T> => options.sync ? value : Promise.resolve(value);
+  const events = new FakeEvents();
+  const handled = new Set<string>();
+  return {
+    published: events.published,
+    publish: (_, topic, event, how) => result(events.add(topic, event, how)),
+    publishAll(transaction, all) {
+      const ids = all.map(({ topic, event, options: how }) => this.publish(transaction, topic, event, how));
+      return options.sync ? ids as string[] : Promise.all(ids);
+    },
+    cancelEvent: (_, topic, id) => result(events.cancel(topic, id)),
+    first(_, id) {
+      const record = JSON.stringify(typeof id === "object" ? [id.scope, id.key] : [undefined, id]);
+      const isFirst = !handled.has(record);
+      handled.add(record);
+      return result(isFirst);
+    },
+  };
+}

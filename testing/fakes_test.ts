@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { type Context, topic } from "../mod.ts";
+import { type DatabaseOutbox, event, type Outbox } from "../os/mod.ts";
+import { fakeContext, fakeOutbox } from "../testing.ts";
+
+const placed = topic("placed", z.number());
+const tx = {};
+
+test("a fake context records the response, the events and the background work", async () => {
+  const ctx = fakeContext({ metadata: { tenant: "beta" }, signal: AbortSignal.abort() });
+  for (const cookie of ["a=1", "b=2"]) ctx.setHeader({ "set-cookie": cookie });
+  ctx.trail({ cost: "3" });
+  ctx.setHttpStatus(201);
+  ctx.waitUntil(ctx.detach().publish(placed, 7, { key: ctx.metadata.get("tenant")! }));
+  const { id } = await ctx.publish("reminded", {}, { delay: 5 });
+  assert.equal(await ctx.cancelEvent("reminded", id), true);
+
+  assert.deepEqual(await Promise.all(ctx.background), [{ id: "event-1", accepted: 1 }]);
+  assert.deepEqual(ctx.published, [{ topic: "placed", event: 7, id: "event-1", key: "beta" }]);
+  assert.equal(ctx.response.header.get("set-cookie"), "a=1\tb=2");
+  assert.equal(ctx.response.trailer.get("cost"), "3");
+  assert.equal(ctx.response.httpStatus, 201);
+  assert.ok(ctx.metadata.has("traceparent"));
+  assert.ok(ctx.signal.aborted && !ctx.detach().signal.aborted);
+});
+
+test("a fake context has only the resources and services that a test provides", () => {
+  const sql = { name: "sql", open: (): string => assert.fail("the real resource is opened") };
+  assert.equal(fakeContext({ resources: [[sql, "fake"]] }).use(sql), "fake");
+  const ctx = fakeContext();
+  assert.throws(() => ctx.use(sql), /resource "sql": provide it with fakeContext\({ resources }\)/);
+  assert.throws(() => ctx.client("shop"), /fakeContext\({ client }\)/);
+  assert.throws(() => ctx.call("shop", "Shop.Buy"), /fakeContext\({ call }\)/);
+  assert.throws(() => ctx.read(placed), /fakeContext\({ read }\)/);
+});
+
+test("the fakes complete those that were written before an interface grew", async () => {
+  const { setHttpStatus: _, ...ownContext }: Context = fakeContext({ service: "shop" });
+  const ctx: Context = fakeContext(ownContext);
+  ctx.setHttpStatus(201);
+  assert.equal(ctx.service, "shop");
+
+  const ownOutbox: Omit<Outbox<object>, "publishAll"> = {
+    publish: (_tx, _topic, cents) => Promise.resolve(`own ${cents}`),
+    cancelEvent: () => Promise.resolve(false),
+    first: () => Promise.resolve(true),
+  };
+  const events: Outbox<object> = { ...fakeOutbox(), ...ownOutbox };
+  assert.deepEqual(await events.publishAll(tx, [event(placed, 1), event(placed, 2)]), ["own 1", "own 2"]);
+});
+
+test("a fake outbox replaces and cancels only events for later", () => {
+  const events = fakeOutbox({ sync: true }) satisfies DatabaseOutbox<object, string, boolean>;
+  const timers = [1, 2].map((cents) => event(placed, cents, { id: "timer", delay: 5 }));
+  assert.deepEqual(events.publishAll(tx, [...timers, event(placed, 3)]), ["timer", "timer", "event-1"]);
+  assert.deepEqual(events.published.map(({ event }) => event), [2, 3]);
+  assert.equal(events.cancelEvent(tx, placed, "event-1"), false);
+  assert.equal(events.cancelEvent(tx, "other", "timer"), false);
+  assert.equal(events.cancelEvent(tx, placed, "timer"), true);
+  assert.deepEqual(events.published, [{ topic: "placed", event: 3, id: "event-1" }]);
+});
+
+test("first of a fake outbox is true once for the event, and once for each key of a scope", async () => {
+  const events: DatabaseOutbox<object> = fakeOutbox();
+  for (const expected of [true, false]) {
+    assert.equal(await events.first(tx), expected);
+    for (const id of ["6", { key: "7" }, { key: "7", scope: "credits" }]) {
+      assert.equal(await events.first(tx, id), expected);
+    }
+  }
+});
+
+test("a fake outbox returns promises, unless it is told otherwise", () => {
+  // @ts-expect-error The outbox of SQLite needs `sync`.
+  const events: Outbox<object, string, boolean> = fakeOutbox();
+  assert.ok(events.first(tx, "7") as unknown instanceof Promise);
+  // @ts-expect-error The option is unknown.
+  assert.throws(() => fakeOutbox({ synchronous: true }), /synchronous/);
+});
