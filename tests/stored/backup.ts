@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "../processes.ts";
@@ -25,18 +25,27 @@ async function runStore(checkout: string, args: readonly string[], cwd = checkou
 }
 
 /** Backs up the store at a URL with the release in a checkout. Returns the lines of the backup. */
-export async function backUp(checkout: string, url: string): Promise<string[]> {
+export async function backUp(
+  checkout: string,
+  url: string,
+  flags: readonly string[] = [],
+): Promise<string[]> {
+  await rm(backupBeside(url), { force: true });
   // A backup names its store, and a fixture should have no path of this machine.
   await runStore(
     checkout,
-    ["backup", backupBeside(url), `sqlite:${basename(url)}`],
+    ["backup", backupBeside(url), `sqlite:${basename(url)}`, ...flags],
     dirname(backupBeside(url)),
   );
   return (await readFile(backupBeside(url), "utf8")).trimEnd().split("\n");
 }
 
 /** Restores the lines of a backup into the store at a URL, with the release in a checkout. */
-export async function restore(checkout: string, url: string, lines: readonly unknown[]): Promise<void> {
-  await writeFile(backupBeside(url), lines.map((line) => `${line}\n`).join(""));
-  await runStore(checkout, ["restore", backupBeside(url), url]);
+export async function restore(
+  checkout: string,
+  url: string,
+  { records, flags = [] }: { readonly records: readonly unknown[]; readonly flags?: readonly string[] },
+): Promise<void> {
+  await writeFile(backupBeside(url), records.map((line) => `${line}\n`).join(""));
+  await runStore(checkout, ["restore", backupBeside(url), url, ...flags]);
 }

@@ -75,6 +75,39 @@ export const HANDLED: Part = {
   },
 };
 
+/** An event that a subscriber has handled. Its id counts once for each topic. */
+export const HANDLED_IN_TOPIC: Part = {
+  since: "eefecb9",
+  async write(muon, options) {
+    assert.equal(await isFirstIn(muon, options, "invoice.sent"), true);
+    return {};
+  },
+  async check(muon, options) {
+    assert.equal(await isFirstIn(muon, options, "invoice.sent"), false);
+    assert.equal(await isFirstIn(muon, options, "invoice.paid"), true);
+  },
+};
+
+/** Publishes an event with a fixed id, and returns what `first` tells its subscriber. */
+async function isFirstIn(muon: Release, options: MeshOptions, topic: string): Promise<boolean> {
+  const { promise, resolve, reject } = Promise.withResolvers<boolean>();
+  const handle = async (context: Context): Promise<boolean> => {
+    const transact = await openDatabase(muon, context, options.settings!.sql!);
+    return await transact((events, sql) => events.first(sql, context.eventId));
+  };
+  // The subscriber's outbox must not publish the events that other parts have left.
+  const [working, failing] = [namedBroker(muon, options), failingBroker(muon, options)];
+  const broker: Broker = {
+    ...working,
+    publish: (to, message, how) => (to === topic ? working : failing).publish(to, message, how),
+  };
+  await using service = muon.createService({ ...options, name: "ledger", broker })
+    .subscribe(topic, (_, context) => handle(context).then(resolve, reject), { queue: "ledger" });
+  await service.start();
+  await service.publish(topic, {}, { id: "7" });
+  return await promise;
+}
+
 /** What both kinds of outbox do. */
 interface OpenOutbox {
   add(topic: string, event: Order, options: OutboxPublishOptions): Promise<unknown>;

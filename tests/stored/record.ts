@@ -51,5 +51,9 @@ if (isChosen("backup") && releasesSince("7c65f33").includes(release)) {
     kept,
     records: await backUp(checkout, file.url),
   });
+  if (releasesSince("eefecb9").includes(release)) {
+    const records = await backUp(checkout, file.url, ["--buckets", "muon.flow"]);
+    await writeFixture(release, "backup_of_runs", { written: Date.now(), kept, records });
+  }
   console.log("backup");
 }

@@ -10,7 +10,7 @@ import { pathToFileURL } from "node:url";
 import type { MeshOptions } from "../../mod.ts";
 
 /** The releases whose data must open, oldest first. Each has a folder of fixtures. */
-export const RELEASES = ["d510b07", "7c65f33"] as const;
+export const RELEASES = ["d510b07", "7c65f33", "eefecb9"] as const;
 
 /** The commit of a release. */
 export type ReleaseName = typeof RELEASES[number];
@@ -28,9 +28,13 @@ export type Release =
   & Pick<typeof import("../../os/db/databases.ts"), "databases">
   & Pick<typeof import("../../runtime/broker/broker.ts"), "RefusedMessage">
   & Pick<typeof import("../../runtime/broker/memory.ts"), "createMemoryBroker">
+  & Pick<typeof import("../../testing/replay.ts"), "replay">
+  & Pick<typeof import("../../toolkit/cli/main.ts"), "main">
   & typeof import("../../runtime/events/outboxes.ts");
 
 const MODULES = [
+  "testing/replay.ts",
+  "toolkit/cli/main.ts",
   "runtime/broker/broker.ts",
   "runtime/broker/memory.ts",
   "os/db/databases.ts",

@@ -7,11 +7,13 @@
 import type { MeshOptions } from "../../mod.ts";
 import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./broker_parts.ts";
 import type { ENGINES } from "./engines.ts";
-import { FOR_ONE_BROKER, HANDLED, REFUSED } from "./outbox_parts.ts";
+import { SHARED_RATES } from "./limit_parts.ts";
+import { FOR_ONE_BROKER, HANDLED, HANDLED_IN_TOPIC, REFUSED } from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
 import type { ReleaseName } from "./release.ts";
-import { ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED } from "./store_parts.ts";
+import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED } from "./store_parts.ts";
 import { CURSOR, indexedRows } from "./table_parts.ts";
+import { RUNS } from "./workflow_parts.ts";
 
 /** The data of one store, broker or outbox. */
 export interface Sample {
@@ -54,10 +56,19 @@ export const STORE: Sample = store([
   IDEMPOTENCY_KEYS,
   SCOPED,
   FOR_ONE_BROKER,
+  CALLER_OF_KEY,
+  SHARED_RATES,
 ]);
 
+/** The sample of a store that can run workflows. */
+export const STORE_WITH_RUNS: Sample = store([...STORE.parts, RUNS]);
+
 /** The sample of a store with tables. */
-export const STORE_WITH_TABLES: Sample = store([...STORE.parts, CURSOR, indexedRows("citySales", LONG)]);
+export const STORE_WITH_TABLES: Sample = store([
+  ...STORE_WITH_RUNS.parts,
+  CURSOR,
+  indexedRows("citySales", LONG),
+]);
 
 /** The sample of a backup, which leaves out locks. */
 export const BACKUP: Sample = store(STORE_WITH_TABLES.parts.filter((part) => part !== LOCK));
@@ -68,7 +79,7 @@ export const BROKER: Sample = broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, BLOCKE
 /** The sample of an outbox in a program's own database. */
 export const OUTBOX: Sample = {
   options: (url) => ({ settings: { sql: url } }),
-  parts: [REFUSED, HANDLED, FOR_ONE_BROKER],
+  parts: [REFUSED, HANDLED, FOR_ONE_BROKER, HANDLED_IN_TOPIC],
 };
 
 /** The samples, by the names of their fixtures. */
@@ -77,8 +88,8 @@ export const SAMPLES: Readonly<Record<string, RecordedSample>> = {
   store_deno: { ...STORE, engine: "deno" },
   store_postgres: { ...STORE_WITH_TABLES, engine: "postgres" },
   store_mysql: { ...STORE_WITH_TABLES, engine: "mariadb", since: "7c65f33" },
-  store_redis: { ...STORE, engine: "redis" },
-  store_etcd: { ...STORE, engine: "etcd" },
+  store_redis: { ...STORE_WITH_RUNS, engine: "redis" },
+  store_etcd: { ...STORE_WITH_RUNS, engine: "etcd" },
   store_consul: { ...STORE, engine: "consul" },
   store_nats: { ...STORE, engine: "nats" },
   broker_sqlite: { ...BROKER, engine: "sqlite" },

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { z } from "zod";
-import type { Context, MeshOptions } from "../../mod.ts";
+import type { Context, Interceptor, MeshOptions } from "../../mod.ts";
 import type { Store } from "../../os/kv/stores.ts";
 import { failingBroker } from "./outbox_parts.ts";
 import { LONG, Order, order, type Part, waitFor } from "./part.ts";
@@ -93,6 +93,14 @@ export async function connectAsTool(muon: Release, options: MeshOptions): Return
   const mesh = await muon.connect(options);
   mesh.use(muon.stores).of("").leaveEvents();
   return mesh;
+}
+
+/** Extends the life of a bucket's entries. muon lets them expire within a year, and a fixture must outlive that. */
+export async function keepLong(muon: Release, options: MeshOptions, bucket: string): Promise<void> {
+  await using mesh = await connectAsTool(muon, options);
+  await mesh.use(muon.stores).of(bucket).use(async (kv) => {
+    for (const { key } of await Array.fromAsync(kv.list(`${bucket}/`))) await kv.commit([{ key, ttl: LONG }]);
+  });
 }
 
 /** A lock that is held. */
@@ -182,13 +190,7 @@ export const IDEMPOTENCY_KEYS: Part = {
     await payments.pay("paid", 1);
     await assert.rejects(payments.pay("declined", 0), { status: "failed_precondition" });
     await assert.rejects(payments.pay("crashed", -1), { status: "internal" });
-    // `once` keeps a key for a year at most, and a fixture must outlive that.
-    await using mesh = await connectAsTool(muon, options);
-    await mesh.use(muon.stores).of("muon.once").use(async (kv) => {
-      for (const { key } of await Array.fromAsync(kv.list("muon.once/"))) {
-        await kv.commit([{ key, ttl: LONG }]);
-      }
-    });
+    await keepLong(muon, options, "muon.once");
     return {};
   },
   async check(muon, options) {
@@ -231,6 +233,48 @@ async function startPayments(muon: Release, options: MeshOptions): Promise<Payme
     },
     [Symbol.asyncDispose]: () => service[Symbol.asyncDispose](),
   };
+}
+
+/** An idempotency key that records what its handler has read about the caller: here a value from an interceptor. */
+export const CALLER_OF_KEY: Part = {
+  since: "eefecb9",
+  async write(muon, options) {
+    await refund(muon, { ...options, broker: failingBroker(muon, options) }, {
+      tenant: "beta",
+      output: "first",
+    });
+    await keepLong(muon, options, "muon.once");
+    return {};
+  },
+  async check(muon, options) {
+    assert.equal(await refund(muon, options, { tenant: "beta", output: "second" }), "first for beta");
+    await assert.rejects(refund(muon, options, { tenant: "gamma", output: "third" }), {
+      status: "invalid_argument",
+    });
+  },
+};
+
+async function refund(
+  muon: Release,
+  options: MeshOptions,
+  { tenant, output }: { readonly tenant: string; readonly output: string },
+): Promise<unknown> {
+  const { Service, Method } = muon;
+  const tenantKey = muon.valueKey("tenant", "");
+  const setTenant: Interceptor = (next) => (call) => {
+    call.values.set(tenantKey, tenant);
+    return next(call);
+  };
+  @Service("refunds")
+  class Refunds {
+    @Method({ output: z.string(), interceptors: [setTenant, muon.once()] })
+    refund(_: void, context: Context): string {
+      return `${output} for ${context.values.get(tenantKey)}`;
+    }
+  }
+  await using service = muon.createService(options).handle(Refunds);
+  await service.start();
+  return await service.client<Refunds>("refunds").refund(undefined, { idempotencyKey: "refund" });
 }
 
 /** Keys that memcached takes as they are, keys that muon hashes, and enough of them to reach each server. */
