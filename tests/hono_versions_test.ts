@@ -52,6 +52,33 @@ const item = await edge([Shop], { log }).fetch(new Request("https://shop.example
 console.log(await item.text());
 `;
 
+/** Uses the members that Hono 5 has removed. */
+const FOR_HONO_4 = `
+import { createService, SILENT } from "@muon/muon";
+
+const legacy = (request, extra) => new Response(new URL(request.url).pathname + " " + typeof extra);
+let fired;
+const service = createService({ name: "site", registry: "memory", broker: "memory", address: "127.0.0.1:0", log: SILENT })
+  .app((app) => {
+    app.mount("/old", legacy).mount("/slash/", legacy, () => 7);
+    app.basePath("/v1").mount("/old", legacy);
+    app.use("/items/*", (_, next) => next());
+    app.get("/items/:id", ({ req }) => new Response(req.routePath + " " + req.matchedRoutes.map(({ path }) => path)));
+    const { addEventListener } = globalThis;
+    globalThis.addEventListener = (_, listener) => fired = listener;
+    app.fire();
+    globalThis.addEventListener = addEventListener;
+  });
+await service.start();
+for (const path of ["/old/a", "/old", "/slash/", "/v1/old/b", "/items/7"]) {
+  console.log(await (await fetch("http://" + service.address + path)).text());
+}
+const response = await new Promise((respondWith) => fired({ request: new Request("http://localhost/old/c"), respondWith }));
+console.log(await response.text());
+await service.stop();
+`;
+const OF_HONO_4 = "/a object\n/ object\n/ number\n/b object\n/items/:id /items/*,/items/:id\n/c undefined\n";
+
 const OF_ROUTES = "200 * string\n418 * tea\n500 * Internal Server Error\n";
 const EXPECTED = `${OF_ROUTES}${OF_ROUTES}logged: 2\n"7"\n`;
 
@@ -70,6 +97,12 @@ for (
     await project.write("routes.ts", PROGRAM);
     await project.sh(`node "${TSC}"`);
     assert.equal(await project.sh(`${run} routes.ts`), EXPECTED);
+    await project.write("for_hono_4.mjs", FOR_HONO_4);
+    assert.equal(await project.sh(`${run} for_hono_4.mjs`), OF_HONO_4);
+    if (version === "5") {
+      await project.sh("bun build --target=bun routes.ts --outfile=../bundle.js");
+      assert.equal(await project.sh("bun --no-install ../bundle.js"), EXPECTED);
+    }
   });
 }
 

@@ -1,6 +1,8 @@
 /** What the released commits wrote to registries and to the wire. They wrote the fixtures, on a virtual machine. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import semver from "semver";
+import manifest from "../package.json" with { type: "json" };
 import { connect, createKvRegistry, createService, MuonError, SILENT } from "../mod.ts";
 import { edge, Method, Service } from "../edge.ts";
 import { FLAGS } from "../runtime/config/flag_table.ts";
@@ -230,6 +232,12 @@ describe("a flag that came after a release", () => {
       );
     }
   });
+});
+
+test("an install without a lock file gets no new major version of Hono, whose API routes use", () => {
+  for (const { hono } of [manifest.dependencies, manifest.peerDependencies]) {
+    assert.ok(semver.subset(hono, "^4 || ^5"), `hono@${hono} would break the routes of existing programs`);
+  }
 });
 
 describe("errors over HTTP", () => {

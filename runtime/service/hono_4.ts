@@ -1,0 +1,65 @@
+/**
+ * Keeps the members that Hono 5 has removed on the application that `service.app` provides. Routes that were written
+ * when muon came with Hono 4 get Hono 5 in a project without a lock file. Hono's own classes are not changed.
+ *
+ * @module
+ */
+
+import type { Context, Env, Handler, Hono } from "hono";
+
+/** The functions of Hono 5 that replace the members. */
+interface Replacements {
+  mount(...application: unknown[]): Handler;
+  routePath(context: Context): string;
+  matchedRoutes(context: Context): unknown[];
+}
+
+/** Hono 4 lacks the first module, so a literal `import()` would fail the bundler of a project that has Hono 4. */
+const MODULES: readonly string[] = ["hono/mount", "hono/route"];
+
+/** Adds `mount` and `fire` to a new application of Hono 5, and `routePath` and `matchedRoutes` to its requests. */
+export async function keepHono4Members<E extends Env>(app: Hono<E>): Promise<void> {
+  if (Reflect.has(app, "mount")) return;
+  const loading = MODULES.map((name) => import(/* webpackIgnore: true */ /* @vite-ignore */ name));
+  // A bundle lacks the modules. Routes that were written for Hono 5 must still work there.
+  const modules = await Promise.all(loading).catch(() => undefined);
+  if (modules === undefined) return;
+  const replacements: Replacements = Object.assign({}, ...modules);
+  addToApplication(app, replacements);
+  addToRequests(app, replacements);
+}
+
+function addToApplication<E extends Env>(app: Hono<E>, replacements: Replacements): Hono<E> {
+  const basePath = app.basePath.bind(app);
+  return Object.assign(app, {
+    basePath: (path: string) => addToApplication(basePath(path), replacements),
+    mount: (path: string, ...application: unknown[]) =>
+      app.all(path.replace(/\/?$/, "/*"), replacements.mount(...application)),
+    fire: () =>
+      addEventListener("fetch", (received) => {
+        const event = received as unknown as Context["event"];
+        event.respondWith(app.fetch(event.request, undefined, event as never));
+      }),
+  });
+}
+
+/** Wraps the handlers in the router. A middleware would be simpler, but would appear among the matched routes. */
+function addToRequests<E extends Env>(app: Hono<E>, { routePath, matchedRoutes }: Replacements): void {
+  const { router } = app;
+  const withMembers = (handler: Handler): Handler => (context, next) => {
+    if (!Reflect.has(context.req, "routePath")) {
+      Object.defineProperties(context.req, {
+        routePath: { get: () => routePath(context) },
+        matchedRoutes: { get: () => matchedRoutes(context) },
+      });
+    }
+    return handler(context, next);
+  };
+  app.router = {
+    get name() {
+      return router.name;
+    },
+    add: (method, path, [handler, route]) => router.add(method, path, [withMembers(handler), route]),
+    match: (method, path) => router.match(method, path),
+  };
+}
