@@ -9,7 +9,7 @@ import { connect, SILENT } from "../mod.ts";
 import { without } from "../tools/programs.ts";
 import { startServer } from "../tools/servers/server.ts";
 import { DURABLE, testChaos } from "./support/event_chaos.ts";
-import { release } from "./support/releases.ts";
+import { recentReleases, release } from "./support/releases.ts";
 
 const old = release("d510b07");
 
@@ -17,8 +17,9 @@ testChaos({ events: 10_000, rounds: 1, pause: 100, old });
 testChaos({ events: 10_000, rounds: 0, pause: 0, old });
 
 // The files in tests/releases/ do this on the brokers that 7c65f33 has added.
-const latest = release("7c65f33");
-describe("7c65f33", () => testChaos({ events: 10_000, rounds: 1, pause: 100, old: latest }));
+for (const recent of recentReleases()) {
+  describe(recent.commit, () => testChaos({ events: 10_000, rounds: 1, pause: 100, old: recent }));
+}
 
 for (const { broker, server: name } of DURABLE) {
   const skip = old.skip || (name !== undefined && without(name));

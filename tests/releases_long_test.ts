@@ -1,33 +1,23 @@
 /** Processes of the released commits, taken from git, together with current ones. */
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
-import { cp, mkdir, mkdtemp, rm, symlink } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { currentRuntime, ROOT } from "../tools/runtimes.ts";
 import { spawnOn } from "./processes.ts";
 import { testPartners } from "./releases/partners.ts";
-import { release } from "./support/releases.ts";
+import { recentReleases, release } from "./support/releases.ts";
 
 const PEER = "tests/fixtures/releases/peer.ts";
 const SIZES = [10, 70_000, 1_000_000, 1_400_000, 4_000_000, 10];
-const RELEASES = ["216e56d", "d510b07", "7c65f33"];
+const recent = recentReleases();
+const releases = [release("216e56d"), release("d510b07"), ...recent];
 
-const skip =
-  RELEASES.some((commit) => spawnSync("git", ["cat-file", "-e", commit], { cwd: ROOT }).status !== 0) &&
-  "the git history is missing";
-const scratch = skip ? "" : await mkdtemp(join(tmpdir(), "muon-releases-"));
-if (!skip) {
-  after(() => rm(scratch, { recursive: true }));
-  for (const commit of RELEASES) {
-    const archive = join(scratch, `${commit}.tar`);
-    execFileSync("git", ["archive", `--prefix=${commit}/`, "-o", archive, commit], { cwd: ROOT });
-    execFileSync("tar", ["-xf", archive], { cwd: scratch });
-    await symlink(join(ROOT, "node_modules"), join(scratch, commit, "node_modules"));
-    await cp(join(ROOT, PEER), join(scratch, commit, PEER));
-  }
-}
+const skip = releases.find((old) => old.skip)?.skip ?? false;
+const scratch = await mkdtemp(join(tmpdir(), "muon-releases-"));
+after(() => rm(scratch, { recursive: true }));
+for (const { folder } of releases) await cp(join(ROOT, PEER), join(folder, PEER));
 
 /** Caller, service, and the variables of both. Those with 216e56d are the steps of docs/guides/upgrading.md. */
 const PAIRS: [string, string, Record<string, string>][] = [
@@ -39,13 +29,12 @@ const PAIRS: [string, string, Record<string, string>][] = [
   ["d510b07", "current", {}],
   ["current", "d510b07", { MUON_REGISTRY: "denokv" }],
   ["d510b07", "current", { MUON_REGISTRY: "denokv" }],
-  ["current", "7c65f33", {}],
-  ["7c65f33", "current", {}],
-  ["current", "7c65f33", { MUON_BROKER: "http" }],
-  ["7c65f33", "current", { MUON_BROKER: "http" }],
-  ["current", "7c65f33", { MUON_REGISTRY: "denokv" }],
-  ["7c65f33", "current", { MUON_REGISTRY: "denokv" }],
 ];
+for (const { commit } of recent) {
+  for (const variables of [{}, { MUON_BROKER: "http" }, { MUON_REGISTRY: "denokv" }]) {
+    PAIRS.push(["current", commit, variables], [commit, "current", variables]);
+  }
+}
 
 for (const [caller, callee, variables] of PAIRS) {
   for (const transport of ["ws", "http"]) {
@@ -64,7 +53,7 @@ for (const [caller, callee, variables] of PAIRS) {
           ...variables,
         };
         const start = (commit: string, role: string) => {
-          const cwd = commit === "current" ? ROOT : join(scratch, commit);
+          const cwd = commit === "current" ? ROOT : releases.find((old) => old.commit === commit).folder;
           return spawnOn(currentRuntime(), join(cwd, PEER), { args: [role], env, cwd });
         };
         await using service = start(callee, "serve");
@@ -87,4 +76,4 @@ for (const [caller, callee, variables] of PAIRS) {
 }
 
 // The files in tests/releases/ do the same on each server.
-testPartners("the default store and broker", { old: release("7c65f33") });
+for (const old of recent) testPartners("the default store and broker", { old });

@@ -1,4 +1,4 @@
-/** A Worker of 7c65f33 and a current one, on workerd. */
+/** A Worker of a release and a current one, on workerd. */
 // test: once
 import assert from "node:assert/strict";
 import { cpSync, mkdtempSync } from "node:fs";
@@ -9,18 +9,14 @@ import { build } from "esbuild";
 import { ROOT } from "../../tools/runtimes.ts";
 import { waitFor } from "../stored/part.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
-import { release } from "../support/releases.ts";
+import { recentReleases } from "../support/releases.ts";
 
 const WORKER = "tests/fixtures/releases/worker.ts";
 const TOKEN = "a token of the operator";
 /** When the events for later are due, in ms. The old Worker must have stopped by then. */
 const DELAY = 10_000;
 
-const old = release("7c65f33");
-const { skip } = old;
-const modules = skip ? [] : [{ type: "ESModule", path: "worker.js", contents: await bundleOfRelease() }];
-
-async function bundleOfRelease() {
+async function bundleOf(old) {
   cpSync(join(ROOT, WORKER), join(old.folder, WORKER));
   const { forEdge } = await import(pathToFileURL(join(old.folder, "tools/edge_build.ts")).href);
   const { outputFiles } = await build({
@@ -37,11 +33,11 @@ async function bundleOfRelease() {
   return outputFiles[0].text;
 }
 
-function worker(age: "old" | "new", variables = {}) {
+function workerOf(age: "old" | "new", { contents, variables }) {
   return {
     name: "shop",
     main: WORKER,
-    ...(age === "old" && { modules }),
+    ...(age === "old" && { modules: [{ type: "ESModule", path: "worker.js", contents }] }),
     compatibilityFlags: ["nodejs_compat"],
     bindings: { RELEASE: age, MUON_OPERATOR_TOKEN: TOKEN, ...variables },
     ...OBJECTS,
@@ -66,67 +62,83 @@ async function letters({ url }, method = "GET") {
   return await (await fetch(`${url}/.muon/dead-letters?id=all`, request)).json();
 }
 
-for (const variables of [{}, { MUON_NAMESPACE: "shop-eu" }]) {
-  test(`opens the Durable Objects of 7c65f33, with ${JSON.stringify(variables)}`, { skip }, async () => {
-    const state = mkdtempSync(join(old.folder, "state-"));
-    let written;
-    let tokens;
-    {
-      await using released = await startWorkers([worker("old", variables)], state);
-      await call(released, "Write");
-      await call(released, "Pay");
-      tokens = await call(released, "Tokens");
-      await call(released, "Revoke", tokens[1]);
-      await waitFor("the dead letter", async () => (written = await letters(released)).latest.length > 0);
-      await call(released, "Schedule", DELAY);
-    }
-    await using current = await startWorkers([worker("new", variables)], state);
-    assert.equal(await call(current, "Pay"), "old");
-    assert.equal(await call(current, "Verify", tokens[0]), "ada");
-    assert.equal(await call(current, "Verify", tokens[1]), "unauthenticated");
-    const found = await letters(current);
-    // The release did not show this field.
-    const latest = found.latest.map(({ uniqueId: _, ...letter }) => letter);
-    assert.deepEqual({ ...found, latest }, written);
-    assert.deepEqual(await letters(current, "POST"), { again: 1 });
-    for (const id of ["letter", "outbox", "broker"]) await current.printed(new RegExp(`new got ${id} 7`));
-    assert.deepEqual(await call(current, "Read"), {
-      notes: [["a/ü", "stays"]],
-      orders: ["row3", "row2"],
-      prices: { rate: 2 },
-      canceled: [true, true],
-    });
-    assert.doesNotMatch(current.output(), /got far/);
-  });
-}
+const bundled = await Array.fromAsync(
+  recentReleases(),
+  async (old) => ({ old, contents: old.skip ? "" : await bundleOf(old) }),
+);
 
-for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
-  test(
-    `the ${from} Worker sends to the queue of the ${to} one, and uses its Durable Objects`,
-    { skip },
-    async () => {
-      const SHARED = { ...OBJECTS.durableObjects.MUON, scriptName: "other" };
-      await using workers = await startWorkers([
+for (const { old, contents } of bundled) {
+  const { skip } = old;
+  const worker = (age, variables = {}) => workerOf(age, { contents, variables });
+
+  for (const variables of [{}, { MUON_NAMESPACE: "shop-eu" }]) {
+    test(
+      `opens the Durable Objects of ${old.commit}, with ${JSON.stringify(variables)}`,
+      { skip },
+      async () => {
+        const state = mkdtempSync(join(old.folder, "state-"));
+        let written;
+        let tokens;
         {
-          ...worker(from, { MUON_KV: "cloudflare:SHARED" }),
-          ...queues("events", { MUON_QUEUE_OTHER: "other" }),
-          durableObjects: { ...OBJECTS.durableObjects, SHARED },
-        },
-        { ...worker(to), name: "other", ...queues("other") },
-      ]);
-      await call(workers, "Publish", "news");
-      await workers.printed(new RegExp(`${to} got news 7`));
-      await call(workers, "Write");
-      assert.deepEqual((await call(workers, "Read")).orders, ["row3", "row2"]);
-      const [valid, revoked] = await call(workers, "Tokens");
-      await call(workers, "Revoke", revoked);
-      await waitFor(
-        "the revocation",
-        async () => await call(workers, "Verify", revoked) === "unauthenticated",
-      );
-      assert.equal(await call(workers, "Verify", valid), "ada");
-      await call(workers, "Schedule", 100);
-      await workers.printed(/got outbox 7/);
-    },
-  );
+          await using released = await startWorkers([worker("old", variables)], state);
+          await call(released, "Write");
+          await call(released, "Pay");
+          tokens = await call(released, "Tokens");
+          await call(released, "Revoke", tokens[1]);
+          await waitFor("the dead letter", async () => (written = await letters(released)).latest.length > 0);
+          await call(released, "Schedule", DELAY);
+        }
+        await using current = await startWorkers([worker("new", variables)], state);
+        assert.equal(await call(current, "Pay"), "old");
+        assert.equal(await call(current, "Verify", tokens[0]), "ada");
+        assert.equal(await call(current, "Verify", tokens[1]), "unauthenticated");
+        const found = await letters(current);
+        // 7c65f33 did not show this field.
+        const latest = old.commit !== "7c65f33"
+          ? found.latest
+          : found.latest.map(({ uniqueId: _, ...letter }) => letter);
+        assert.deepEqual({ ...found, latest }, written);
+        assert.deepEqual(await letters(current, "POST"), { again: 1 });
+        for (const id of ["letter", "outbox", "broker"]) await current.printed(new RegExp(`new got ${id} 7`));
+        assert.deepEqual(await call(current, "Read"), {
+          notes: [["a/ü", "stays"]],
+          orders: ["row3", "row2"],
+          prices: { rate: 2 },
+          canceled: [true, true],
+        });
+        assert.doesNotMatch(current.output(), /got far/);
+      },
+    );
+  }
+
+  for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
+    test(
+      `${old.commit}: the ${from} Worker sends to the queue of the ${to} one, and uses its Durable Objects`,
+      { skip },
+      async () => {
+        const SHARED = { ...OBJECTS.durableObjects.MUON, scriptName: "other" };
+        await using workers = await startWorkers([
+          {
+            ...worker(from, { MUON_KV: "cloudflare:SHARED" }),
+            ...queues("events", { MUON_QUEUE_OTHER: "other" }),
+            durableObjects: { ...OBJECTS.durableObjects, SHARED },
+          },
+          { ...worker(to), name: "other", ...queues("other") },
+        ]);
+        await call(workers, "Publish", "news");
+        await workers.printed(new RegExp(`${to} got news 7`));
+        await call(workers, "Write");
+        assert.deepEqual((await call(workers, "Read")).orders, ["row3", "row2"]);
+        const [valid, revoked] = await call(workers, "Tokens");
+        await call(workers, "Revoke", revoked);
+        await waitFor(
+          "the revocation",
+          async () => await call(workers, "Verify", revoked) === "unauthenticated",
+        );
+        assert.equal(await call(workers, "Verify", valid), "ada");
+        await call(workers, "Schedule", 100);
+        await workers.printed(/got outbox 7/);
+      },
+    );
+  }
 }

@@ -1,14 +1,14 @@
-/** 7c65f33 and the current code on Consul. */
+/** A release and the current code on Consul. */
 // test: once
 import { testLive } from "../stored/live.ts";
 import { STORE } from "../stored/samples.ts";
-import { release } from "../support/releases.ts";
+import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";
 
-const old = release("7c65f33");
-const { skip, address } = await serverOrSkip("consul");
-const url = `consul://${address}`;
+for (const { old, skip, address } of await recentReleasesOn(() => serverOrSkip("consul"))) {
+  const url = `consul://${address}`;
 
-testLive("store consul", { old, sample: STORE, url, skip });
-testPartners("consul", { old, variables: { MUON_KV: url, MUON_REGISTRY: url }, skip });
+  testLive("store consul", { old, sample: STORE, url, skip });
+  testPartners("consul", { old, variables: { MUON_KV: url, MUON_REGISTRY: url }, skip });
+}

@@ -1,14 +1,18 @@
-/** 7c65f33 and the current code on the emulator of Pub/Sub. */
+/** A release and the current code on the emulator of Pub/Sub. */
 // test: once
 import { BLOCKED_KEY, DEAD_LETTER, QUEUE, RETRY } from "../stored/broker_parts.ts";
 import { testLive } from "../stored/live.ts";
 import { broker } from "../stored/samples.ts";
 import { emulatorOrSkip } from "../support/pubsub_brokers.ts";
-import { release } from "../support/releases.ts";
+import { recentReleasesOn } from "../support/releases.ts";
 import { testPartners } from "./partners.ts";
 
-const old = release("7c65f33");
-const { skip, url } = await emulatorOrSkip();
-
-testLive("broker googlepubsub", { old, sample: broker([QUEUE, DEAD_LETTER, RETRY, BLOCKED_KEY]), url, skip });
-testPartners("googlepubsub", { old, variables: { MUON_BROKER: url }, skip });
+for (const { old, skip, url } of await recentReleasesOn(() => emulatorOrSkip())) {
+  testLive("broker googlepubsub", {
+    old,
+    sample: broker([QUEUE, DEAD_LETTER, RETRY, BLOCKED_KEY]),
+    url,
+    skip,
+  });
+  testPartners("googlepubsub", { old, variables: { MUON_BROKER: url }, skip });
+}

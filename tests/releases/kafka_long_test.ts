@@ -1,19 +1,18 @@
-/** 7c65f33 and the current code on Kafka. */
+/** A release and the current code on Kafka. */
 // test: once
 import { BLOCKED_KEY, DEAD_LETTER, HISTORY, QUEUE, RETRY } from "../stored/broker_parts.ts";
 import { testLive } from "../stored/live.ts";
 import { broker } from "../stored/samples.ts";
-import { release } from "../support/releases.ts";
+import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";
 
-const old = release("7c65f33");
-const { skip, url } = await serverOrSkip("kafka");
-
-testLive("broker kafka", {
-  old,
-  sample: broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, BLOCKED_KEY]),
-  url,
-  skip,
-});
-testPartners("kafka", { old, variables: { MUON_BROKER: url }, skip });
+for (const { old, skip, url } of await recentReleasesOn(() => serverOrSkip("kafka"))) {
+  testLive("broker kafka", {
+    old,
+    sample: broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, BLOCKED_KEY]),
+    url,
+    skip,
+  });
+  testPartners("kafka", { old, variables: { MUON_BROKER: url }, skip });
+}

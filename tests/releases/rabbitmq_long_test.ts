@@ -1,22 +1,21 @@
-/** 7c65f33 and the current code on RabbitMQ. */
+/** A release and the current code on RabbitMQ. */
 // test: once
 import { DEAD_LETTER, QUEUE, RETRY } from "../stored/broker_parts.ts";
 import { testLive } from "../stored/live.ts";
 import { broker } from "../stored/samples.ts";
 import { testChaos } from "../support/event_chaos.ts";
-import { release } from "../support/releases.ts";
+import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";
 
-const old = release("7c65f33");
-const { skip, url, address } = await serverOrSkip("rabbitmq");
-
-testLive("broker rabbitmq", { old, sample: broker([QUEUE, DEAD_LETTER, RETRY]), url, skip });
-const rabbitmq = `rabbitmq://${address}`;
-testPartners("rabbitmq", { old, variables: { MUON_BROKER: rabbitmq, MUON_TRANSPORT: rabbitmq }, skip });
-// In a shorter run, the server is killed just after it has created the retry queue: see "Known failures" in docs/tested.md.
-testChaos({ events: 20_000, rounds: 1, pause: 200, old }, [{
-  broker: "rabbitmq",
-  server: "rabbitmq",
-  ordered: false,
-}]);
+for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrSkip("rabbitmq"))) {
+  testLive("broker rabbitmq", { old, sample: broker([QUEUE, DEAD_LETTER, RETRY]), url, skip });
+  const rabbitmq = `rabbitmq://${address}`;
+  testPartners("rabbitmq", { old, variables: { MUON_BROKER: rabbitmq, MUON_TRANSPORT: rabbitmq }, skip });
+  // In a shorter run, the server is killed just after it has created the retry queue: see "Known failures" in docs/tested.md.
+  testChaos({ events: 20_000, rounds: 1, pause: 200, old }, [{
+    broker: "rabbitmq",
+    server: "rabbitmq",
+    ordered: false,
+  }]);
+}

@@ -1,4 +1,4 @@
-/** 7c65f33 and the current code on Redis. */
+/** A release and the current code on Redis. */
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,49 +7,50 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { testLive } from "../stored/live.ts";
 import { optionsOf, releaseIn } from "../stored/release.ts";
-import { BROKER, STORE } from "../stored/samples.ts";
+import { BROKER, STORE_WITH_RUNS } from "../stored/samples.ts";
 import { mirror, until } from "../support/engines.ts";
 import { keepAlive } from "../support/keep_alive.ts";
-import { release } from "../support/releases.ts";
+import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";
+import { testSharedWork } from "./shared_work.ts";
 
-const old = release("7c65f33");
-const { skip, url } = await serverOrSkip("redis");
+for (const { old, skip, url } of await recentReleasesOn(() => serverOrSkip("redis"))) {
+  testLive("store redis", { old, sample: STORE_WITH_RUNS, url, skip });
+  testLive("broker redis", { old, sample: BROKER, url, skip });
+  testSharedWork("redis", { old, url, skip });
+  testPartners("redis", { old, variables: { MUON_KV: url, MUON_BROKER: url }, skip });
 
-testLive("store redis", { old, sample: STORE, url, skip });
-testLive("broker redis", { old, sample: BROKER, url, skip });
-testPartners("redis", { old, variables: { MUON_KV: url, MUON_BROKER: url }, skip });
+  test(`store redis: ${old.commit} and the current code write the same keys, and watch each other`, {
+    skip: old.skip || skip,
+  }, async () => {
+    using _ = keepAlive();
+    await using meshes = new AsyncDisposableStack();
+    const stores = await Array.fromAsync([old.folder, ROOT], async (root) => {
+      const muon = await releaseIn(root);
+      const options = await optionsOf(muon, { broker: "memory", namespace: "both", settings: { kv: url } });
+      return await meshes.use(await muon.connect(options)).use(muon.stores).of("").open();
+    });
+    const mirrors = await Promise.all(stores.map((kv) => mirror(kv, "a/")));
+    const writes = [];
+    await Promise.all(stores.flatMap((kv, writer) =>
+      Array.from({ length: 16 }, async (_, n) => {
+        for (let round = 0; round < 20; round++) {
+          const key = `a/${n % 4}`;
+          const content = `${writer} ${n} ${round}`;
+          writes.push({ key, content, revision: await kv.commit([{ key, value: utf8(content) }]) });
+        }
+      })
+    ));
+    assert.equal(new Set(writes.map(({ revision }) => revision)).size, writes.length);
+    writes.sort((a, b) => a.revision - b.revision);
+    const latest = new Map(writes.map(({ key, content }) => [key, content]));
+    await until(() => mirrors.every((seen) => isDeepStrictEqual(seen, latest)));
 
-test("store redis: both releases write the same keys at once, and each watches the other", {
-  skip: old.skip || skip,
-}, async () => {
-  using _ = keepAlive();
-  await using meshes = new AsyncDisposableStack();
-  const stores = await Array.fromAsync([old.folder, ROOT], async (root) => {
-    const muon = await releaseIn(root);
-    const options = await optionsOf(muon, { broker: "memory", namespace: "both", settings: { kv: url } });
-    return await meshes.use(await muon.connect(options)).use(muon.stores).of("").open();
+    const [released, current] = stores;
+    const step = { key: "a/0", value: utf8("last") };
+    const revision = await current.commit([step]);
+    await until(() => mirrors[0].get("a/0") === "last");
+    assert.ok(await released.commit([{ ...step, revision }]) > revision);
   });
-  const mirrors = await Promise.all(stores.map((kv) => mirror(kv, "a/")));
-  const writes = [];
-  await Promise.all(stores.flatMap((kv, writer) =>
-    Array.from({ length: 16 }, async (_, n) => {
-      for (let round = 0; round < 20; round++) {
-        const key = `a/${n % 4}`;
-        const content = `${writer} ${n} ${round}`;
-        writes.push({ key, content, revision: await kv.commit([{ key, value: utf8(content) }]) });
-      }
-    })
-  ));
-  assert.equal(new Set(writes.map(({ revision }) => revision)).size, writes.length);
-  writes.sort((a, b) => a.revision - b.revision);
-  const latest = new Map(writes.map(({ key, content }) => [key, content]));
-  await until(() => mirrors.every((seen) => isDeepStrictEqual(seen, latest)));
-
-  const [released, current] = stores;
-  const step = { key: "a/0", value: utf8("last") };
-  const revision = await current.commit([step]);
-  await until(() => mirrors[0].get("a/0") === "last");
-  assert.ok(await released.commit([{ ...step, revision }]) > revision);
-});
+}

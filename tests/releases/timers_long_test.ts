@@ -1,4 +1,4 @@
-/** The settings of a named timer stay different events when 7c65f33 writes them to an outbox, or relays them. */
+/** The settings of a named timer stay different events when a release writes them to an outbox, or relays them. */
 // test: once
 import assert from "node:assert/strict";
 import { mkdtempSync } from "node:fs";
@@ -9,9 +9,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { z } from "zod";
 import { ROOT } from "../../tools/runtimes.ts";
-import { release } from "../support/releases.ts";
+import { recentReleases } from "../support/releases.ts";
 
-const old = release("7c65f33");
 const DELAY = 2_000;
 
 /** Connects with the code in one folder to the broker and the outboxes in another. */
@@ -50,20 +49,22 @@ async function open(code: string, data: string) {
   };
 }
 
-for (const [role, writerCode, relayCode] of [["writes", old.folder, ROOT], ["relays", ROOT, old.folder]]) {
-  test(`two settings of a timer differ if 7c65f33 ${role} them`, { skip: old.skip }, async () => {
-    const data = mkdtempSync(join(old.folder, "data-"));
-    for (const count of [1, 2]) {
-      {
-        await using writer = await open(writerCode, data);
-        await writer.setTimers();
+for (const old of recentReleases()) {
+  for (const [role, writerCode, relayCode] of [["writes", old.folder, ROOT], ["relays", ROOT, old.folder]]) {
+    test(`two settings of a timer differ if ${old.commit} ${role} them`, { skip: old.skip }, async () => {
+      const data = mkdtempSync(join(old.folder, "data-"));
+      for (const count of [1, 2]) {
+        {
+          await using writer = await open(writerCode, data);
+          await writer.setTimers();
+        }
+        await using relay = await open(relayCode, data);
+        for (const topic of ["of.sql", "of.store"]) await relay.read(topic, count);
       }
-      await using relay = await open(relayCode, data);
-      for (const topic of ["of.sql", "of.store"]) await relay.read(topic, count);
-    }
-    await using reader = await open(ROOT, data);
-    for (const topic of ["of.sql", "of.store"]) {
-      assert.equal(new Set(await reader.read(topic, 2)).size, 2, topic);
-    }
-  });
+      await using reader = await open(ROOT, data);
+      for (const topic of ["of.sql", "of.store"]) {
+        assert.equal(new Set(await reader.read(topic, 2)).size, 2, topic);
+      }
+    });
+  }
 }

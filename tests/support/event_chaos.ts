@@ -60,7 +60,7 @@ export interface Chaos {
   /** Pause of a lane after each event, in ms, so that the faults fall into the run. */
   readonly pause: number;
   /** A released commit, with which one member and one publisher run. @default {all run the present code} */
-  readonly old?: { readonly folder: string; readonly skip: string | false };
+  readonly old?: { readonly commit: string; readonly folder: string; readonly skip: string | false };
 }
 
 /** Defines a test for each broker. */
@@ -71,7 +71,7 @@ export function testChaos(chaos: Chaos, setups: readonly Setup[] = DURABLE): voi
   for (const setup of setups) {
     const { broker, server, cluster } = setup;
     const skip = old?.skip || without(...cluster ? CLUSTERS[cluster].needs : server ? [server] : []);
-    const name = `${broker}${cluster ? ` on ${cluster}` : ""}${old ? ", old and new processes" : ""}`;
+    const name = `${broker}${cluster ? ` on ${cluster}` : ""}${old ? `, beside ${old.commit}` : ""}`;
     test(
       `${name}: ${events} events are handled ${how}`,
       { skip, timeout: 600_000 },

@@ -13,6 +13,8 @@ import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
 import { hasCommit, unpack } from "../../tools/releases.ts";
 import { ROOT } from "../../tools/runtimes.ts";
+import { releasesSince } from "../stored/fixture.ts";
+import type { ReleaseName } from "../stored/release.ts";
 
 /** A commit in a folder. */
 export interface Unpacked<Commit extends string = string> {
@@ -66,4 +68,16 @@ export function release<Commit extends string>(commit: Commit): Unpacked<Commit>
       };
     },
   };
+}
+
+/** Unpacks the releases that have all engines: 7c65f33 and later ones. */
+export function recentReleases(): Unpacked<ReleaseName>[] {
+  return releasesSince("7c65f33").map(release);
+}
+
+/** Returns each recent release with a server of its own, because each must be the first to write there. */
+export function recentReleasesOn<Server>(
+  start: () => Promise<Server>,
+): Promise<(Server & { readonly old: Unpacked<ReleaseName> })[]> {
+  return Array.fromAsync(recentReleases(), async (old) => ({ ...await start(), old }));
 }
