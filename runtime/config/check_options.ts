@@ -62,6 +62,8 @@ const TYPES: Readonly<
   ops: "boolean",
   grpc: "boolean",
   onUnobservedError: "function",
+  onError: "function",
+  withScope: "function",
   environment: "boolean",
   sandbox: "function",
   renewTls: "function",

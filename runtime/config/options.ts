@@ -9,7 +9,7 @@ import type { Codec, CodecName } from "../codec/codec.ts";
 import type { MuonError } from "../model/errors.ts";
 import type { Filter, Weight } from "../model/selection.ts";
 import type { Interceptor } from "../model/interceptor.ts";
-import type { LogFormat, Logger, LogLevel } from "../system/log.ts";
+import type { LogFields, LogFormat, Logger, LogLevel } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { Packages } from "../system/packages.ts";
 import type { CallPolicy, Limits, RetryPolicy } from "../model/policy.ts";
@@ -136,6 +136,14 @@ export interface MeshOptions {
   readonly attemptInterceptors?: readonly Interceptor[];
   /** Called with the error of a failed call that nothing awaits. @default {the error is logged} */
   readonly onUnobservedError?: (error: MuonError) => void;
+  /**
+   * For an error tracker. Gets the errors of methods, subscriptions, jobs, steps and muon itself, whatever the log level
+   * is. `fields` are `level`, `message` and the other fields of the log line, without secrets. A stop waits up to 10 s
+   * for the promises that it has returned.
+   *
+   * @default {errors are only logged}
+   */
+  readonly onError?: (error: unknown, fields: LogFields) => unknown;
   /**
    * Names of services to wait for. `connect` resolves, or the service starts, when a node of each has responded.
    *
@@ -276,6 +284,13 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    * account of a caller, so put authentication into `interceptors` of `@Service` or `@Method`. @default {[]}
    */
   readonly interceptors?: readonly Interceptor[];
+  /**
+   * Opens an async context for each call, event, job, step and request to a route, as `Sentry.withIsolationScope` does.
+   * It must call `begin` at once. The interceptors, the handler and `onError` then run in that context.
+   *
+   * @default {none}
+   */
+  readonly withScope?: (begin: () => void) => unknown;
   /** Resources that are opened before the service listens, besides those in `uses` of `@Service`. @default {[]} */
   readonly uses?: readonly AnyResource[];
   /** Whether to serve `/healthz`, `/readyz` and `/metrics` on the service's port. @default {true} */
@@ -336,6 +351,7 @@ export const MESH_OPTIONS: Readonly<Record<keyof MeshOptions, true>> = {
   callInterceptors: true,
   attemptInterceptors: true,
   onUnobservedError: true,
+  onError: true,
   waitFor: true,
   waitTimeout: true,
   log: true,
@@ -371,6 +387,7 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   maxConcurrentCalls: true,
   eventRetry: true,
   interceptors: true,
+  withScope: true,
   uses: true,
   ops: true,
   grpc: true,

@@ -22,6 +22,7 @@ import { Neighbours } from "./neighbours.ts";
 import { PartFactory, type PartOptions } from "./part_factory.ts";
 import { closeAll } from "./phases.ts";
 import { Recorder } from "../tracing/recorder.ts";
+import { scopeRunner } from "../system/scopes.ts";
 
 /**
  * Creates all parts of a mesh or a service.
@@ -34,7 +35,7 @@ export async function assemble(
   options: MeshOptions,
   context: PartOptions & { readonly builtIn: BuiltIn },
 ): Promise<Components> {
-  const { system, builtIn } = context;
+  const { system, builtIn, withScope } = context;
   const recorder = new Recorder(system);
   const parts = new PartFactory(options, { ...context, record: (line) => recorder.line(line) });
   const { log, limits } = parts;
@@ -76,6 +77,7 @@ export async function assemble(
       system,
       log,
       recorder,
+      inScope: withScope && scopeRunner(withScope, { platform: system.platform, log }),
       registry,
       selector,
       transports,

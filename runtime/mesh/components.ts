@@ -11,7 +11,7 @@ import type { Credentials } from "../model/call.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Isolate } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { RunInContext, System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { ProbeResults } from "../selector/readiness_probes.ts";
 import type { Selector } from "../selector/selector.ts";
@@ -31,6 +31,8 @@ export interface Components {
   readonly log: Logger;
   /** Records calls, events and log lines for `Debug.Recent`. @default {nothing is recorded} */
   readonly recorder?: Recorder;
+  /** Runs a handler in a new scope of the option `withScope`. @default {there are no scopes} */
+  readonly inScope?: RunInContext | undefined;
   /** Finds services. */
   readonly registry: Registry;
   /** Chooses the node for a call. */

@@ -13,14 +13,14 @@ import { Metadata } from "../model/metadata.ts";
 import type { SpanEnd } from "../model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { RunInContext, System } from "../system/platform.ts";
 import { untilAborted } from "../util/async.ts";
 import { byStatus, counter } from "../util/metrics_text.ts";
 import type { MeshCore } from "./mesh_core.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import type { Handled } from "../server/served.ts";
 import type { Components } from "./components.ts";
+import { scoped } from "../system/scopes.ts";
 
 /** Options of {@link runJobs}. */
 export interface JobsOptions {
@@ -81,8 +81,8 @@ export async function runJobs(options: JobsOptions): Promise<void> {
 export interface RunnerOptions extends Pick<JobsOptions, "system" | "stopping" | "stats"> {
   /** Makes its calls, and opens its resources. */
   readonly mesh: Outgoing;
-  /** Log it, and record it. */
-  readonly components: { readonly log: Logger; readonly recorder?: Recorder | undefined };
+  /** Log it, record it, and open its scope. */
+  readonly components: Pick<Components, "log" | "recorder" | "inScope">;
 }
 
 /** What a scheduler needs to create contexts itself, as a workflow does for each step. */
@@ -95,6 +95,8 @@ export interface JobHost {
   readonly server: ServerCallHost;
   /** Records spans. */
   readonly recorder: Recorder | undefined;
+  /** As {@link Components.inScope}. */
+  readonly inScope?: RunInContext | undefined;
 }
 
 /** A job as muon passes it to its scheduler. */
@@ -109,19 +111,25 @@ export function hostedJob(
   { member, workflow }: JobDefinition,
   options: RunnerOptions,
 ): HostedJob {
-  const { mesh, stopping, system: { clock, entropy }, components: { log, recorder } } = options;
+  const { mesh, stopping, system: { clock, entropy }, components: { log, recorder, inScope } } = options;
   const method = memberOf(definition, implementation, member);
   const host = {
     service: definition,
     method,
     server: { clock, entropy, log, stopping, outgoing: mesh },
     recorder,
+    inScope,
   };
   const runs = new CallStats();
   if (workflow === undefined) {
     options.stats.push({ labels: { service: definition.name, method: member }, runs });
   }
-  return { name: `${definition.name}/${member}`, stopping, host, run: runner(host, member, runs) };
+  return {
+    name: `${definition.name}/${member}`,
+    stopping,
+    host,
+    run: scoped(inScope, runner(host, member, runs)),
+  };
 }
 
 /** Returns the function that runs a job. */

@@ -20,6 +20,8 @@ import { type Logger, loggerFor, type LogLine } from "../system/log.ts";
 import { withoutLogin } from "../system/redact.ts";
 import type { System } from "../system/platform.ts";
 import { checkNamespaceOf, createPart } from "./create_plugin.ts";
+import { ErrorReports } from "../system/error_reports.ts";
+import type { WithScope } from "../system/scopes.ts";
 
 /** Context in which implementations are created. */
 export interface PartOptions {
@@ -33,6 +35,8 @@ export interface PartOptions {
   readonly origins?: Origins | undefined;
   /** Cancels the wait for plugins. */
   readonly signal?: AbortSignal | undefined;
+  /** The option `withScope` of the service. @default {none} */
+  readonly withScope?: WithScope | undefined;
   /** Gets each log line. @default {nothing does} */
   readonly record?: ((line: LogLine) => void) | undefined;
 }
@@ -52,8 +56,11 @@ export class PartFactory {
   #registry: Registry | undefined;
 
   constructor(options: MeshOptions, context: PartOptions) {
-    const { log, logLevel: level, logFormat: format, logFile: file } = options;
+    const { log, logLevel: level, logFormat: format, logFile: file, onError } = options;
     this.log = loggerFor(context.system, { log, level, format, file, record: context.record });
+    if (onError !== undefined) {
+      this.log = this.own(new ErrorReports({ onError, log: this.log }, context.system.clock)).log;
+    }
     this.limits = limitsOf(options.limits);
     this.#options = options;
     this.#context = context;

@@ -16,7 +16,7 @@ import { MuonError, type Status } from "../model/errors.ts";
 import { isPromise, isStream } from "../util/async.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
-import type { Platform } from "../system/platform.ts";
+import type { Platform, RunInContext } from "../system/platform.ts";
 import { TRACEPARENT } from "../model/trace.ts";
 import type { SpanEnd, SpanRecorder } from "../model/span.ts";
 import { withCauses } from "../system/causes.ts";
@@ -55,6 +55,8 @@ export interface ServerOptions {
   readonly log: Logger;
   /** Run around every handler, outermost first. @default {[]} */
   readonly interceptors?: readonly Interceptor[];
+  /** Runs each call, with the logging of its error, in a new async context. @default {none} */
+  readonly inScope?: RunInContext | undefined;
   /** Maximum number of concurrent calls over all transports. Further calls are refused. @default {Infinity} */
   readonly maxConcurrentCalls?: number;
   /** What the `Debug` endpoints report about the process. */
@@ -107,7 +109,7 @@ export function createServer(options: ServerOptions): Server {
 
 /** As {@link createServer}, for a bundle that may leave out protobuf. */
 export function createServerWith(options: ServerOptions, loadProtobuf: LoadProtobuf): Server {
-  const { clock, log, platform = {}, recorder } = options;
+  const { clock, log, platform = {}, recorder, inScope } = options;
   const slow = recorder?.slow ?? Infinity;
   const maxConcurrentCalls = options.maxConcurrentCalls ?? Infinity;
   if (!(maxConcurrentCalls >= 1)) {
@@ -429,7 +431,9 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
 
   return {
     accept: Object.assign(
-      (call: IncomingCall) => call.ownContext === true ? accept(call) : inOwnContext(accept, call),
+      inScope === undefined
+        ? (call: IncomingCall) => call.ownContext === true ? accept(call) : inOwnContext(accept, call)
+        : (call: IncomingCall) => inScope(accept, call),
       {
         serves: (service: string, handler?: string) => endpoints.serves(service, handler),
         takesStream: (service: string, endpoint: string) => endpoints.takesStream(service, endpoint),

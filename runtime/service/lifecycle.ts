@@ -141,6 +141,7 @@ export class Lifecycle {
       },
       origins,
       signal: halted,
+      withScope: options.withScope,
     });
     let parts: ServiceRuntime;
     try {

@@ -128,6 +128,7 @@ export class Ports {
         log,
         stopping,
         before: [mounted, this.#rest ?? []].flat(),
+        inScope: this.#options.how.components.inScope,
       });
       if (app !== undefined) mounted.push(app);
       if (open !== undefined) {

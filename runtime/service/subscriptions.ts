@@ -30,6 +30,7 @@ import type { ServiceRuntimeOptions } from "./start_options.ts";
 import type { Readiness } from "./readiness.ts";
 import { queueWork, type SharedWork } from "./shared_work.ts";
 import type { StoredQueues } from "./stored_queues.ts";
+import { scoped } from "../system/scopes.ts";
 
 /** How often to look for subscriptions that cannot receive events, in ms. */
 const LOOK = 2_000;
@@ -169,7 +170,7 @@ export class Subscriptions {
         const subscription = { ...method.subscription };
         if (at > 0) FURTHER_METHODS.add(subscription);
         const interceptors = options.interceptors ?? [];
-        return eventHandler({
+        const handler = eventHandler({
           ...method,
           subscription,
           codecs,
@@ -179,6 +180,7 @@ export class Subscriptions {
           othersMayRead,
           interceptors,
         });
+        return scoped(components.inScope, handler);
       }));
       const handle = broker.can.postpone ? handleAll : withoutPostponing(handleAll, log);
       const subscribe = (): Promise<Subscription> =>

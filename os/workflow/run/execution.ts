@@ -174,7 +174,7 @@ export class Execution {
     const { parts, host } = this.#options;
     const attempt = new Attempt({ parts, host, id: this.#id, start: this.#replay.start! }, step);
     this.#busy.set(step.name, attempt);
-    void attempt.run().then((fact) => {
+    void (host.inScope?.(() => attempt.run()) ?? attempt.run()).then((fact) => {
       if (this.#busy.get(step.name) !== attempt) return;
       this.#finished.push(fact);
       this.#wakeup.raise();

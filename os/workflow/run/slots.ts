@@ -199,7 +199,7 @@ export class Slots {
     const execution = new Execution(this.#options, claim, journal);
     slot.execution = execution;
     if (slot.isTouched) execution.refresh();
-    await execution.run();
+    await (this.#options.host.inScope?.(() => execution.run()) ?? execution.run());
     // The end of a run with a place may have let another run in.
     const hasFreedPlace = claim.head.gate !== undefined && execution.head.ended !== undefined;
     slot.due = hasFreedPlace ? execution.head.ended : execution.head.due;
