@@ -21,8 +21,8 @@ test("publint has no error and no warning", () => {
   assertAccepts("publint@0.3.25", ["publint", "run", tarball, "--strict"]);
 });
 
-test("each export has the right types, for Node and for bundlers", () => {
-  // The package has only ES modules.
-  const flags = ["--profile=esm-only", "--no-definitely-typed"];
+test("each export has the right types, for Node, for CommonJS projects and for bundlers", () => {
+  // The package has only ES modules, which Node can also load with `require`.
+  const flags = ["--no-definitely-typed", "--ignore-rules=cjs-resolves-to-esm"];
   assertAccepts("@arethetypeswrong/cli@0.18.5", ["attw", tarball, ...flags]);
 });

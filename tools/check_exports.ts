@@ -9,6 +9,7 @@ import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
+import { isDeepStrictEqual } from "node:util";
 import { importCycles } from "./import_cycles.ts";
 import { ROOT } from "./runtimes.ts";
 
@@ -18,6 +19,8 @@ export interface Manifest {
   readonly version: string;
   readonly license: string;
   readonly exports: Readonly<Record<string, string | { readonly types: string; readonly default: string }>>;
+  readonly types?: string | undefined;
+  readonly typesVersions?: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>>;
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
   readonly devPrograms?: Readonly<Record<string, string>>;
@@ -51,6 +54,7 @@ export async function disagreements(root: string): Promise<string[]> {
   return [
     ...sameIdentity(npm, jsr),
     ...sameExports(root, npm, jsr),
+    ...sameTypes(npm),
     ...await samePaths(root, jsr),
     ...exactVersions(npm),
     ...sameImports(npm, jsr),
@@ -91,6 +95,25 @@ function sameExports(root: string, npm: Manifest, jsr: Manifest): string[] {
     found.push(`edge.ts is not exported as "./edge"`);
   }
   return found;
+}
+
+/** Returns the fields in which TypeScript 5 looks for types with `"module": "commonjs"`, where it ignores `exports`. */
+export function typesWithoutExports({ exports }: Manifest): Pick<Manifest, "types" | "typesVersions"> {
+  let types: string | undefined;
+  const subpaths: Record<string, string[]> = {};
+  for (const [name, target] of Object.entries(exports)) {
+    if (typeof target === "string") continue;
+    if (name === ".") types = target.types;
+    else subpaths[name.slice("./".length)] = [target.types];
+  }
+  return { types, typesVersions: { "*": subpaths } };
+}
+
+function sameTypes(npm: Manifest): string[] {
+  const wanted = typesWithoutExports(npm);
+  return (["types", "typesVersions"] as const)
+    .filter((field) => !isDeepStrictEqual(npm[field], wanted[field]))
+    .map((field) => `"${field}" of package.json does not match its exports: run deno task exports`);
 }
 
 /** Checks tsconfig.json. It maps the package's names to the sources, for editors, tsc, Bun and tsx. */

@@ -15,6 +15,8 @@ const NPM = {
     ".": { types: "./dist/mod.d.ts", default: "./dist/mod.js" },
     "./package.json": "./package.json",
   },
+  types: "./dist/mod.d.ts",
+  typesVersions: { "*": {} },
   devPrograms: { deno: "2.9.5" },
 };
 const JSR = { name: "@a/b", version: "1.0.0", license: "Apache-2.0", exports: { ".": "./mod.ts" } };
@@ -60,7 +62,12 @@ test("each difference between package.json and deno.json is reported", async () 
     { "package.json": { ...NPM, exports: { ...NPM.exports, "./y": "./y.js" } } },
     /"\.\/y", deno\.json does not/,
   );
-  await one({ "package.json": { ...NPM, exports: { ".": "./dist/mod.js" } } }, /package\.json exports "\."/);
+  await one(
+    { "package.json": { ...NPM, types: undefined, exports: { ".": "./dist/mod.js" } } },
+    /package\.json exports "\."/,
+  );
+  await one({ "package.json": { ...NPM, types: undefined } }, /^"types" of package\.json/);
+  await one({ "package.json": { ...NPM, typesVersions: { "*": { x: [] } } } }, /^"typesVersions"/);
   await one({ "edge.ts": "" }, /edge\.ts is not exported/);
   await one(
     { "package.json": { ...NPM, devDependencies: { hono: "^4.0.0" } } },

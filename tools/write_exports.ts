@@ -1,5 +1,5 @@
 /**
- * Writes the `exports` of `package.json` and the `paths` of `tsconfig.json` from the `exports` of `deno.json`.
+ * Writes the `exports` and types of `package.json` and the `paths` of `tsconfig.json` from the `exports` of `deno.json`.
  *
  * ```
  * deno task exports
@@ -10,7 +10,7 @@
 
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type Manifest, withoutComments } from "./check_exports.ts";
+import { type Manifest, typesWithoutExports, withoutComments } from "./check_exports.ts";
 import { EDGE_EXPORTS, EDGE_FOLDER } from "./edge_build.ts";
 import { ROOT } from "./runtimes.ts";
 
@@ -32,6 +32,7 @@ export async function writeExports(root: string): Promise<void> {
     return [subpath, { types: `${built}.d.ts`, ...conditions, default: usual }];
   }));
   npm.exports["./package.json"] = "./package.json";
+  Object.assign(npm, typesWithoutExports(npm));
   await writeFile(join(root, "package.json"), `${JSON.stringify(npm, undefined, 2)}\n`);
 
   const paths = sources.map(([subpath, source]) => `      "${name}${subpath.slice(1)}": ["${source}"]`);
