@@ -68,6 +68,7 @@ const BUNDLED: Record<string, string> = {
 /** The doc comments of members, which the declarations have, too, and the names of merged chunks. */
 const COMMENTS = /^ *\/\*\*(?:[^*]|\*(?!\/))*\*\/\n|^\/\/ (?:renamed:)?chunks\/.*\n/gm;
 const INDENTATION = /^ +/gm;
+const WRAPPED_IMPORT = /import\(__rewriteRelativeImportExtension\((?=\s*\/\* webpackIgnore)/g;
 
 const SHARED: BuildOptions = {
   packages: "external",
@@ -108,12 +109,7 @@ process.exit(built ? 0 : 1);
 async function putTogether(): Promise<void> {
   try {
     await writeFile(join(out, "toolkit", "web", "page.js"), await bundlePage());
-    // tsc wraps the argument of this file's `import()` in a call, which would hide the package from Bun.
-    const kv = join(out, "adapters", "node", "kv.js");
-    await writeFile(
-      kv,
-      (await readFile(kv, "utf8")).replace("import(__rewriteRelativeImportExtension(", "import(("),
-    );
+    await unwrapImports();
     const { folder, metafile } = await split();
     const sources = (await readdir(out, { recursive: true })).filter((file) =>
       /^(?!\.chunks).*\.js$/.test(file)
@@ -142,6 +138,19 @@ async function putTogether(): Promise<void> {
   } finally {
     await stop();
     await rm(join(out, ".chunks"), { recursive: true, force: true });
+  }
+}
+
+/**
+ * tsc wraps a computed argument of `import()` in a call. That would hide the comments for users' bundlers, and hide
+ * `@deno/kv` from Bun. The imports that have such comments name no source of muon, so they need no rewriting.
+ */
+async function unwrapImports(): Promise<void> {
+  for (const file of await readdir(out, { recursive: true })) {
+    if (!file.endsWith(".js")) continue;
+    const code = await readFile(join(out, file), "utf8");
+    const unwrapped = code.replaceAll(WRAPPED_IMPORT, "import((");
+    if (unwrapped !== code) await writeFile(join(out, file), unwrapped);
   }
 }
 

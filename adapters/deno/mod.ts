@@ -92,7 +92,7 @@ const PERMISSIONS = ["read", "write", "run", "net", "env", "sys", "ffi"] as cons
 /** Imports a package that the program's `deno.json` maps. */
 function importMapped(name: string): Promise<Readonly<Record<string, unknown>> | undefined> {
   // Not `import.meta.resolve`: in a bundle that is CommonJS, it would be a syntax error.
-  return import(name).catch((error): undefined => {
+  return import(/* webpackIgnore: true */ /* @vite-ignore */ name).catch((error): undefined => {
     // The second is Deno's message for an import from a file in `node_modules`.
     const missing = [`Import "${name}" not a dependency`, `Could not find package '${packageOf(name)}' from`];
     if (!missing.some((start) => messageOf(error).startsWith(start))) throw error;

@@ -12,6 +12,7 @@ import type { MessageSocket } from "../../runtime/system/host.ts";
 import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { badAnswer, noConnection, noSubprotocol } from "../web/dial_error.ts";
+import { importWs } from "./import_ws.ts";
 import { WsSocket } from "./ws_socket.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. The same is true
@@ -27,7 +28,7 @@ const { randomFillSync } = process.getBuiltinModule("node:crypto");
  */
 export async function dialWs(url: string, options: DialWebSocketOptions): Promise<MessageSocket> {
   const { protocol, signal, maxMessage = LIMITS.maxMessage } = options;
-  const { WebSocket } = await import(/* @ts-types="@types/ws" */ "ws");
+  const { WebSocket } = await importWs();
   return await new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason);
     const socket = new WebSocket(url, protocol === "" ? [] : [protocol], {

@@ -37,8 +37,10 @@ export async function importModule(
     const file = isPath
       ? fileAt(resolve(folder, specifier))
       : fileOfPackage(specifier, { folder, conditions: new Set([...conditions, "import", "default"]) });
-    // A variable, so that bundlers do not try to resolve it.
-    if (file !== undefined) return await import(pathToFileURL(file).href) as Module;
+    // webpack and Turbopack would replace this import by one that finds only bundled files.
+    if (file !== undefined) {
+      return await import(/* webpackIgnore: true */ /* @vite-ignore */ pathToFileURL(file).href) as Module;
+    }
   }
   return isPath ? undefined : await importMapped?.(specifier);
 }

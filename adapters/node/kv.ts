@@ -72,7 +72,9 @@ export async function openNpmKv(
  */
 async function importKv(): Promise<KvPackage> {
   try {
-    return await import((process.versions.bun || process.version) && "@deno/kv");
+    return await import(
+      /* webpackIgnore: true */ /* @vite-ignore */ (process.versions.bun || process.version) && "@deno/kv"
+    );
   } catch (error) {
     rethrow(error);
   }

@@ -49,6 +49,7 @@ import { watchSlowClients } from "./slow_clients.ts";
 import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
 import { serveUpgrade, writeRefusal } from "./upgrade.ts";
 import { WsSocket } from "./ws_socket.ts";
+import { importWs } from "./import_ws.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. `node:http` and
 // `node:tls` are loaded when they are first needed.
@@ -127,7 +128,7 @@ export async function serveNet(
 
 /** The package `ws` is loaded with the first WebSocket, to keep startup fast. */
 async function webSocketServer(maxMessage: number): Promise<WebSocketServer> {
-  const { WebSocketServer } = await import("ws");
+  const { WebSocketServer } = await importWs();
   return new WebSocketServer({
     noServer: true,
     clientTracking: false,

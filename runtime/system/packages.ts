@@ -105,7 +105,9 @@ export async function loadPackage<T>(
   },
 ): Promise<T> {
   try {
-    return await (provided.get(name) ?? load(name)) as T;
+    const module = await (provided.get(name) ?? load(name));
+    if (isPlaceholder(module)) throw new Error(`The bundler has not found the package "${name}"`);
+    return module as T;
   } catch (cause) {
     const [reason = ""] = messageOf(cause).split("\n", 1);
     const isAbsent = /\b(?:package|module|import) ['"]([^'"]+)/i.exec(reason)?.[1] === name;
@@ -117,6 +119,12 @@ export async function loadPackage<T>(
       { cause },
     );
   }
+}
+
+/** Whether this is the empty module that Next.js with webpack puts in the place of a missing optional package. */
+function isPlaceholder(module: unknown): boolean {
+  const { default: main, ...named } = Object(module);
+  return main?.constructor === Object && Object.keys({ ...main, ...named }).length === 0;
 }
 
 /** Throws an error again. A `try` that ends with this call marks an `import()` as optional: see {@link loadPackage}. */

@@ -18,6 +18,16 @@ test("a package that is installed but broken is reported with the reason", async
   });
 });
 
+test("an empty module that a bundler has put in a package's place counts as missing", async () => {
+  const loading = (module) => loadPackage("nsqjs", { neededBy: "This", load: () => Promise.resolve(module) });
+  await assert.rejects(loading({ default: {} }), {
+    message: /^This needs the package nsqjs\. Run: npm install/,
+  });
+  for (const module of [{ default() {} }, { default: { Reader: 1 } }, { default: {}, Reader: 1 }]) {
+    assert.equal(await loading(module), module);
+  }
+});
+
 test("a package that is passed in is not imported, as a module or as its default export", async () => {
   const [yaml, postgres] = [{ parse() {} }, () => {}];
   createService({ ...inMemory(), packages: { yaml } });
