@@ -8,7 +8,12 @@ import { dirname } from "node:path";
 import process from "node:process";
 import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../../runtime/model/errors.ts";
-import { type SqlDatabase, sqlFailure } from "../../runtime/system/database.ts";
+import {
+  type SqlDatabase,
+  sqlFailure,
+  type SqlStatement,
+  type SqlValue,
+} from "../../runtime/system/database.ts";
 import { hasCode } from "../../runtime/system/system_error.ts";
 import { watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
@@ -35,6 +40,29 @@ function loadSqlite(): typeof import("node:sqlite") {
   } finally {
     process.emitWarning = emitWarning;
   }
+}
+
+let bindsNull: boolean | undefined;
+
+/** Whether the runtime binds an empty array without memory as NULL, as Node 22.18 and 24.2 do. */
+function losesEmptyBytes(): boolean {
+  if (bindsNull === undefined) {
+    const database = new (loadSqlite().DatabaseSync)(":memory:");
+    bindsNull = database.prepare("SELECT ? AS bound").get(new Uint8Array(new ArrayBuffer(0)))!.bound === null;
+    database.close();
+  }
+  return bindsNull;
+}
+
+/** Returns a statement that binds each empty array as an empty view of some memory. */
+function keepingEmptyBytes(statement: SqlStatement): SqlStatement {
+  const kept = (value: SqlValue): SqlValue =>
+    ArrayBuffer.isView(value) && value.length === 0 ? BYTE.subarray(0, 0) : value;
+  return {
+    run: (...values) => statement.run(...values.map(kept)),
+    get: (...values) => statement.get(...values.map(kept)),
+    all: (...values) => statement.all(...values.map(kept)),
+  };
 }
 
 function flush(file: number): Promise<void> {
@@ -99,9 +127,9 @@ export function openSqlite(path: string): SqlDatabase {
       noteLogs();
     },
     prepare(sql) {
-      const statement = withCause(path, () => database.prepare(sql));
+      const statement = withCause(path, () => database.prepare(sql)) as unknown as SqlStatement;
       noteLogs();
-      return statement as unknown as ReturnType<SqlDatabase["prepare"]>;
+      return losesEmptyBytes() ? keepingEmptyBytes(statement) : statement;
     },
     async sync() {
       checkpoints.whenQuiet();
