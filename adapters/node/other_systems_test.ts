@@ -14,6 +14,7 @@ import { currentRuntime } from "../../tools/runtimes.ts";
 import { ownState } from "../../tools/test_state.ts";
 import { stateDirectory } from "./state_directory.ts";
 import { windowsFiles } from "./windows_files.ts";
+import { listenError } from "../web/address.ts";
 
 const parent = mkdtempSync(join(tmpdir(), "muon-systems-"));
 after(() => rmSync(parent, { recursive: true }));
@@ -129,4 +130,11 @@ describe("the state directory", () => {
       assert.equal(await on(platform, { ...user, ...moved }), moved.XDG_STATE_HOME);
     }
   });
+});
+
+test("the error for a port that is in use names a command of the system", () => {
+  for (const [platform, command] of [["linux", /ss -ltnp/], ["darwin", /lsof/], ["win32", /netstat/]]) {
+    using _ = imitate(platform);
+    assert.match(listenError("127.0.0.1:80", systemError("EADDRINUSE")).message, command);
+  }
 });

@@ -36,19 +36,33 @@ export function listenError(address: string, cause: unknown): StartError {
   const { code, name, message } = cause as { code?: string; name?: string; message?: string };
   const known = (names: ReadonlySet<string>) => names.has(code ?? "") || names.has(name ?? "");
   const port = address.slice(address.lastIndexOf(":") + 1);
+  const commands = commandsFor(port);
   let why = message ?? String(cause);
   if (known(IN_USE) || /in use/i.test(why)) {
-    why =
-      `the address is in use; see who has it with \`ss -ltnp 'sport = :${port}'\` on Linux, or choose another with ` +
+    why = `the address is in use; see who has it with \`${commands.owner}\`, or choose another with ` +
       "--server_address";
   } else if (known(DENIED)) {
-    why = Number(port) < 1024
+    why = Number(port) < 1024 && operatingSystem() === "linux"
       ? "ports below 1024 are the administrator's; choose a higher one with --server_address, or allow it with " +
         "`sysctl net.ipv4.ip_unprivileged_port_start`"
       : `the system does not permit it (${why}); choose another with --server_address`;
   } else if (known(NOT_HERE) || /lookup address/i.test(why)) {
     why =
-      "this machine has no such address; see those it has with `ip addr` on Linux, and choose one with --server_address";
+      `this machine has no such address; see those it has with \`${commands.addresses}\`, and choose one with --server_address`;
   } else if (isOutOfFiles(cause)) why += `; ${RAISE_FILE_LIMIT}`;
   return new StartError(`Cannot listen on ${address}: ${why}`, { cause });
+}
+
+/** Returns this system's commands that show the owner of a port, and the addresses of the machine. */
+function commandsFor(port: string): { readonly owner: string; readonly addresses: string } {
+  if (operatingSystem() === "win32") {
+    return { owner: `netstat -ano | findstr :${port}`, addresses: "ipconfig" };
+  }
+  if (operatingSystem() === "darwin") return { owner: `lsof -i :${port}`, addresses: "ifconfig" };
+  return { owner: `ss -ltnp 'sport = :${port}'`, addresses: "ip addr" };
+}
+
+/** The edge loads this file, too, and may have no `node:process`. */
+function operatingSystem(): string | undefined {
+  return globalThis.process?.platform;
 }

@@ -9,6 +9,7 @@ import { once } from "node:events";
 import { request as httpRequest } from "node:http";
 import { request as httpsRequest } from "node:https";
 import { connect, type Socket } from "node:net";
+import process from "node:process";
 import { describe, test } from "node:test";
 import { WebSocket } from "ws";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -41,11 +42,11 @@ export function testMachineHost(name: string, subject: HostSubject): void {
     });
 
     test("says what to do about an address that is not this machine's", async () => {
+      const command = { win32: "ipconfig", darwin: "ifconfig" }[process.platform as string] ?? "ip addr";
       // An address that no machine has: RFC 5737.
       await assert.rejects(async () => await subject.serve({ hostname: "192.0.2.7" }), {
-        message:
-          "Cannot listen on 192.0.2.7:0: this machine has no such address; see those it has with `ip addr`, " +
-          "and choose one with --server_address",
+        message: "Cannot listen on 192.0.2.7:0: this machine has no such address; " +
+          `see those it has with \`${command}\`, and choose one with --server_address`,
       });
     });
 

@@ -1,6 +1,6 @@
 /** `muon new` */
 import { mkdir, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { checkServiceName } from "../../process/command_line.ts";
 import { fileReason } from "../../process/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
@@ -52,13 +52,14 @@ export default defineCommand({
         cause,
       });
     });
-    const muon = await shareOwnPackage(name);
-    if (edge && muon?.isClone === false) await nameDeclarationsInFull(name);
+    const folder = resolve(name);
+    const muon = await shareOwnPackage(folder);
+    if (edge && muon?.isClone === false) await nameDeclarationsInFull(folder);
     const files = {
       ...sourcesOf(name, { route: edge }),
       ...runtime.manifests(name, muon ?? { path: VENDOR, isClone: true }),
     };
-    for (const [file, text] of Object.entries(files)) await writeFile(join(name, file), text);
+    for (const [file, text] of Object.entries(files)) await writeFile(join(folder, file), text);
     const paths = Object.keys(files).map((file) => `${name}/${file}`);
     if (muon?.isClone === false) paths.push(`${name}/${VENDOR.slice(2)}`);
     if (muon === undefined) {
