@@ -43,6 +43,9 @@ export const PROGRAMS = {
     debian: "bsdutils",
     works: (path) => outputOf(path, "--version")?.includes("util-linux") ?? false,
   },
+  // Only long tests use these two, so they name no package for `.ci/setup` to install.
+  wine: { program: "wine", hint: "Debian: apt-get install --no-install-recommends wine wine64" },
+  mingw: { program: "x86_64-w64-mingw32-ld", hint: "Debian: apt-get install binutils-mingw-w64-x86-64" },
   zsh: { program: "zsh", debian: "zsh" },
 } satisfies Readonly<Record<string, Program>>;
 
@@ -94,7 +97,8 @@ export function findProgram(name: ProgramName): string | undefined {
 
 /** Returns the path of a file in the first of the folders that has it. */
 export function which(file: string, folders: readonly string[]): string | undefined {
-  return folders.map((folder) => join(folder, file)).find((path) => existsSync(path));
+  const name = process.platform === "win32" ? `${file}.exe` : file;
+  return folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
 }
 
 /** Returns the Debian packages that have these programs. */

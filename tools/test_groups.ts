@@ -6,6 +6,7 @@
 
 /** A file is in the first group whose pattern matches its path. */
 const PATTERNS: Readonly<Record<string, RegExp>> = {
+  platforms: /^tests\/platforms\//,
   cassandra: /cassandra/,
   cloudflare: /cloudflare|workerd/,
   consul: /consul/,

@@ -37,6 +37,24 @@ jobs:
           cache: false
       - run: .ci/run
 
+  systems:
+    if: github.event_name == 'push'
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [windows-2025, macos-15]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 25
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npx -y deno@2.9.6 task demo
+      - run: npx -y deno@2.9.6 task test:long platforms/this_system
+
   long:
     if: github.event_name != 'push'
     runs-on: ubuntu-24.04
@@ -49,6 +67,7 @@ jobs:
       matrix:
         # The groups of tools/test_groups.ts. A test compares the two lists.
         group:
+          - platforms
           - cassandra
           - cloudflare
           - consul
@@ -85,6 +104,8 @@ jobs:
         with:
           init-shell: none
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends maven procps python3-venv
+      - if: matrix.group == 'platforms'
+        run: apt-get install -y -qq --no-install-recommends wine wine64 binutils-mingw-w64-x86-64
       - run: .ci/setup
       # Few files at a time, because many of them start a cluster.
       - run: npx -y deno@2.9.6 task test:long --group=${{ matrix.group }} --jobs=2

@@ -6,10 +6,11 @@
 
 import { execFile } from "node:child_process";
 import { cp, readdir, symlink } from "node:fs/promises";
-import { join, relative } from "node:path";
+import { join, relative, sep } from "node:path";
 import { promisify } from "node:util";
 import { ROOT } from "../../tools/runtimes.ts";
 import { sharedFolder } from "./shared.ts";
+import { runNpm } from "../../tools/npm/run.ts";
 
 const exec = promisify(execFile);
 /** What git ignores. */
@@ -17,7 +18,10 @@ const IGNORED = /(?:^|\/)(?:\.git|node_modules|\.scratch-.*|.*\.tgz)$|^dist\/.*\
 
 /** Copies what a clone has, with the changes that are not committed yet. */
 export function copySources(to: string): Promise<void> {
-  return cp(ROOT, to, { recursive: true, filter: (path) => !IGNORED.test(relative(ROOT, path)) });
+  return cp(ROOT, to, {
+    recursive: true,
+    filter: (path) => !IGNORED.test(relative(ROOT, path).replaceAll(sep, "/")),
+  });
 }
 
 /** Returns a git repository with the sources. Needs git. */
@@ -47,7 +51,7 @@ async function pack(folder: string): Promise<void> {
   const clone = join(folder, "clone");
   await copySources(clone);
   await symlink(join(ROOT, "node_modules"), join(clone, "node_modules"), "junction");
-  await exec("npm", ["pack", "--pack-destination", folder], { cwd: clone });
+  await runNpm(["pack", "--pack-destination", folder], clone);
   for (const file of ["package.json", "README.md", "LICENSE", "CHANGELOG.md", "docs", "dist"]) {
     await cp(join(clone, file), join(folder, "package", file), { recursive: true });
   }

@@ -6,7 +6,7 @@
 
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -27,9 +27,13 @@ export function installed(name: ProgramName): string {
   return "conda" in source ? join(fromConda(source.conda), "bin", program) : fromMaven(source.maven);
 }
 
-/** Installs a package of conda-forge, such as `consul=1.7.3`. Returns its prefix. */
-export function fromConda(spec: string): string {
-  return cached(`conda-${spec}`, (folder) => {
+/**
+ * Installs a package of conda-forge, such as `consul=1.7.3`. Returns its prefix.
+ *
+ * @param platform For example `win-64`. @default {that of this machine}
+ */
+export function fromConda(spec: string, platform?: string): string {
+  return cached(`conda-${spec}${platform ?? ""}`, (folder) => {
     run(pathOf("micromamba"), [
       "create",
       "-qy",
@@ -38,6 +42,7 @@ export function fromConda(spec: string): string {
       "--override-channels",
       "-c",
       "conda-forge",
+      ...platform === undefined ? [] : ["--platform", platform],
       spec,
     ]);
   });
@@ -74,6 +79,17 @@ export function fromNpm(spec: string): string {
     run("npm", ["install", `--prefix=${folder}`, "--ignore-scripts", "--no-audit", "--no-fund", spec]);
   });
   return join(prefix, "node_modules");
+}
+
+/** Unpacks a package of npm alone, also one for another system. Returns its folder. */
+export function unpackedFromNpm(spec: string): string {
+  return cached(`npm-unpacked-${spec}`, (folder) => {
+    mkdirSync(folder);
+    run("npm", ["pack", "--pack-destination", folder, spec]);
+    const archive = join(folder, readdirSync(folder)[0]!);
+    run("tar", ["xf", archive, "-C", folder, "--strip-components=1"]);
+    rmSync(archive);
+  });
 }
 
 /** Installs several packages of npm side by side, without their scripts. Returns the folder that has their `node_modules`. */
