@@ -110,6 +110,24 @@ async function traced({ sampler, transport = "ws", env = {} } = {}) {
   return { stock, mesh, plain, spans, [Symbol.asyncDispose]: () => stack.disposeAsync() };
 }
 
+test("a handler's span keeps what withScope has put into the context, as Sentry 10 needs", async () => {
+  await using _ = await traced();
+  const scope = Symbol("scope");
+  const outer = trace.getTracer("test").startSpan("outer");
+  const seen = Promise.withResolvers();
+  await using service = createService({
+    ...inMemory({ isolated: true }),
+    name: "scoped",
+    log: SILENT,
+    withScope: (begin) => context.with(trace.setSpan(context.active(), outer).setValue(scope, "own"), begin),
+  }).subscribe("placed", () => seen.resolve(context.active()));
+  await service.start();
+  await service.publish("placed", {});
+  const active = await seen.promise;
+  assert.equal(active.getValue(scope), "own");
+  assert.notEqual(trace.getSpanContext(active).traceId, outer.spanContext().traceId);
+});
+
 test("each attempt of a workflow's steps is a span below the start of its run, also after a park", async () => {
   await using world = await traced();
   const Orders = shopWith(async (_, flow) => {

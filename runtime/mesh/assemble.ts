@@ -40,7 +40,7 @@ export async function assemble(
   const parts = new PartFactory(options, { ...context, record: (line) => recorder.line(line) });
   const { log, limits } = parts;
   try {
-    await recorder.useTelemetry(log);
+    await recorder.useTelemetry(log, { hasScopes: withScope !== undefined });
     const registry = await parts.create("registry", options.registry);
     const codecs: Codec[] = [];
     for (const codec of options.codecs ?? []) {

@@ -26,6 +26,7 @@ interface Api {
   readonly trace: {
     getTracer(name: string): { startSpan(name: string, options: object, context: object): ApiSpan };
     getSpanContext(context: object): SpanIds | undefined;
+    deleteSpan(context: object): object;
     setSpan(context: object, span: ApiSpan): object;
     setSpanContext(context: object, ids: SpanIds & { readonly isRemote: boolean }): object;
   };
@@ -78,19 +79,35 @@ const KINDS = { server: 1, client: 2, producer: 3, consumer: 4 } as const;
 /** `SpanStatusCode.ERROR` of the package. */
 const ERROR = 2;
 
+/** Options of {@link OpenTelemetry}. */
+export interface TelemetryOptions {
+  /**
+   * Whether the option `withScope` gives each handler a context. Its span then keeps the values of that context, because
+   * Sentry 10 stores its scopes there.
+   *
+   * @default {false}
+   */
+  readonly hasScopes?: boolean;
+}
+
 /** Creates spans by OpenTelemetry's API. */
 export class OpenTelemetry {
   readonly #api: Api;
   readonly #conventions: SpanConventions;
+  readonly #hasScopes: boolean;
 
-  constructor(api: Api, conventions: SpanConventions) {
+  constructor(api: Api, conventions: SpanConventions, { hasScopes = false }: TelemetryOptions = {}) {
+    this.#hasScopes = hasScopes;
     this.#api = api;
     this.#conventions = conventions;
   }
 
   /** Loads the API. */
   static async load(
-    { log, platform }: { readonly log: Logger; readonly platform: Pick<Platform, "env"> },
+    { log, platform, ...options }: TelemetryOptions & {
+      readonly log: Logger;
+      readonly platform: Pick<Platform, "env">;
+    },
   ): Promise<OpenTelemetry | undefined> {
     try {
       const api = await loadPackage<Api>("@opentelemetry/api", {
@@ -103,7 +120,11 @@ export class OpenTelemetry {
           }
         },
       });
-      return new OpenTelemetry(api, new SpanConventions(platform.env("OTEL_SEMCONV_STABILITY_OPT_IN")));
+      return new OpenTelemetry(
+        api,
+        new SpanConventions(platform.env("OTEL_SEMCONV_STABILITY_OPT_IN")),
+        options,
+      );
     } catch (error) {
       log.warn("OpenTelemetry gets no spans of muon", { error });
       return undefined;
@@ -165,7 +186,8 @@ export class OpenTelemetry {
     { arrives, startIn }: { readonly arrives: boolean; readonly startIn: (parent: object) => ApiSpan },
   ): object {
     const { context, propagation, trace, ROOT_CONTEXT } = this.#api;
-    const active = arrives ? ROOT_CONTEXT : context.active();
+    let active = context.active();
+    if (arrives) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
     if (trace.getSpanContext(active) !== undefined) return active;
     const decided = traceparent !== undefined && !isInvented(traceparent);
     const { [TRACEPARENT]: _, ...others } = metadata.bare.toJSON();

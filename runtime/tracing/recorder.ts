@@ -22,7 +22,7 @@ import type { System } from "../system/platform.ts";
 import { untilAborted } from "../util/async.ts";
 import { toHex } from "../util/bytes.ts";
 import { Ring } from "../util/ring.ts";
-import type { OpenTelemetry, TelemetrySpan } from "./open_telemetry.ts";
+import type { OpenTelemetry, TelemetryOptions, TelemetrySpan } from "./open_telemetry.ts";
 
 /** How many of each are kept. */
 const KEPT = { calls: 256, spans: 10_000, lines: 1_000 } as const;
@@ -81,8 +81,8 @@ export class Recorder implements SpanRecorder {
   }
 
   /** From now on, passes spans to OpenTelemetry, too, if the program has registered a tracer there. */
-  async useTelemetry(log: Logger): Promise<void> {
-    this.#telemetry = await registeredTelemetry({ log, platform: this.#system.platform });
+  async useTelemetry(log: Logger, options?: TelemetryOptions): Promise<void> {
+    this.#telemetry = await registeredTelemetry({ ...options, log, platform: this.#system.platform });
   }
 
   samples(sampled?: boolean): boolean {
