@@ -8,23 +8,12 @@ import { test } from "node:test";
 import { OBJECTS, queues, startWorkers } from "./support/miniflare.ts";
 import { Project } from "./support/project.ts";
 import { bookAt } from "./support/tickets.ts";
+import { offline } from "./support/wrangler.ts";
 
 const JSON_TYPE = { "content-type": "application/json" };
 const READY = /Ready on (http:\S+)/;
 const DEV =
   "../hello/node_modules/.bin/wrangler dev --ip 127.0.0.1 --port 0 --inspector-ip 127.0.0.1 --inspector-port 0";
-
-/** Keeps wrangler off the network, and out of the user's home. */
-function offline(project: Project) {
-  return {
-    WRANGLER_SEND_METRICS: "false",
-    WRANGLER_SEND_ERROR_REPORTS: "false",
-    WRANGLER_HIDE_BANNER: "true",
-    CLOUDFLARE_CF_FETCH_ENABLED: "false",
-    XDG_CONFIG_HOME: join(project.parent, "config"),
-    XDG_CACHE_HOME: join(project.parent, "cache"),
-  };
-}
 
 test("examples/tickets books with a login, reminds without a request, and keeps its users", async () => {
   const state = await mkdtemp(join(tmpdir(), "muon-tickets-"));

@@ -29,6 +29,8 @@ export function snippetsOf(markdown: string): Snippet[] {
     if (language !== "ts" || /^\/\/ \w+\.(test|config)\.ts\n/.test(code)) continue;
     // The files of database layers need more packages, and run in layers/recipes_test.ts.
     if (code.startsWith("// db/")) continue;
+    // So do the files for Next.js and Sentry, which run in platforms/.
+    if (/^\/\/ (app|src)\//.test(code)) continue;
     const next = blocks[index + 1];
     const between = markdown.slice(block.index + whole.length, next?.index);
     found.push({

@@ -1,0 +1,69 @@
+/** The recipe of docs/guides/error_trackers.md, with Sentry's package and a mock of Sentry's server. */
+// test: once
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { createGunzip } from "node:zlib";
+import { USERS_BY_ERROR } from "../fixtures/failing_handlers.ts";
+import { filesOf, projectWith, writeFiles } from "./toolchain.ts";
+
+const PROGRAM = `import { sentry } from "./sentry.js";
+import * as Sentry from "@sentry/node";
+import { failEverywhere } from "./failing_handlers.js";
+
+await failEverywhere((id) => Sentry.setUser({ id }), { ...sentry, transport: process.argv[2] });
+// Loses the reports that the stop has not sent.
+process.exit(0);`;
+
+async function mockOfSentry() {
+  const errors = [];
+  const server = createServer(async (request, response) => {
+    const body = request.headers["content-encoding"] === "gzip" ? request.pipe(createGunzip()) : request;
+    const items = (await text(body)).split("\n").filter(Boolean).map((line) => JSON.parse(line));
+    errors.push(...items.filter((item) => item.exception !== undefined));
+    response.end("{}");
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  return {
+    errors,
+    dsn: `http://key@127.0.0.1:${server.address().port}/1`,
+    [Symbol.dispose]: () => server.close(),
+  };
+}
+
+// Sentry 10 keeps its scopes in the context of OpenTelemetry, in which muon also starts spans.
+for (const version of ["10", "11.27.0"]) {
+  test(`Sentry ${version} gets each error once, with its own user`, async () => {
+    await using project = await projectWith([`@sentry/node@${version}`, "typescript@5.9"]);
+    await writeFiles(project, {
+      ...await filesOf("error_trackers.md"),
+      "src/failing_handlers.ts": await readFile(
+        new URL("../fixtures/failing_handlers.ts", import.meta.url),
+        "utf8",
+      ),
+      "src/main.ts": PROGRAM,
+    });
+    await project.sh(
+      "npx tsc --strict --skipLibCheck --module nodenext --target es2022 --lib esnext src/main.ts",
+    );
+    for (const runtime of ["node", "bun", "deno run -A"]) {
+      for (const [transport, sampleRate] of [["ws", ""], ["http", ""], ["http", "1"]]) {
+        using sentry = await mockOfSentry();
+        await project.sh(`${runtime} src/main.js ${transport}`, {
+          env: { SENTRY_DSN: sentry.dsn, SENTRY_TRACES_SAMPLE_RATE: sampleRate, no_proxy: "127.0.0.1" },
+        });
+        const reports = sentry.errors.map((
+          { exception, user },
+        ) => [exception.values.at(-1).value, user?.id ?? "nobody"]);
+        const how = { runtime, transport, sampleRate };
+        assert.deepEqual({ how, reports: reports.sort() }, {
+          how,
+          reports: Object.entries(USERS_BY_ERROR).sort(),
+        });
+      }
+    }
+  });
+}
