@@ -7,5 +7,50 @@
 
 import type { AcceptedFailure } from "./verdict.ts";
 
+const UNREAD_METADATA =
+  "The test expects a hit although unread metadata differs. A middleware in front may have read " +
+  "that metadata, so the hit could give one user the response of another. The call is now a miss.";
+
 /** The accepted failures, sorted by file. */
-export const ACCEPTED: readonly AcceptedFailure[] = [];
+export const ACCEPTED: readonly AcceptedFailure[] = [
+  {
+    file: "os/outbox/outbox_arguments_test.ts",
+    test: "first records an id for each handler, under the names that other releases use",
+    kind: "private detail",
+    reason:
+      "The test lists all rows of muon_handled. The expected rows are still there, beside new rows for each method.",
+  },
+  {
+    file: "os/responses/caller_property_test.ts",
+    test: "cached gives each call its own response, and an honest retry the stored one",
+    kind: "corrected wrong result",
+    reason: UNREAD_METADATA,
+  },
+  ...[
+    "cached ignores a header that nobody reads",
+    "cached ignores a cookie that nobody reads",
+    "cached ignores a token for the account that the gateway names",
+    "cached ignores a renewed token that nobody reads",
+    "cached ignores a new login",
+    "cached ignores a new login of an account that is a value",
+  ].map((test): AcceptedFailure => ({
+    file: "os/responses/caller_test.ts",
+    test,
+    kind: "corrected wrong result",
+    reason: UNREAD_METADATA,
+  })),
+  {
+    file: "os/responses/caller_test.ts",
+    test: "cached runs the handler for a call that differs from eight responses in a row",
+    kind: "private detail",
+    reason:
+      "The test expects a miss at the limit of variants for one key. These calls now have their own keys, and all hit.",
+  },
+  {
+    file: "runtime/registry/file/file_test.ts",
+    test: "a node stays alive while its file cannot be read",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects no nodes when the process has too many open files. The lookup now rejects with that cause.",
+  },
+];
