@@ -9,6 +9,9 @@ import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
 import { notFoundLogger } from "../server/not_found.ts";
+import { keepHono4Members } from "./hono_4.ts";
+import type { RunInContext } from "../system/platform.ts";
+import { scoped } from "../system/scopes.ts";
 
 /** The type of `c.env` in a route. */
 export interface RouteEnv {
@@ -59,15 +62,18 @@ export interface RoutesProtocol extends Protocol {
  */
 export async function createRoutes(
   routes: readonly Routes[],
-  { log, stopping, before = [] }: {
+  { log, stopping, before = [], inScope }: {
     readonly log: Logger;
     readonly stopping: AbortSignal;
     /** The protocols that get requests first. A route that one of them hides causes a warning. @default {none} */
     readonly before?: readonly Protocol[];
+    /** Runs each request in a new async context. @default {none} */
+    readonly inScope?: RunInContext | undefined;
   },
 ): Promise<RoutesProtocol> {
   const { Hono } = await import("hono");
   const own: App = new Hono<RouteEnv>();
+  if (routes.some((route) => typeof route === "function")) await keepHono4Members(own);
   const { errorHandler } = own as unknown as HandlesErrors;
   logError ??= errorLogger(errorHandler);
   own.onError(logError);
@@ -106,7 +112,7 @@ export async function createRoutes(
         (each as Partial<Pick<App, "router">>).router?.match?.(head.method, head.path.split("?", 1)[0]!)[0]
           ?.some(([[, { method, path }]]) => method !== "ALL" || !path.endsWith("*"))
       ),
-    fetch: async (request, peer) => {
+    fetch: scoped(inScope, async (request: Request, peer: Peer) => {
       const env = { peer, stopping };
       logs.set(env, log);
       const response = await own.fetch(request, env);
@@ -114,7 +120,7 @@ export async function createRoutes(
         logNotFound({ method: request.method, path: new URL(request.url).pathname });
       }
       return response;
-    },
+    }),
   };
 }
 
