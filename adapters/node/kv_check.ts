@@ -22,7 +22,7 @@ export async function checkDatabase(path: string, still: () => boolean): Promise
   if (!hasBytes(path)) return;
   let sqlite: typeof import("node:sqlite");
   try {
-    sqlite = await import("node:sqlite");
+    sqlite = (await import("./sqlite.ts")).loadSqlite();
   } catch {
     return;
   }

@@ -8,12 +8,7 @@ import { dirname } from "node:path";
 import process from "node:process";
 import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../../runtime/model/errors.ts";
-import {
-  type SqlDatabase,
-  sqlFailure,
-  type SqlStatement,
-  type SqlValue,
-} from "../../runtime/system/database.ts";
+import { bindable, type SqlDatabase, sqlFailure, type SqlStatement } from "../../runtime/system/database.ts";
 import { hasCode } from "../../runtime/system/system_error.ts";
 import { watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
@@ -29,7 +24,7 @@ const BYTE = new Uint8Array(1);
 const OPEN = new Set<{ readonly inode: number | undefined; hasLostLog(): boolean; close(): void }>();
 
 /** Loads the module without the ExperimentalWarning that Node 22 and 24 print. */
-function loadSqlite(): typeof import("node:sqlite") {
+export function loadSqlite(): typeof import("node:sqlite") {
   const { emitWarning } = process;
   process.emitWarning = ((warning: string | Error, ...rest: unknown[]) => {
     if (String(warning).startsWith("SQLite is an experimental feature")) return;
@@ -42,26 +37,11 @@ function loadSqlite(): typeof import("node:sqlite") {
   }
 }
 
-let bindsNull: boolean | undefined;
-
-/** Whether the runtime binds an empty array without memory as NULL, as Node 22.18 and 24.2 do. */
-function losesEmptyBytes(): boolean {
-  if (bindsNull === undefined) {
-    const database = new (loadSqlite().DatabaseSync)(":memory:");
-    bindsNull = database.prepare("SELECT ? AS bound").get(new Uint8Array(new ArrayBuffer(0)))!.bound === null;
-    database.close();
-  }
-  return bindsNull;
-}
-
-/** Returns a statement that binds each empty array as an empty view of some memory. */
 function keepingEmptyBytes(statement: SqlStatement): SqlStatement {
-  const kept = (value: SqlValue): SqlValue =>
-    ArrayBuffer.isView(value) && value.length === 0 ? BYTE.subarray(0, 0) : value;
   return {
-    run: (...values) => statement.run(...values.map(kept)),
-    get: (...values) => statement.get(...values.map(kept)),
-    all: (...values) => statement.all(...values.map(kept)),
+    run: (...values) => statement.run(...values.map(bindable)),
+    get: (...values) => statement.get(...values.map(bindable)),
+    all: (...values) => statement.all(...values.map(bindable)),
   };
 }
 
@@ -129,7 +109,7 @@ export function openSqlite(path: string): SqlDatabase {
     prepare(sql) {
       const statement = withCause(path, () => database.prepare(sql)) as unknown as SqlStatement;
       noteLogs();
-      return losesEmptyBytes() ? keepingEmptyBytes(statement) : statement;
+      return keepingEmptyBytes(statement);
     },
     async sync() {
       checkpoints.whenQuiet();

@@ -6,7 +6,7 @@
 
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import { sqlFailure } from "../../runtime/system/database.ts";
+import { bindable, sqlFailure } from "../../runtime/system/database.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { type Claim, recordSync, timersOf } from "./handled.ts";
@@ -326,7 +326,7 @@ function prepare(database: Client, sql: string): Prepared {
   // The program may have opened the database with `returnArrays`.
   statement.setReturnArrays?.(false);
   return (values) => {
-    const bound = order.map((at) => values[at] as never);
+    const bound = order.map((at) => bindable(values[at]) as never);
     if (statement.reader !== false) return statement.all(...bound) as readonly Row[];
     statement.run(...bound);
     return [];

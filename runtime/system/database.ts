@@ -9,6 +9,13 @@ import { checkFormat } from "../model/stored_format.ts";
 /** A value of a row. */
 export type SqlValue = null | number | string | Uint8Array;
 
+const NO_BYTES = new Uint8Array(new ArrayBuffer(1), 0, 0);
+
+/** Returns what to bind for a value. Node 22.18 and 24.2 bind an empty array as NULL, unless the array has memory. */
+export function bindable<T>(value: T): T | Uint8Array {
+  return ArrayBuffer.isView(value) && value.byteLength === 0 ? NO_BYTES : value;
+}
+
 /** A prepared statement. */
 export interface SqlStatement {
   /** Runs the statement. Returns the number of changed rows. */
