@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { connect as connectHttp2 } from "node:http2";
 import { connect as connectTcp } from "node:net";
 import { after, before, describe, test } from "node:test";
 import type { AnySchema } from "../runtime/model/schema.ts";
@@ -224,6 +225,39 @@ test("requests on one HTTP connection do not see each other's async context", as
   assert.deepEqual(await all, ['"ann"', '"nobody"', '"bob"', '"nobody"', "route of nobody"]);
   socket.destroy();
   await service.stop();
+});
+
+test("a route that enters a context at once does not pass it to the next request of its connection", async () => {
+  await using service = createService({
+    registry: "memory",
+    broker: "memory",
+    transport: "grpc",
+    log: SILENT,
+  })
+    .handle(Who).app((app) =>
+      app.get("/who", (c) => {
+        const before = current();
+        user.enterWith("ann");
+        return c.text(`route of ${before}.`);
+      })
+    );
+  await service.start();
+  const twice = ["route of nobody", "route of nobody"];
+  const [hostname, port] = service.address!.split(":");
+  // A long head takes another way on Node.
+  for (const padding of ["x", "x".repeat(12_000)]) {
+    const socket = connectTcp(Number(port), hostname);
+    socket.write(`GET /who HTTP/1.1\r\nhost: muon\r\nx-padding: ${padding}\r\n\r\n`.repeat(2));
+    let text = "";
+    for await (const chunk of socket) if ((text += chunk).match(/route of \w+\./g)?.length === 2) break;
+    assert.deepEqual(text.match(/route of \w+/g), twice);
+  }
+  const session = connectHttp2(`http://${service.address}`);
+  const bodies = await Promise.all(
+    twice.map(() => Array.fromAsync(session.request({ ":path": "/who" }).end())),
+  );
+  session.destroy();
+  assert.deepEqual(bodies.join().match(/route of \w+/g), twice);
 });
 
 for (const broker of ["memory", "http"]) {

@@ -53,7 +53,7 @@ export function createSystem(options: SystemOptions = {}): System {
     serve: async (host) =>
       fitsOwnServer({ ...host, exposed: host.exposed === true && hasLimits(host) })
         ? serveBun(host, { clock })
-        : (await import("../node/net_host.ts")).serveNet(host, { clock }),
+        : (await import("../node/net_host.ts")).serveNet(host, { clock, captureContext }),
     dialWebSocket: (url, dial) => dialBun(url, { ...dial, clock }),
     fetchWith: (tls) => {
       const extra: BunRequestInit = {

@@ -60,7 +60,7 @@ export function createSystem(options: SystemOptions = {}): System {
       prepareSignals();
       if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
       await prepareWs();
-      return (await import("../node/net_host.ts")).serveNet(host, { clock });
+      return (await import("../node/net_host.ts")).serveNet(host, { clock, captureContext });
     },
     // The package `ws` is loaded with the first WebSocket, to keep startup fast.
     dialWebSocket: async (url, dial) => {

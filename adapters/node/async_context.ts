@@ -18,6 +18,8 @@ interface Contexts {
   readonly change: boolean;
 }
 
+const IS_NODE = process.versions.deno === undefined && process.versions.bun === undefined;
+
 let contexts: Contexts | undefined;
 
 // Loaded when first needed: Deno has its own functions.
@@ -40,6 +42,16 @@ export function captureContext(): RunInContext {
   const scope = change ? () => held.runInAsyncScope(capture) : () => held;
   return (callback, ...args) =>
     scope().runInAsyncScope(callback as Callback<typeof callback>, undefined, ...args);
+}
+
+/**
+ * Begins a request in a copy of the current context. On Node 22, all requests of a connection have one resource, so a
+ * value of `enterWith` would reach the following requests.
+ */
+export function asOwnRequest<R>(begin: () => R): R {
+  if (!IS_NODE) return begin();
+  const { capture, change } = contexts ??= load();
+  return change ? capture().runInAsyncScope(begin) : begin();
 }
 
 // deno-lint-ignore no-explicit-any -- as node:async_hooks has it

@@ -10,6 +10,7 @@ import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
+import { asOwnRequest, captureContext as captureOnNode } from "./async_context.ts";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
@@ -21,6 +22,7 @@ import {
   type Refusal,
   toResponse,
 } from "../../runtime/system/protocol_router.ts";
+import type { Platform, RunInContext } from "../../runtime/system/platform.ts";
 import { LIMITS, limitsOf } from "../../runtime/model/policy.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG, LONGEST_HEAD } from "../web/bounds.ts";
@@ -47,7 +49,7 @@ import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
 import { watchSlowClients } from "./slow_clients.ts";
 import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
-import { serveUpgrade, writeRefusal } from "./upgrade.ts";
+import { ignoringH2c, serveUpgrade, writeRefusal } from "./upgrade.ts";
 import { WsSocket } from "./ws_socket.ts";
 import { importWs } from "./import_ws.ts";
 
@@ -87,7 +89,8 @@ interface Connection extends FastPathConnection {
  * Listens with the net host.
  *
  * @param options Where and how to listen.
- * @param time `clock`: measures how long connections are idle. @default {the machine's}
+ * @param runtime `clock`: measures how long connections are idle. `captureContext`: keeps the requests of a connection
+ * apart. @default {the machine's clock, and Node's contexts}
  * @throws {Error} If it cannot listen on the address. The message names the address and says what to do.
  *
  * @example
@@ -98,10 +101,12 @@ interface Connection extends FastPathConnection {
  */
 export async function serveNet(
   options: HostOptions = {},
-  { clock }: { readonly clock: Clock } = { clock: machineClock },
+  { clock, captureContext = captureOnNode }: Pick<Platform, "captureContext"> & { readonly clock: Clock } = {
+    clock: machineClock,
+  },
 ): Promise<Host> {
   const { hostname = "127.0.0.1", port = 0, tls } = options;
-  const host = new NetHost(options, clock);
+  const host = new NetHost(options, clock, captureContext);
   const server = tls === undefined
     ? createNetServer({ noDelay: true, allowHalfOpen: true }, (socket) => host.accept(socket))
     : process.getBuiltinModule("node:tls").createServer({
@@ -160,7 +165,7 @@ class NetHost implements Host {
   #closed = false;
   #idle: (() => void) | undefined;
 
-  constructor(options: HostOptions, clock: Clock) {
+  constructor(options: HostOptions, clock: Clock, captureContext: () => RunInContext) {
     this.#options = options;
     this.#clock = clock;
     this.#report = reporter(options);
@@ -174,7 +179,7 @@ class NetHost implements Host {
       mounts: this.#mounts,
       report: this.#report,
       draining,
-    });
+    }, captureContext);
     this.#fastPath = {
       get draining() {
         return draining();
@@ -201,17 +206,15 @@ class NetHost implements Host {
         maxHeaderSize: LONGEST_HEAD,
         // By default, only the first of two `authorization` headers is kept. All other hosts join them.
         joinDuplicateHeaders: true,
-        // Java's client and `curl --http2` offer h2c with ordinary requests.
-        // Spread, as the types of Node that Deno has built in lack this option.
-        ...{ shouldUpgradeCallback: ({ headers }: IncomingMessage) => headers.upgrade !== "h2c" },
+        ...ignoringH2c(),
       },
-      (message, response) => void this.#answer(message, response),
+      (message, response) => void asOwnRequest(() => this.#answer(message, response)),
     );
     // Deno's `node:http` closes connections after the response if its server is not listening.
     Object.defineProperty(http, "listening", { get: () => !this.#draining });
     http.on("checkContinue", (message, response) => {
       continueUnlessRefused(response);
-      void this.#answer(message, response);
+      void asOwnRequest(() => this.#answer(message, response));
     });
     http.on("upgrade", (message, socket, head) => this.#upgrade(message, { socket, head }));
     return http;

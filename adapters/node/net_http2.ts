@@ -9,6 +9,7 @@ import type { Http2Server, Http2ServerOptions } from "../../runtime/http2/server
 import type { Peer } from "../../runtime/system/host.ts";
 import { plainBytes } from "../../runtime/util/bytes.ts";
 import { endOfTurn } from "./event_loop.ts";
+import type { RunInContext } from "../../runtime/system/platform.ts";
 
 /** Passes sockets to an {@link Http2Server}. */
 export class NetHttp2 {
@@ -16,8 +17,8 @@ export class NetHttp2 {
   #server: Http2Server | undefined;
   #leaving = false;
 
-  constructor(options: Omit<Http2ServerOptions, "platform">) {
-    this.#options = { ...options, platform: { endOfTurn } };
+  constructor(options: Omit<Http2ServerOptions, "platform">, captureContext: () => RunInContext) {
+    this.#options = { ...options, platform: { endOfTurn, captureContext } };
   }
 
   /** Serves a connection. `first`: bytes that were already read from it. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { IncomingMessage } from "node:http";
+import type { IncomingMessage, ServerOptions } from "node:http";
 import type { Socket } from "node:net";
 import process from "node:process";
 import type { Duplex } from "node:stream";
@@ -14,6 +14,25 @@ import { NodeRequest } from "./bare_request.ts";
 
 /** Silence after which TCP checks that the client of a tunnel is still there, in ms. */
 const PROBE_AFTER = 60_000;
+
+/** Returns the options with which a server ignores an offer of h2c. Java's client and `curl --http2` add that to any request. */
+export function ignoringH2c(): ServerOptions {
+  const http = process.getBuiltinModule("node:http");
+  const shouldUpgradeCallback = ({ headers }: IncomingMessage): boolean => headers.upgrade !== "h2c";
+  if ("shouldUpgradeCallback" in http.createServer()) return { shouldUpgradeCallback } as ServerOptions;
+  // Node 22.18 and 24.2 lack that option, and decide by this property of the request.
+  const offers = new WeakSet<IncomingMessage>();
+  class Message extends http.IncomingMessage {
+    get upgrade(): boolean {
+      return offers.has(this) && shouldUpgradeCallback(this);
+    }
+    set upgrade(isOffered: boolean) {
+      if (isOffered) offers.add(this);
+      else offers.delete(this);
+    }
+  }
+  return { IncomingMessage: Message };
+}
 
 /** Refuses an upgrade, and closes the connection. */
 export function writeRefusal({ status, body }: Refusal, socket: Duplex): void {

@@ -14,6 +14,7 @@ import { Http2Exchange, Http2Head } from "./exchange.ts";
 import { http2Limits } from "./limits.ts";
 import { ServerConnection } from "./server_connection.ts";
 import type { Http2Stream } from "./stream.ts";
+import { captureContext } from "../system/async_context.ts";
 
 /** After `goAway`, how long a new connection has for its first request, in ms. */
 const NEWCOMER = 250;
@@ -23,7 +24,7 @@ export interface Http2ServerOptions {
   /** Clock for timeouts. */
   readonly clock: Clock;
   /** Runs code at the end of the event loop's turn. */
-  readonly platform: Pick<Platform, "endOfTurn">;
+  readonly platform: Pick<Platform, "endOfTurn" | "captureContext">;
   /** The host's protocols. */
   readonly mounts: ProtocolRouter;
   /** Limits of the process. */
@@ -92,7 +93,8 @@ export class Http2Server {
     const exchange = new Http2Exchange(stream, this.#options);
     if (refuses) return exchange.refuse(draining(head));
     if (protocol === undefined) return exchange.refuse(mounts.notFound(head));
-    exchange.serve(protocol, peer).catch((error) => {
+    // Several requests arrive in one read, and must not see the async context that another has entered.
+    captureContext(this.#options.platform)(() => exchange.serve(protocol, peer)).catch((error) => {
       if (stream.closed) return;
       report(`protocol "${protocol.name}" failed at ${head.method} ${head.path}`, error);
       exchange.refuse(failed(head, protocol));

@@ -19,8 +19,13 @@ const BUILDS = {
   node: { name: `node-linux-${process.arch}`, file: "bin/node" },
 };
 
-/** The default store and broker run on `node:sqlite`, which changes from version to version. */
-const SUITES = ["os/store/kv_test.ts", "runtime/broker/sqlite/sqlite_test.ts"];
+/** These test what differs most between versions: `node:sqlite`, async contexts and `node:http`. */
+const SUITES = [
+  "os/store/kv_test.ts",
+  "runtime/broker/sqlite/sqlite_test.ts",
+  "tests/async_context_test.ts",
+  "tests/requests_test.ts",
+];
 
 const [sentence] = /You need [^]*? a later version/.exec(readFileSync(join(ROOT, "README.md"), "utf8"));
 

@@ -16,6 +16,7 @@ import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
 import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
+import { asOwnRequest } from "../async_context.ts";
 
 /**
  * Maximum size of a response body that is sent as text together with the headers, in bytes. That needs one write
@@ -115,7 +116,7 @@ class ShortRequestReader implements FastPath {
     this.#connection.quiet = 0;
     this.#connection.served++;
     try {
-      const answer = protocol.answer(request, this.#connection.peer);
+      const answer = asOwnRequest(() => protocol.answer(request, this.#connection.peer));
       if (isPromise(answer)) {
         answer.then((answer) => this.#send(answer, protocol)).catch((error) =>
           this.#fail(error, { head: request, protocol })
