@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../mod.ts";
 import { ErrorReports } from "../runtime/system/error_reports.ts";
-import { lineLogger } from "../runtime/system/log.ts";
+import { lineLogger, LOG_LEVELS, writes } from "../runtime/system/log.ts";
 import { inMemory, VirtualClock } from "../testing.ts";
 import { failEverywhere, USERS_BY_ERROR } from "./fixtures/failing_handlers.ts";
 
@@ -120,6 +120,20 @@ test("a stop gives up on a report after 10 s", async () => {
   await clock.advance(1);
   await stopped;
   assert.match(lines[1], /does not wait longer for onError unfinished=1/);
+});
+
+test("a stop whose reports have ended leaves no timer", async () => {
+  const [clock, lines] = [new VirtualClock(), []];
+  const reports = new ErrorReports({ log: lineLogger((line) => lines.push(line)), onError() {} }, clock);
+  reports.log.error("sent");
+  await reports[Symbol.asyncDispose]();
+  await clock.advance(20_000);
+  assert.equal(lines.length, 1);
+});
+
+test("with a silent log, muon creates only the lines that onError may get", () => {
+  const { log } = new ErrorReports({ log: SILENT, onError() {} }, new VirtualClock());
+  assert.deepEqual(LOG_LEVELS.filter((level) => writes(log, level)), ["warn", "error"]);
 });
 
 const BROKEN_SCOPES = {
