@@ -23,6 +23,7 @@ import { hasCommit, LAST_RELEASE, unpack } from "../releases.ts";
 import { ROOT } from "../runtimes.ts";
 import { Output } from "../test_output.ts";
 import type { TestFile } from "../test_plan.ts";
+import { ownState } from "../test_state.ts";
 import { ACCEPTED } from "./accepted.ts";
 import { publicTestsIn } from "./selection.ts";
 import { replaceSource } from "./tree.ts";
@@ -59,10 +60,10 @@ async function main(): Promise<boolean> {
     pathToFileURL(join(root, "tools", "test_file.ts")).href
   );
   process.prependListener("exit", killAll);
-  const env = { MUON_TEST_BARE: String(!flags.servers) };
   const output = new Output(files.length);
   const run = async ({ path }: TestFile): Promise<void> => {
     using _ = output.running(path);
+    const env = { ...ownState(await mkdtemp(join(shared, "home-"))), MUON_TEST_BARE: String(!flags.servers) };
     const outcome = await runFile(path, { runtime: "bun", root, shared, timeout, strict: false, env });
     const failed = unacceptedFailures(outcome, ACCEPTED);
     // Advice to install programs would mislead while the task itself hides them.
