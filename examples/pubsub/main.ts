@@ -27,7 +27,8 @@ export class Auditor {
 
   @Subscribe(orderPlaced)
   record({ total }: Order) {
-    this.#total += total;
+    // Before 1.4.3, Bun cannot compile `this.#total += total` in a class with decorators.
+    this.#total = this.#total + total;
   }
 
   @Method({ output: z.object({ total: z.number() }), idempotent: true })
