@@ -16,6 +16,7 @@ import { without } from "../tools/programs.ts";
 import { binaryOf, currentRuntime, ROOT, runCommand } from "../tools/runtimes.ts";
 import { spawnOn, spawnProgram } from "./processes.ts";
 import { Namespace } from "./support/namespace.ts";
+import { NEEDS_POSIX } from "./support/systems.ts";
 
 let directory: string;
 before(async () => {
@@ -38,8 +39,12 @@ test("calls and events between nodes use no proxy, whatever the environment says
   const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
   const names = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"];
   const env = Object.fromEntries(names.flatMap((name) => [[name, url], [name.toLowerCase(), url]]));
-  await using program = spawnOn(currentRuntime(), "tests/fixtures/proxied.ts", {
+  // This binary, not the pinned one: the test also runs on the lowest versions.
+  const command = runCommand(currentRuntime(), "tests/fixtures/proxied.ts");
+  await using program = spawnProgram(process.execPath, {
+    args: command.args,
     env: {
+      ...command.env,
       ...env,
       NO_PROXY: "",
       no_proxy: "",
@@ -81,7 +86,7 @@ async function overload(address: string, full?: Promise<unknown>) {
   for (const socket of sockets) socket.destroy();
 }
 
-test("a service survives more connections than it may have open files", async () => {
+test("a service survives more connections than it may have open files", { skip: NEEDS_POSIX }, async () => {
   const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/talker.ts");
   await using service = spawnProgram("/bin/sh", {
     args: ["-c", 'ulimit -n 100; exec "$0" "$@"', file, ...args],
@@ -103,7 +108,7 @@ test("a service survives more connections than it may have open files", async ()
   assert.equal(await service.stop("SIGTERM"), 0);
 });
 
-test("so does a service that only its port keeps alive", async () => {
+test("so does a service that only its port keeps alive", { skip: NEEDS_POSIX }, async () => {
   const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/started.ts");
   await using service = spawnProgram("/bin/sh", {
     args: ["-c", 'ulimit -n 100; exec "$0" "$@"', file, ...args],
@@ -158,7 +163,7 @@ if (currentRuntime() === "deno") {
     assert.equal(await program.exited, 0, program.stderr);
   });
 
-  test("a program with the file registry needs its directory, too", async () => {
+  test("a program with the file registry needs its directory, too", { skip: NEEDS_POSIX }, async () => {
     const own = (await permissions("`file`, the default")).map((flag) =>
       flag.replaceAll("/tmp/muon-1000", join(directory, `muon-${process.getuid?.()}`))
         .replaceAll("/home/ann", directory)

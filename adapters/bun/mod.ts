@@ -10,8 +10,9 @@ import type { DialTlsOptions, System } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 import { machineClock } from "../node/clock.ts";
 import { machineFiles } from "../node/files.ts";
-import { ignoresHangup, machineSystem, OWN_STATUS, type SystemOptions } from "../node/machine.ts";
+import { ignoresHangup, lazyFetch, machineSystem, OWN_STATUS, type SystemOptions } from "../node/machine.ts";
 import { endOfTurn } from "../node/event_loop.ts";
+import { isBunBefore } from "../node/old_bun.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
 import { bun } from "./api.ts";
 import { dialBun } from "./dial.ts";
@@ -56,11 +57,12 @@ export function createSystem(options: SystemOptions = {}): System {
         : (await import("../node/net_host.ts")).serveNet(host, { clock, captureContext }),
     dialWebSocket: (url, dial) => dialBun(url, { ...dial, clock }),
     fetchWith: (tls) => {
+      // Nodes are called directly. Bun's `fetch` would use the proxy of HTTP_PROXY, even for loopback.
+      const hasProxy = Object.keys(process.env).some((name) => /^(?:https?|all)_proxy$/i.test(name));
+      // Bun ignores `proxy: false` before 1.4.3.
+      if (hasProxy && isBunBefore("1.4.3")) return lazyFetch(tls, { background: false });
       const extra: BunRequestInit = {
-        // Nodes are called directly. Bun's `fetch` would use the proxy of HTTP_PROXY, even for loopback.
-        ...(Object.keys(process.env).some((name) => /^(?:https?|all)_proxy$/i.test(name))
-          ? { proxy: false }
-          : {}),
+        ...(hasProxy ? { proxy: false } : {}),
         ...(tls.ca === undefined && tls.cert === undefined ? {} : { tls: { ...tls } }),
       };
       if (Object.keys(extra).length === 0) return (input, init) => fetch(input, init);

@@ -199,7 +199,7 @@ function machinePlatform(
 }
 
 /** Returns a `fetch` over `node:http`, which is loaded with its first request. */
-function lazyFetch(
+export function lazyFetch(
   tls: PeerTlsOptions,
   how: { readonly background?: boolean; readonly socket?: string },
 ): typeof globalThis.fetch {

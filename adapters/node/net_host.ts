@@ -51,6 +51,8 @@ import { watchSlowClients } from "./slow_clients.ts";
 import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
 import { ignoringH2c, serveUpgrade, writeRefusal } from "./upgrade.ts";
 import { WsSocket } from "./ws_socket.ts";
+import { isBunBefore } from "./old_bun.ts";
+import { createOldBunServer } from "./old_bun_http.ts";
 import { importWs } from "./import_ws.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. `node:http` and
@@ -198,24 +200,29 @@ class NetHost implements Host {
 
   /** Created for the first request that the fast path cannot serve, as loading `node:http` slows down the start. */
   #makeHttp(): HttpServer {
-    const http = process.getBuiltinModule("node:http").createServer(
-      {
-        keepAliveTimeout: KEEP_ALIVE,
-        requestTimeout: 0,
-        noDelay: true,
-        maxHeaderSize: LONGEST_HEAD,
-        // By default, only the first of two `authorization` headers is kept. All other hosts join them.
-        joinDuplicateHeaders: true,
-        ...ignoringH2c(),
-      },
-      (message, response) => void asOwnRequest(() => this.#answer(message, response)),
-    );
+    const options = {
+      keepAliveTimeout: KEEP_ALIVE,
+      requestTimeout: 0,
+      noDelay: true,
+      maxHeaderSize: LONGEST_HEAD,
+      // By default, only the first of two `authorization` headers is kept. All other hosts join them.
+      joinDuplicateHeaders: true,
+      ...ignoringH2c(),
+    };
+    const request = (message: IncomingMessage, response: ServerResponse): void =>
+      void asOwnRequest(() => this.#answer(message, response));
+    const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
+      continueUnlessRefused(response);
+      request(message, response);
+    };
+    const http = isBunBefore("1.4.3")
+      ? createOldBunServer(options, { request, checkContinue })
+      : process.getBuiltinModule("node:http").createServer(options, request).on(
+        "checkContinue",
+        checkContinue,
+      );
     // Deno's `node:http` closes connections after the response if its server is not listening.
     Object.defineProperty(http, "listening", { get: () => !this.#draining });
-    http.on("checkContinue", (message, response) => {
-      continueUnlessRefused(response);
-      void asOwnRequest(() => this.#answer(message, response));
-    });
     http.on("upgrade", (message, socket, head) => this.#upgrade(message, { socket, head }));
     return http;
   }
@@ -253,11 +260,17 @@ class NetHost implements Host {
   }
 
   renew({ cert, key, clientCa }: TlsOptions): void {
-    (this.#server as TlsServer).setSecureContext({
+    const server = this.#server as TlsServer;
+    server.setSecureContext({
       cert,
       key,
       ...(clientCa === undefined ? {} : { ca: clientCa }),
     });
+    if (!isBunBefore("1.4.3") || !server.listening) return;
+    // These versions read the certificate only when they begin to listen. Open connections stay.
+    const { address, port } = server.address() as AddressInfo;
+    server.close();
+    server.listen({ host: address, port, backlog: BACKLOG, exclusive: true });
   }
 
   accept(socket: Socket): void {

@@ -2,6 +2,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
+import { connect as connectTls } from "node:tls";
+import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
+import { responseOn } from "../../tests/support/raw_http.ts";
 import { testClientCertificates, testMachineHost } from "../../testing/conformance/machine_host.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import { machineClock } from "./clock.ts";
@@ -44,6 +47,35 @@ test("a drain answers the connections that wait to be accepted, however slow the
   });
   await host.drain(new AbortController().signal);
   for (const answer of await Promise.all(answers)) assert.match(answer, /^HTTP\/1.1 (200|503) /);
+});
+
+test("a renewal of the certificate keeps the open connections and the port", async () => {
+  const tls = { cert: SERVER_CERT, key: SERVER_KEY };
+  await using host = await serveNet({ tls });
+  const port = Number(host.addresses[0]!.split(":")[1]);
+  const open = () =>
+    connectTls({ host: "127.0.0.1", port, servername: "localhost", ca: CA_CERT }).on("error", () => {});
+  const earlier = open();
+  for (const connection of [() => earlier, () => earlier, open]) {
+    const socket = connection();
+    socket.write("GET / HTTP/1.1\r\nhost: muon\r\n\r\n");
+    assert.equal((await responseOn(socket)).status, 404);
+    host.renew(tls);
+  }
+});
+
+test("a request with many headers arrives whole, and without the trailers of the previous request", async () => {
+  await using host = await serveNet();
+  const fetch = ({ headers }) => new Response(null, { headers: { "x-count": `${[...headers].length}` } });
+  host.mount({ name: "page", matches: ({ path }) => path === "/many", fetch });
+  const socket = connect(Number(host.addresses[0]!.split(":")[1]), "127.0.0.1");
+  for (const count of [80, 3, 40]) {
+    const lines = Array.from({ length: count - 2 }, (_, index) => `x-${index}: a\r\n`);
+    const head = `POST /many HTTP/1.1\r\nhost: muon\r\ntransfer-encoding: chunked\r\n${lines.join("")}\r\n`;
+    socket.write(`${head}0\r\nx-trailer: a\r\n\r\n`);
+    assert.equal((await responseOn(socket)).headers.get("x-count"), `${count}`);
+  }
+  socket.destroy();
 });
 
 test("a token, content type or host that is repeated with the same value counts once", async () => {

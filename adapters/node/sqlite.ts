@@ -10,8 +10,10 @@ import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { bindable, type SqlDatabase, sqlFailure, type SqlStatement } from "../../runtime/system/database.ts";
 import { hasCode } from "../../runtime/system/system_error.ts";
+import { isBunBefore } from "./old_bun.ts";
 import { watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
+import { type Connection, finalizingOnClose } from "./sqlite_finalizing.ts";
 
 const { accessSync, constants, closeSync, fdatasync, openSync, statSync, writeSync } = process
   .getBuiltinModule(
@@ -35,6 +37,11 @@ export function loadSqlite(): typeof import("node:sqlite") {
   } finally {
     process.emitWarning = emitWarning;
   }
+}
+
+function connect(path: string): Connection {
+  const database = new (loadSqlite().DatabaseSync)(path) as unknown as Connection;
+  return isBunBefore("1.4.4") ? finalizingOnClose(database) : database;
 }
 
 function keepingEmptyBytes(statement: SqlStatement): SqlStatement {
@@ -66,10 +73,9 @@ async function flushDirectory(path: string): Promise<void> {
  * @throws The errors of `node:sqlite`.
  */
 export function openSqlite(path: string): SqlDatabase {
-  const { DatabaseSync } = loadSqlite();
   // The connections of a process to one file share the index of its log, so a new one would inherit a stale index.
   for (const other of OPEN) if (other.inode === inodeOf(path) && other.hasLostLog()) other.close();
-  const database = withCause(path, () => new DatabaseSync(path));
+  const database = withCause(path, () => connect(path));
   const own = inodeOf(path);
   /** The inodes of SQLite's log and its index, once they exist. */
   let logs: readonly (number | undefined)[] | undefined;
@@ -107,7 +113,7 @@ export function openSqlite(path: string): SqlDatabase {
       noteLogs();
     },
     prepare(sql) {
-      const statement = withCause(path, () => database.prepare(sql)) as unknown as SqlStatement;
+      const statement = withCause(path, () => database.prepare(sql));
       noteLogs();
       return keepingEmptyBytes(statement);
     },

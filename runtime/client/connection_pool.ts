@@ -303,7 +303,7 @@ export class ConnectionPool implements AsyncDisposable {
  */
 function mayWantTls({ status, detail }: MuonError): boolean {
   return status === "unavailable" &&
-    /socket hang up|Connection ended|closed unexpectedly|closed before message|Parse Error|invalid HTTP version|Invalid response/
+    /socket hang up|Connection ended|closed unexpectedly|closed before message|Parse Error|invalid HTTP version|Invalid response|Malformed_HTTP/
       .test(detail);
 }
 
@@ -320,7 +320,8 @@ async function wantsTls(
     await connection[Symbol.asyncDispose]();
     return true;
   } catch (error) {
-    return /certificate|self.signed|issuer/i.test(messageOf(error));
+    // Before 1.4.3, Bun calls every failed handshake an "unknown certificate verification error".
+    return /certificate(?! verification error)|self.signed|issuer/i.test(messageOf(error));
   }
 }
 
