@@ -133,6 +133,36 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       assert.deepEqual(await world.column("SELECT name FROM muon_outbox_locks ORDER BY name"), hashes.sort());
     });
 
+    test("a repeat of an earlier release's key stays a repeat, and delays no other key", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = (await world.process("a")).mesh.use(world.events);
+      const first = (key) => transaction(pool, (open) => events.first(open, { key }));
+      await first("creates the tables");
+      await pool.query("INSERT INTO muon_handled VALUES (SHA2(?, 256), ?)", [
+        '["old",""]',
+        Date.now() * 1_000,
+      ]);
+      for (const round of ["a", "b"]) {
+        await transaction(pool, async (repeating) => {
+          assert.equal(await events.first(repeating, { key: "old" }), false);
+          for (const number of numbers(20)) assert.equal(await first(round + number), true);
+        });
+      }
+    });
+
+    test("first sees the records that were committed after its snapshot", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = (await world.process("a")).mesh.use(world.events);
+      const pay = (key) => transaction(pool, (open) => events.first(open, { key, scope: "payments" }));
+      await pay("creates the tables");
+      await transaction(pool, async (open) => {
+        await open.query("SELECT * FROM muon_handled");
+        await pay("1");
+        assert.equal(await events.first(open, { key: "1", scope: "payments" }), false);
+        assert.equal(await events.first(open, { key: "1", scope: "refunds" }), true);
+      });
+    });
+
     test("all old locks and ids of handled events are deleted", async () => {
       await using world = await start(() => storageIn(pool));
       await world.process("a");

@@ -12,7 +12,7 @@
  */
 
 import { NOW } from "../../runtime/engine/mysql_literal.ts";
-import { type Claim, type HandledRow, record } from "./handled.ts";
+import { type Claim, type HandledRow, type HandledRows, record } from "./handled.ts";
 import { BY_POSITION, type Changed, type MysqlConnection } from "./mysql_query.ts";
 import type { EventName } from "./outbox_entries.ts";
 import { columnsOf, isTimerOf, type Statement } from "./sql_outbox.ts";
@@ -27,6 +27,9 @@ const TOKEN = "muon_outbox_locks AS token WHERE token.name = SHA2($1, 256)";
  * take it, they change its time or this beginning, and so make the note invalid.
  */
 const notePrefix = (time: string): string => `CONCAT(${time}, ' ', LEFT(SHA2($3, 256), 16), ' ')`;
+
+/** The time of a row of `muon_handled` that stands for a missing row. It has expired, so the next cleanup deletes it. */
+const PLACEHOLDER_TIME = 0;
 
 /** The last method that was called for each transaction. Methods take turns, since each has several statements. */
 const lastCalls = new WeakMap<object, Promise<unknown>>();
@@ -98,16 +101,18 @@ export class MysqlWriter implements Writer {
     const insert = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN}`;
     const select =
       "SELECT CAST(time AS CHAR) AS time FROM muon_handled WHERE name = SHA2($1, 256) LOCK IN SHARE MODE";
-    return this.#withToken(() =>
-      record(claim, {
-        insert: async (row, time) =>
-          (await this.#change([insert, this.#token, nameOf(row), time])).affectedRows > 0,
-        timeOf: async (row) => {
-          const [found] = await this.#on.query([select, nameOf(row)]);
-          return found && Number(found.time);
-        },
-      })
-    );
+    const rows: HandledRows = {
+      insert: async (row, time) =>
+        (await this.#change([insert, this.#token, nameOf(row), time])).affectedRows > 0,
+      // Only a read with a lock sees past the snapshot. For a missing row it would lock a gap, so a placeholder comes first.
+      timeOf: async (row) => {
+        if (await rows.insert(row, PLACEHOLDER_TIME)) return undefined;
+        const [found] = await this.#on.query([select, nameOf(row)]);
+        const time = found && Number(found.time);
+        return time === PLACEHOLDER_TIME ? undefined : time;
+      },
+    };
+    return this.#withToken(() => record(claim, rows));
   }
 
   /** The token is sent at once, while the transaction is still the caller's. Only the work waits for its turn. */
