@@ -102,6 +102,11 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
    * ```
    */
   first(transaction: Transaction, options?: FirstOptions | string): First;
+  /** Cannot be called. The compiler infers a fake's `id` from all overloads, and this one lets the fake use it as a text. */
+  // deno-lint-ignore no-explicit-any
+  first(transaction: never, id: any): First;
+  /** As {@link Outbox.first}. It comes last, because `Parameters` and mocking libraries see only the last overload. */
+  first(transaction: Transaction, eventId: string | undefined): First;
 }
 
 /**
