@@ -13,7 +13,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { lastingNameOf } from "../../runtime/server/served.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
-import type { Claim } from "./handled.ts";
+import type { Claim, KeyClaim } from "./handled.ts";
 
 /** Makes `first` recognize a repeat by an id of the program. */
 export interface FirstOptions {
@@ -37,7 +37,20 @@ export interface Asker {
 
 const AMBIGUOUS =
   "first got an id that is also the id of the event, so it returns true once for each topic of the queue. " +
-  "Write first(tx) if you mean the event, or first(tx, { key }) if you mean an id of your own";
+  "Write first(tx) if you mean the event, or first(tx, { key }) if you mean an id of your own. " +
+  "If several methods share that id, give them one scope in the same deployment: first(tx, { key, scope })";
+
+const NOT_SHARED =
+  "first returned true for an id that another method or service has recorded, where earlier releases returned false. " +
+  "If that is right, write first(tx, { key }). If they share their ids, give them all one scope in the same deployment: " +
+  "first(tx, { key, scope }). A scope does not see the ids that this release has recorded without it";
+
+/** Whether {@link warnNotShared} has logged its warning. */
+const sharingWarning: Resource<{ isLogged: boolean }> = {
+  name: "warning of first",
+  lasting: true,
+  open: () => ({ isLogged: false }),
+};
 
 /** The queues that {@link warnIfAmbiguous} has looked at. */
 const checkedQueues: Resource<Set<string>> = {
@@ -63,7 +76,9 @@ export function claimOf(given: readonly unknown[], asker: Asker): Claim {
     );
   }
   const { call } = asker;
-  if (call?.subscription === undefined) return claimOfKey({ key: id }, asker);
+  if (call?.subscription === undefined) {
+    return { ...claimOfKey({ key: id }, asker), onChangedResult: () => warnNotShared(asker) };
+  }
   if (id !== call.eventId) return { ...baseOf(id, asker), owners: [] };
   warnIfAmbiguous(call, asker.context);
   return claimOfEvent(asker, { mayBeKey: true });
@@ -79,13 +94,17 @@ function claimOfEvent(asker: Asker, { mayBeKey }: { readonly mayBeKey: boolean }
   return { ...baseOf(eventId, asker), uniqueId: uniqueEventId, notBefore: eventNotBefore * 1_000, mayBeKey };
 }
 
-function claimOfKey(options: FirstOptions, asker: Asker): Claim {
+function claimOfKey(options: FirstOptions, asker: Asker): KeyClaim {
   checkNames(options, { names: ["key", "scope"], of: "first" });
   const { key, scope } = options;
   checkText("key", key);
   if (scope !== undefined) checkText("scope", scope);
   const owners = scope === undefined ? ownersOf(asker) : [`scope ${scope}`];
-  return { ...baseOf(key, asker), owners: owners.map((owner) => nameIn(asker.context.namespace, owner)) };
+  return {
+    ...baseOf(key, asker),
+    isScope: scope !== undefined,
+    owners: owners.map((owner) => nameIn(asker.context.namespace, owner)),
+  };
 }
 
 function checkText(name: string, value: unknown): void {
@@ -132,4 +151,11 @@ function warnIfAmbiguous(call: ServerCall, context: ResourceContext): void {
   const topics = (partsOf(context).services ?? []).flatMap(({ subscriptions }) => subscriptions)
     .filter((subscription) => subscription.queue === queue).map(({ topic }) => topic);
   if (new Set(topics).size > 1 || topics.some(isPattern)) call.log.warn(AMBIGUOUS, { queue });
+}
+
+function warnNotShared({ call, context }: Asker): void {
+  const warning = context.use(sharingWarning);
+  if (warning.isLogged) return;
+  warning.isLogged = true;
+  (call ?? context).log.warn(NOT_SHARED);
 }

@@ -35,7 +35,8 @@ test("first warns once about a text that is the event's id, if the queue has sev
   ) {
     await using world = await start(inSqlite);
     await using shop = await startAsker(world, { methods });
-    const warnings = () => shop.lines.filter((line) => /first\(tx, \{ key \}\).*"queue":"shop"/.test(line));
+    const warnings = () =>
+      shop.lines.filter((line) => /first\(tx, \{ key \}\).*scope.*"queue":"shop"/.test(line));
     for (const given of [[], [{ key: "1" }], ["another id"]]) await shop.event("order.paid", "1", ...given);
     assert.deepEqual(warnings(), []);
     for (const id of ["2", "3"]) await shop.event("order.paid", id, id);
@@ -95,4 +96,19 @@ test("a subscribed function has its own keys on all its topics, also after anoth
     "method paid#2 of queue ledger",
     "method refunded#1 of queue ledger",
   ]);
+});
+
+test("first warns once when it passes a text that earlier releases took for a repeat", async () => {
+  await using world = await start(inSqlite);
+  await using shop = await startAsker(world);
+  await using stock = await startAsker(world, { names: ["stock"] });
+  const warnings = ({ lines }) => lines.filter((line) => /scope.*same deployment/.test(line)).length;
+  for (const id of ["1", "1", "2", "3"]) await shop.call("pay", id);
+  assert.equal(await shop.call("refund", { key: "3" }), true);
+  await shop.withoutContext("1");
+  assert.equal(warnings(shop), 0);
+  for (const id of ["1", "2"]) assert.equal(await shop.call("refund", id), true);
+  assert.equal(warnings(shop), 1);
+  assert.equal(await stock.withoutContext("1"), true);
+  assert.equal(warnings(stock), 1);
 });

@@ -43,9 +43,14 @@ interface EventClaim extends BaseClaim {
   readonly mayBeKey: boolean;
 }
 
-interface KeyClaim extends BaseClaim {
+/** A claim for an id of the program. */
+export interface KeyClaim extends BaseClaim {
   /** The handlers of the claim's own rows. If there are none, the common row is the whole record. */
   readonly owners: readonly string[];
+  /** Whether the owner is a scope, whose other members may have other common rows. @default {false} */
+  readonly isScope?: boolean;
+  /** Called if the claim succeeds although earlier releases would take it for a repeat. @default {nothing} */
+  readonly onChangedResult?: () => void;
 }
 
 /** The table, within a transaction. Times are in µs since the epoch. */
@@ -101,15 +106,26 @@ function* recordEvent(
   return isOfAnotherEvent || (!mayBeKey && (yield* isCopy(common, rows)));
 }
 
-function* recordKey({ common, now, owners }: KeyClaim, rows: AnyRows): Steps<boolean> {
+function* recordKey(claim: KeyClaim, rows: AnyRows): Steps<boolean> {
+  const { common, now, owners, isScope, onChangedResult } = claim;
   const isNew = Boolean(yield rows.insert(common, now));
   if (owners.length === 0) return isNew;
   if (isNew) yield noteCopy(common, now, rows);
-  else if (!(yield* isCopy(common, rows))) return false;
+  else if (!(yield* isCopy(common, rows))) {
+    if (isScope) yield* adoptCommonRow(claim, rows);
+    return false;
+  }
   for (const handler of owners) {
     if (!(yield rows.insert({ ...common, handler }, now))) return false;
   }
+  if (!isNew) onChangedResult?.();
   return true;
+}
+
+/** Makes a common row count for all members of a scope. The new row gets the same time, so that both expire together. */
+function* adoptCommonRow({ common, now, owners }: KeyClaim, rows: AnyRows): Steps<void> {
+  const written = Number((yield rows.timeOf(common)) ?? now);
+  for (const handler of owners) yield rows.insert({ ...common, handler }, written);
 }
 
 /** Old rows are deleted in batches. The note has a later time than the copy, so that the copy does not outlast it. */

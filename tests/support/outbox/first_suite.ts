@@ -116,6 +116,24 @@ export function firstTests(create: CreateStorage<SqlStorage>): void {
     assert.equal(await shop.call("pay", { key: "1" }), true);
   });
 
+  test("a scope takes over a record without an owner, until that record expires", async () => {
+    await using world = await start(create);
+    await using shop = await startAsker(world);
+    const credit = { key: "1", scope: "credits" };
+    // A text in a subscriber writes the same row as earlier releases do.
+    assert.equal(await shop.event("paid", "a", "1"), true);
+    await world.clock.advance(5);
+    assert.equal(await shop.event("paid", "b", credit), false);
+    assert.equal(
+      (await world.column("SELECT count(*) FROM muon_handled GROUP BY time ORDER BY time DESC")).map(
+        Number,
+      )[0],
+      2,
+    );
+    assert.equal(await shop.call("pay", credit), false);
+    assert.equal(await shop.call("pay", { key: "1", scope: "mails" }), true);
+  });
+
   test("a handler keeps its records when it changes between a text and the other forms of first", async () => {
     await using world = await start(create);
     await using shop = await startAsker(world);
