@@ -10,6 +10,7 @@ import { isCredential } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { FENCE, type Metadata } from "../../runtime/model/metadata.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
+import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
 import { fromBase64Url, text } from "../../runtime/util/bytes.ts";
 import {
   ATTEMPT_METADATA,
@@ -93,11 +94,11 @@ export class CallerFields {
   }
 
   /**
-   * Returns all that may say who calls, for a key. That includes metadata which nobody was seen to read, because a
+   * Returns all that may say who calls, for a key. That includes the host, and metadata which nobody was seen to read, because a
    * middleware in front of muon may have read it.
    */
   identity(): ReadonlyMap<Field, unknown> {
-    const { sent } = this.#reads;
+    const { sent, peer } = this.#reads;
     const fields = [...this.#identifying, "certificate" as const].sort();
     const identity = new Map(fields.map((field) => [field, this.#valueOf(field)]));
     for (
@@ -105,6 +106,8 @@ export class CallerFields {
     ) {
       identity.set(`metadata ${key}`, [sent.get(key), this.#metadata.get(key)]);
     }
+    const destination = DESTINATIONS.get(peer);
+    if (destination !== undefined) identity.set("host", [new URL(destination.url).host, destination.host]);
     return identity;
   }
 
@@ -238,20 +241,28 @@ function isLastingClaim(name: string): boolean {
   return !TOKEN_CLAIMS.test(name) && !SESSION_CLAIMS.test(name) && !SCOPE_CLAIMS.test(name);
 }
 
+/** Options of {@link lastingClaimsIn}. */
+interface ClaimsOptions {
+  /** Writes the claims. @default {with their lists in the given order} */
+  readonly toText?: (claims: object) => string | undefined;
+  /** Whether a claim counts. @default {all but the times, the ids of the token and its login, and the scopes} */
+  readonly lasts?: (name: string) => boolean;
+}
+
 /**
  * Returns the claims of a JSON Web Token that a renewal keeps; `undefined` for another credential. Anybody can have written
  * them. But code that checks the token must read it, and then its whole text counts.
  */
 export function lastingClaimsIn(
   credential = "",
-  toText: (claims: object) => string | undefined = (claims) => canonical(claims, false),
+  { toText = (claims) => canonical(claims, false), lasts = isLastingClaim }: ClaimsOptions = {},
 ): string | undefined {
   const payload = /^(?:Bearer +)?[\w-]+\.([\w-]+)\.[\w-]+$/i.exec(credential)?.[1];
   if (payload === undefined) return undefined;
   try {
     const claims = JSON.parse(text(fromBase64Url(payload)));
     if (typeof claims.sub !== "string") return undefined;
-    return toText(Object.fromEntries(Object.entries(claims).filter(([name]) => isLastingClaim(name))));
+    return toText(Object.fromEntries(Object.entries(claims).filter(([name]) => lasts(name))));
   } catch {
     return undefined;
   }

@@ -158,7 +158,16 @@ const PAIRS = {
     misses: true,
   },
   "the order of scopes": { accounts: ORDERS.map((scopes) => ({ scopes })), read: accountOf, misses: true },
-  "the order of a claim that nobody reads": { accounts: reordered("tenants"), misses: true },
+  "the order of a claim that nobody reads": { accounts: reordered("tenants"), field: "claim tenants" },
+  "the order of a list within a claim": {
+    accounts: ORDERS.map((path) => ({ claims: { groups: { path } } })),
+    field: "claim groups",
+  },
+  "the order of objects in a claim": {
+    accounts: ORDERS.map((ids) => ({ claims: { groups: ids.map((id) => ({ id })) } })),
+    field: "claim groups",
+  },
+  "the order of a list in a value": { values: ORDERS.map((groups) => ({ groups })), field: "value user" },
   "the order of a claim that is read": {
     accounts: reordered("tenants"),
     read: (ctx) => accountOf(ctx).claims.tenants[0],

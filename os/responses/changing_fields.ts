@@ -31,9 +31,9 @@ export const RETRY_METADATA: RegExp = anyOf(
 /** Cookies of analytics and load balancers. */
 const CHANGING_COOKIES = anyOf("_ga(?:_.*)?|_gat(?:_.*)?|_gid|_fbp|_dd_s|__cf_bm|AWSALB(?:CORS)?");
 
-/** The names of claims and fields whose lists are sets. They may have a namespace, as `cognito:groups` has. */
+/** The names of claims whose lists are sets. They may have a namespace, as `cognito:groups` has. */
 export const UNORDERED: RegExp = anyOf(
-  "(?:.*[:/])?(?:groups|roles|permissions|entitlements)|scopes?|scp|aud|amr|(?:realm|resource)_access",
+  "(?:.*[:/])?(?:groups|roles|permissions|entitlements)|scopes?|scp|aud|amr",
 );
 
 /** The times and ids of one token. `uti`, `aio` and `rh` are those of Microsoft Entra. */

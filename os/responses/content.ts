@@ -6,21 +6,27 @@
 
 import { isBytes } from "../../runtime/util/bytes.ts";
 import { isPlainObject } from "../freeze.ts";
-import { UNORDERED } from "./changing_fields.ts";
+import { SCOPE_CLAIMS, UNORDERED } from "./changing_fields.ts";
 import { MAX_DEPTH } from "./comparable.ts";
 import { canonical } from "./digest.ts";
 import { describeClass } from "./transparent_class.ts";
 
-/** Where a value is. */
-interface Place {
-  /** Whether the order of its lists means nothing. @default {only in fields such as `groups`} */
-  readonly unordered?: boolean;
-  /** The number of objects around it. @default {0} */
-  readonly depth?: number;
+/**
+ * Returns the content of a token's claims. Only a flat list of texts in a claim such as `groups` is a set. Any other list
+ * may be a path, or begin with the current tenant.
+ */
+export function contentOfClaims(claims: object): string | undefined {
+  const sorted = Object.entries(claims).map(([name, claim]) => {
+    const list = SCOPE_CLAIMS.test(name) && typeof claim === "string" ? claim.split(" ") : claim;
+    const isSet = UNORDERED.test(name) && Array.isArray(list) &&
+      list.every((item) => typeof item === "string");
+    return [name, isSet ? list.toSorted() : claim];
+  });
+  return contentOf(Object.fromEntries(sorted));
 }
 
 /** Returns a text that equal values share in all processes; `undefined` if the value may have state that cannot be seen. */
-export function contentOf(value: unknown, { unordered = false, depth = 0 }: Place = {}): string | undefined {
+export function contentOf(value: unknown, depth = 0): string | undefined {
   if (typeof value === "function" || typeof value === "symbol" || depth > MAX_DEPTH) return undefined;
   if (
     typeof value !== "object" || value === null || isBytes(value) || value instanceof Date ||
@@ -36,15 +42,11 @@ export function contentOf(value: unknown, { unordered = false, depth = 0 }: Plac
     : Object.entries(value);
   const parts: string[] = [];
   for (const [name, field] of fields) {
-    // A list within a list is a tuple, such as the entry of a map.
-    const content = contentOf(field, {
-      unordered: !isList && (unordered || UNORDERED.test(name)),
-      depth: depth + 1,
-    });
+    const content = contentOf(field, depth + 1);
     if (content === undefined) return undefined;
     parts.push(JSON.stringify(name) + content);
   }
-  return `${type}(${(isList && !unordered ? parts : parts.sort()).join()})`;
+  return `${type}(${(isList ? parts : parts.sort()).join()})`;
 }
 
 /** Returns `undefined` if the fields of an object may not be all of its state. */

@@ -71,9 +71,6 @@ test("different values have different contents", () => {
   assert.equal(new Set(values.map((value) => contentOf(value)).filter(Boolean)).size, values.length);
 });
 
-test("the order of fields, groups and roles makes no difference", () => {
-  assert.equal(
-    contentOf({ "cognito:groups": [1, 2], permissions: { shop: [1, 2] } }),
-    contentOf({ permissions: { shop: [2, 1] }, "cognito:groups": [2, 1] }),
-  );
+test("the order of fields makes no difference", () => {
+  assert.equal(contentOf({ a: 1, b: { c: 2, d: 3 } }), contentOf({ b: { d: 3, c: 2 }, a: 1 }));
 });

@@ -46,3 +46,30 @@ test("an event cannot reach the memory of all isolates", () => {
   }
   assert.throws(() => edge(Shop), /invalidatedBy needs in: "store"/);
 });
+
+for (
+  const [title, interceptor, expected] of [
+    ["cached keeps hosts apart", cached({ ttl: 60_000 }), [1, 2, 3, 1]],
+    ["cached with by shares a response among hosts", cached({ ttl: 60_000, by: () => "all" }), [1, 1, 1, 1]],
+    ["once replays a retry that reaches another host", once(), [1, 1, 1, 1]],
+  ]
+) {
+  test(title, async () => {
+    let runs = 0;
+    @Service("pages")
+    class Pages {
+      @Method({ http: "POST /run", interceptors: [interceptor] })
+      run(_, ctx) {
+        assert.equal(ctx.metadata.get("host"), undefined);
+        return ++runs;
+      }
+    }
+    const site = edge(Pages, { log: SILENT, settings: { kv: "memory:" } });
+    const responses = [];
+    for (const [host, headers] of [["a.test"], ["b.test"], ["a.test", { host: "c.test" }], ["a.test"]]) {
+      const init = { method: "POST", headers: { ...headers, "idempotency-key": "k" } };
+      responses.push(await (await site.fetch(new Request(`https://${host}/run`, init))).json());
+    }
+    assert.deepEqual(responses, expected);
+  });
+}

@@ -19,6 +19,7 @@ export type Field =
   | "account"
   | "scopes"
   | "certificate"
+  | "host"
   | "address";
 
 /** What was read during one call. */

@@ -21,10 +21,10 @@ import {
   cookiesWithoutAnalytics,
   RETRY_METADATA,
   SCOPE_CLAIMS,
+  TOKEN_CLAIMS,
   unlistedMetadata,
-  UNORDERED,
 } from "./changing_fields.ts";
-import { contentOf } from "./content.ts";
+import { contentOf, contentOfClaims } from "./content.ts";
 import { digest } from "./digest.ts";
 import { type Field, Reads, unwatched } from "./reads.ts";
 
@@ -64,7 +64,7 @@ export class RepeatingCaller {
     this.#key = key;
     const { account, values, sent } = this.#reads;
     for (const [{ name }, value] of values) {
-      this.#addContent(`value ${name}`, contentOf(value, { unordered: UNORDERED.test(name) }));
+      this.#addContent(`value ${name}`, contentOf(value));
     }
     if (account === undefined) this.#addTokens([sent, unwatched(context.metadata)]);
     else this.#addAccount(account);
@@ -75,7 +75,7 @@ export class RepeatingCaller {
   toStored({ compares }: { readonly compares: boolean }): StoredCaller {
     const varies = this.#fields.varies();
     const fields = varies.fields.map(([field]) => field);
-    const contents = fields.filter((field) => !this.#mayDependOnOrder(field)).flatMap((field) => {
+    const contents = fields.flatMap((field) => {
       const content = this.#contentDigest(field);
       return content === undefined ? [] : [[field, content] as const];
     });
@@ -103,17 +103,19 @@ export class RepeatingCaller {
   }
 
   #addAccount({ claims, scopes, ...others }: VerifiedAccount): void {
-    this.#addContent("scopes", contentOf(scopes, { unordered: true }));
+    this.#addContent("scopes", contentOfClaims({ scopes }));
     for (const [name, claim] of Object.entries(claims ?? {})) {
-      const value = SCOPE_CLAIMS.test(name) && typeof claim === "string" ? claim.split(" ") : claim;
-      if (typeof value === "object") this.#addContent(`claim ${name}`, contentOf(value, { unordered: true }));
+      if (typeof claim !== "object" && !SCOPE_CLAIMS.test(name)) continue;
+      this.#addContent(`claim ${name}`, contentOfClaims({ [name]: claim }));
     }
     this.#addContent("account", contentOf(others));
   }
 
   #addTokens(sentAndSeen: readonly Metadata[]): void {
     for (const [name, value] of sentAndSeen.flatMap((metadata) => [...metadata])) {
-      if (isCredential(name)) this.#addContent(`credential ${name}`, lastingClaimsIn(value, contentOf));
+      if (isCredential(name)) {
+        this.#addContent(`credential ${name}`, lastingClaimsIn(value, { toText: contentOfClaims }));
+      }
     }
   }
 
@@ -125,12 +127,6 @@ export class RepeatingCaller {
   #contentDigest(field: Field): string | undefined {
     const contents = this.#contents.get(field);
     return contents === undefined || contents.includes(undefined) ? undefined : this.#digest(contents);
-  }
-
-  /** Code that reads a list of tenants, for example, may take the first. */
-  #mayDependOnOrder(field: Field): boolean {
-    const [kind, name] = partsOf(field);
-    return kind === "claim" && this.#reads.fields.has(field) && !UNORDERED.test(name);
   }
 
   /** The issuer stays, because the id of an account means nothing without it. */
@@ -159,5 +155,7 @@ function lastingPartOf(name: string, value: string): string | undefined {
   if (RETRY_METADATA.test(name)) return undefined;
   if (name === "baggage") return baggageWithoutTrace(value) || undefined;
   if (name === "cookie") return cookiesWithoutAnalytics(value) || undefined;
-  return lastingClaimsIn(value, contentOf) ?? JSON.stringify(value);
+  // A middleware may find the tenant by the login or the scopes.
+  const lasts = (claim: string): boolean => !TOKEN_CLAIMS.test(claim);
+  return lastingClaimsIn(value, { toText: contentOfClaims, lasts }) ?? JSON.stringify(value);
 }

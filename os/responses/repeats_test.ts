@@ -46,6 +46,7 @@ test("compare counts in place of values and unread claims, but not of what else 
   assert.equal(await shop.send({ claims: { picture: "b" } }), 1);
   assert.match(await shop.send({ tenant: "b" }), /in the result of the option compare/);
   assert.match(await shop.send({ claims: { plan: "b" } }), /in the claim plan/);
+  assert.match(await shop.send({ claims: { gained: "b" } }), /in the claim gained/);
   assert.match(await shop.send({ claims: { iss: "b" } }), /in the claim iss/);
   assert.match(await shop.send({ headers: { region: "b" } }), /in the metadata region/);
   assert.equal(shop.runs.length, 1);
@@ -99,4 +100,25 @@ test("behind a middleware, the retry of a verified account may differ in any hea
   for (const attempt of ["1", "2"]) {
     assert.equal((await site.send(1, { ...bearer("{}").metadata, "x-try": attempt })).run, 1);
   }
+});
+
+test("behind a middleware, the login and the scopes of an unverified token count", async () => {
+  const site = mounted(() => [once()]);
+  const send = (changed) => {
+    const claims = { sub: "7", sid: "a", scope: "read tenant:a", ...changed };
+    return site.send(1, bearer(`e30.${toBase64Url(utf8(JSON.stringify(claims)))}.c2ln`).metadata);
+  };
+  assert.deepEqual(await send(), await send({ exp: 2, scope: "tenant:a read" }));
+  for (const changed of [{ sid: "b" }, { scope: "read tenant:b" }, { scp: ["tenant:b"] }]) {
+    assert.match((await send(changed)).refusal, /in the metadata authorization/);
+  }
+});
+
+test("the order of a value counts, whatever its name", async () => {
+  const scope = valueKey("scope", []);
+  const paths = [["1", "2"], ["2", "1"]];
+  const load = (next) => (call) => (call.values.set(scope, paths.shift()), next(call));
+  const site = mounted(() => [load, once()], { onRun: (ctx) => ctx.values.get(scope) });
+  await site.send(1, {});
+  assert.match((await site.send(1, {})).refusal, /in the value scope/);
 });

@@ -42,6 +42,10 @@ export interface WatchedPeer extends Peer {
   readonly [ORIGINAL_PEER]?: Peer;
 }
 
+/** Where the request of each peer on the edge was sent: its URL and its header `host`. The metadata has neither. */
+export const DESTINATIONS: WeakMap<Peer, { readonly url: string; readonly host: string | null }> =
+  new WeakMap();
+
 /** Returns a service whose shortcuts are installed. */
 export function withShortcuts(handled: Handled, { edge }: Pick<Site, "edge">): Handled {
   for (const endpoint of handled.definition.endpoints) {
