@@ -10,7 +10,7 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { allow, allowPublic, auth, cached, once } from "../../os/mod.ts";
+import { allow, allowPublic, auth, cached, once, once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { AuthWorld, eventually } from "../../tests/support/auth_world.ts";
 import { createGateway } from "../gateway/mod.ts";
@@ -167,12 +167,12 @@ test("calls share a renewal, also one whose refusal arrives after it", async () 
 });
 
 /** Starts a node for each version, whose handlers refuse all tokens but `new`. Returns a client and the tokens seen. */
-async function checkingTokens(world, versions, renewed = "new") {
+async function checkingTokens(world, versions, { renewed = "new", interceptors = [] } = {}) {
   const seen = [];
   for (const [version, options] of Object.entries(versions)) {
     @Service("notes", { version })
     class Notes {
-      @Method(options)
+      @Method({ ...options, interceptors })
       read(_: void, { metadata }: Context) {
         seen.push(metadata.get("authorization").replace("Bearer ", ""));
         if (seen.at(-1) !== "new") throw new MuonError("unauthenticated", "expired");
@@ -211,7 +211,9 @@ for (const option of ["idempotent", "readOnly"]) {
 
 test("an idempotent call is repeated once, and its error still says that the handler has run", async () => {
   await using world = new AuthWorld();
-  const { notes, seen } = await checkingTokens(world, { "1.0.0": { idempotent: true } }, "wrong");
+  const { notes, seen } = await checkingTokens(world, { "1.0.0": { idempotent: true } }, {
+    renewed: "wrong",
+  });
   await assert.rejects(notes.read(), { name: "CallError", status: "unauthenticated", notProcessed: false });
   assert.deepEqual(seen, ["old", "wrong"]);
 });
@@ -221,4 +223,21 @@ test("a call is not repeated while a version runs in which its method is not ide
   const { notes, seen } = await checkingTokens(world, { "1.0.0": {}, "1.1.0": { idempotent: true } });
   await assert.rejects(notes.read(), { status: "unauthenticated" });
   assert.deepEqual(seen, ["old"]);
+});
+
+test("a refusal that once has stored under the caller's key is not repeated", async () => {
+  await using world = new AuthWorld();
+  const { notes, seen } = await checkingTokens(world, { "1.0.0": { idempotent: true } }, {
+    interceptors: [once()],
+  });
+  await assert.rejects(notes.read(undefined, { idempotencyKey: "k" }), { status: "unauthenticated" });
+  assert.deepEqual(seen, ["old"]);
+  // Without the caller's key, each call gets a new key from the gateway.
+  assert.equal(await notes.read(), "text");
+});
+
+test("a key does not prevent the repeat for a method without once", async () => {
+  await using world = new AuthWorld();
+  const { notes } = await checkingTokens(world, { "1.0.0": { idempotent: true } });
+  assert.equal(await notes.read(undefined, { idempotencyKey: "k" }), "text");
 });

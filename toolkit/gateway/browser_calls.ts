@@ -6,6 +6,8 @@
 
 import { MuonError } from "../../mod.ts";
 import { LARGEST_MESSAGE } from "../../runtime/model/policy.ts";
+import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
+import type { Metadata } from "../../runtime/model/metadata.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
 import { TIMEOUT_PATH } from "../browser/silence.ts";
 import { type Limits, refusal } from "../serving/rest.ts";
@@ -22,13 +24,23 @@ class ErrorWithProgress extends MuonError {
   }
 }
 
+/** A call of the browser client. */
+interface BrowserCall {
+  readonly target: ExposedMethod;
+  readonly metadata: Metadata;
+}
+
 /**
  * Adds to an `unauthenticated` error whether the handler certainly did not run, and whether the method is idempotent.
  *
  * @param error The error that the client may see.
  * @param original The error of the gateway's call. @default {the gateway itself ends a running call}
  */
-export function errorForBrowser(error: MuonError, target: ExposedMethod, original?: MuonError): MuonError {
+export function errorForBrowser(
+  error: MuonError,
+  { target, metadata }: BrowserCall,
+  original?: MuonError,
+): MuonError {
   const { status, detail, id, code, details } = error;
   if (status !== "unauthenticated") return error;
   const notProcessed = original !== undefined && isRefusedBeforeHandler(original);
@@ -38,9 +50,10 @@ export function errorForBrowser(error: MuonError, target: ExposedMethod, origina
     notProcessed,
     ...details && { details },
   });
-  // The call and its repeat may each reach any version.
+  // The call and its repeat may each reach any version. `once` has stored the refusal under the browser's key.
   refused.idempotent = (target.versions ?? [target]).every(({ method }) =>
-    method.metadata.idempotent === "true"
+    method.metadata.idempotent === "true" &&
+    !(IDEMPOTENCY_KEY in method.metadata && metadata.has(IDEMPOTENCY_KEY))
   );
   return refused;
 }

@@ -87,7 +87,8 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
         method,
       });
     };
-    const stop = (error: MuonError) => call.stop(target.tagged ? errorForBrowser(error, target) : error);
+    const stop = (error: MuonError) =>
+      call.stop(target.tagged ? errorForBrowser(error, { target, metadata }) : error);
     const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
     let checks = target.streams ? beginChecks() : undefined;
     const respond = async (output: unknown) => {
@@ -105,7 +106,9 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
       checks?.cancel();
       const { header, trailer } = MuonError.from(thrown);
       const visible = errorForClient(thrown, { ...options, target });
-      const error = target.tagged ? errorForBrowser(visible, target, MuonError.from(thrown)) : visible;
+      const error = target.tagged
+        ? errorForBrowser(visible, { target, metadata }, MuonError.from(thrown))
+        : visible;
       if (!call.begun) passHeader(isAway(thrown) ? RETRY_SOON : header);
       const outside = trailer && withoutInternal(trailer);
       if (call.begun) call.fail(error, outside);
