@@ -4,6 +4,7 @@
  * @module
  */
 
+import { uniqueIdOf } from "../runtime/broker/event_identity.ts";
 import type { PublishOptions } from "../runtime/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/model/context.ts";
 import { Metadata, type MetadataInit, withHeaders } from "../runtime/model/metadata.ts";
@@ -43,7 +44,9 @@ const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
  * ctx.response.httpStatus; // 201
  * ```
  */
-export function fakeContext({ metadata, resources, ...members }: FakeContextOptions = {}): FakeContext {
+export function fakeContext(options: FakeContextOptions = {}): FakeContext {
+  const { metadata, resources, ...members } = options;
+  const { endpoint = "Test.Run", eventId } = options;
   const opened = new Map(resources);
   const events = new FakeEvents();
   const background: PromiseLike<unknown>[] = [];
@@ -57,8 +60,9 @@ export function fakeContext({ metadata, resources, ...members }: FakeContextOpti
     response,
     background,
     service: "test",
-    endpoint: "Test.Run",
-    eventId: undefined,
+    endpoint,
+    eventId,
+    uniqueEventId: uniqueIdOf(endpoint, { id: eventId ?? "", header: {} }),
     signal: neverAborted,
     stopping: neverAborted,
     deadline: undefined,
@@ -86,7 +90,32 @@ export function fakeContext({ metadata, resources, ...members }: FakeContextOpti
         : missing(`the resource "${resource.name}"`, "resources"),
     ...members,
   };
+  for (const name of inheritedNames(options)) {
+    if (!["constructor", "metadata", "resources"].includes(name)) {
+      forward(name, { from: context, to: options });
+    }
+  }
   return context;
+}
+
+/** Returns the names of the methods and getters of an object's classes, which a spread leaves out. */
+function inheritedNames(object: object): readonly string[] {
+  const prototype = Object.getPrototypeOf(object);
+  if (prototype === null || Object.getPrototypeOf(prototype) === null) return [];
+  return [...Object.getOwnPropertyNames(prototype), ...inheritedNames(prototype)];
+}
+
+/** The member runs on its own instance, which has the private fields and the state that a test looks at. */
+function forward(name: string, { from, to }: { readonly from: object; readonly to: object }): void {
+  Object.defineProperty(from, name, {
+    configurable: true,
+    enumerable: true,
+    get() {
+      const member = Reflect.get(to, name);
+      return typeof member === "function" ? member.bind(to) : member;
+    },
+    set: (value) => Object.defineProperty(from, name, { value, writable: true }),
+  });
 }
 
 function missing(what: string, option: keyof FakeContextOptions): never {

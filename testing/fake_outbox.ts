@@ -5,6 +5,7 @@
  */
 
 import type { PublishOptions } from "../runtime/model/call.ts";
+import { valueText } from "../runtime/model/errors.ts";
 import { checkNames } from "../runtime/model/policy.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
@@ -68,11 +69,18 @@ export function fakeOutbox(options: { readonly sync?: boolean } = {}): FakeOutbo
       return options.sync ? ids as string[] : Promise.all(ids);
     },
     cancelEvent: (_, topic, id) => result(events.cancel(topic, id)),
-    first(_, id) {
-      const record = JSON.stringify(typeof id === "object" ? [id.scope, id.key] : [undefined, id]);
+    first(_, ...given) {
+      const record = given.length === 0 ? "the event" : recordOf(given[0]);
       const isFirst = !handled.has(record);
       handled.add(record);
       return result(isFirst);
     },
   };
+}
+
+/** Without the check, all keys that are `undefined` by mistake would count as repeats of each other. */
+function recordOf(id: Parameters<FakeOutbox["first"]>[1]): string {
+  const [scope, key] = typeof id === "object" ? [id?.scope, id?.key] : [undefined, id];
+  if (typeof key === "string" && key !== "") return JSON.stringify([scope, key]);
+  throw new TypeError(`first: key must be a text that is not empty: current value is ${valueText(key)}`);
 }

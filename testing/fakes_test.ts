@@ -79,3 +79,46 @@ test("a fake outbox returns promises, unless it is told otherwise", () => {
   // @ts-expect-error The option is unknown.
   assert.throws(() => fakeOutbox({ synchronous: true }), /synchronous/);
 });
+
+test("a fake context uses the methods and getters of a class", async () => {
+  class Counting {
+    #sent = 0;
+    publish() {
+      return Promise.resolve({ id: `${++this.#sent}`, accepted: 1 });
+    }
+    get endpoint() {
+      return `sent ${this.#sent}`;
+    }
+    remaining() {
+      return 1;
+    }
+  }
+  class Own extends Counting {
+    get metadata() {
+      return { tenant: "beta" };
+    }
+    override remaining() {
+      return 5;
+    }
+  }
+  const ctx = fakeContext(new Own());
+  await ctx.publish(placed, 1);
+  await ctx.detach().publish(placed, 2);
+  assert.equal(ctx.endpoint, "sent 2");
+  assert.equal(ctx.remaining(), 5);
+  assert.equal(ctx.metadata.get("tenant"), "beta");
+});
+
+test("the fake context of an event has a unique id for its topic and id", () => {
+  const idOf = (endpoint: string, eventId?: string) => fakeContext({ endpoint, eventId }).uniqueEventId;
+  assert.match(idOf("a", "1")!, /^[0-9a-f]{32}$/);
+  assert.equal(new Set([idOf("a", "1"), idOf("a", "1"), idOf("a", "2"), idOf("b", "1")]).size, 3);
+  assert.equal(idOf("a"), undefined);
+  assert.equal(fakeContext({ eventId: "1", uniqueEventId: "own" }).uniqueEventId, "own");
+});
+
+test("first of a fake outbox refuses a missing key, as a real outbox does", () => {
+  for (const id of [undefined, "", { key: "" }, { key: fakeContext().uniqueEventId! }]) {
+    assert.throws(() => fakeOutbox().first(tx, id), /key must be a text/);
+  }
+});
