@@ -82,3 +82,12 @@ test("a bound resource does not delay a stop after a handler with once has retur
   };
   assert.equal(await secondsOfStop(run, [once()]), 1);
 });
+
+test("a stop that gives up on a detached context says that its work may have ended", async () => {
+  await using w = await twoNodes({}, (_, ctx) => void ctx.detach({ timeout: 120_000 }).use(audit), {
+    nodes: 1,
+  });
+  await w.shop.run();
+  await Promise.all([w.services[0].stop(), elapse(w.clock, 60_000)]);
+  assert.equal(w.world.logged(/detached context, whose work may have ended/).length, 1);
+});

@@ -310,9 +310,12 @@ export class MeshCore implements Mesh, Outgoing {
   async waited(signal: AbortSignal): Promise<void> {
     while (this.#waited.size > 0 && !signal.aborted) {
       await untilAborted(Promise.all(this.#waited), signal).catch(() => {
-        this.#components.log.warn("the stop does not wait longer for waitUntil", {
-          unfinished: this.#waited.size,
-        });
+        this.#components.log.warn(
+          "the stop does not wait longer for waitUntil, or for a detached context, whose work may have ended",
+          {
+            unfinished: this.#waited.size,
+          },
+        );
       });
     }
   }
