@@ -43,23 +43,25 @@ function addToApplication<E extends Env>(app: Hono<E>, replacements: Replacement
   });
 }
 
-/** Wraps the handlers in the router. A middleware would be simpler, but would appear among the matched routes. */
+/** Wraps the handlers, also that of `notFound`. A middleware would be simpler, but would appear among the matched routes. */
 function addToRequests<E extends Env>(app: Hono<E>, { routePath, matchedRoutes }: Replacements): void {
-  const { router } = app;
-  const withMembers = (handler: Handler): Handler => (context, next) => {
+  const { router, notFound } = app;
+  const withMembers = (context: Context): Context => {
     if (!Reflect.has(context.req, "routePath")) {
       Object.defineProperties(context.req, {
         routePath: { get: () => routePath(context) },
         matchedRoutes: { get: () => matchedRoutes(context) },
       });
     }
-    return handler(context, next);
+    return context;
   };
+  app.notFound = (handler) => notFound((context) => handler(withMembers(context)));
   app.router = {
     get name() {
       return router.name;
     },
-    add: (method, path, [handler, route]) => router.add(method, path, [withMembers(handler), route]),
+    add: (method, path, [handler, route]) =>
+      router.add(method, path, [(context, next) => handler(withMembers(context), next), route]),
     match: (method, path) => router.match(method, path),
   };
 }
