@@ -27,6 +27,7 @@ import {
 } from "../../runtime/system/protocol_router.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
+import { isBunBefore } from "../node/old_bun.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { EventSocket } from "../web/event_socket.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
@@ -40,6 +41,8 @@ import { WebRequest } from "../web/web_request.ts";
 const KEEP_ALIVE = 255;
 /** How often draining checks for open connections, in ms. Bun has no event for the last one. */
 const LOOK = 10;
+/** Bun 1.4.0 can stop writing a large message that is sent during its drain event. */
+const DEFERS_DRAIN = isBunBefore("1.4.1");
 
 /** Data of a WebSocket: first its protocol and peer, then the open socket. */
 type Data = { readonly protocol: SocketProtocol; readonly peer: Peer } | BunSocket;
@@ -155,7 +158,8 @@ class BunSocket extends EventSocket implements MessageSocket {
   drained(): void {
     if (!this.#waits || this.#socket.getBufferedAmount() > 0) return;
     this.#waits = false;
-    this.tellDrain();
+    if (DEFERS_DRAIN) setImmediate(() => this.#open && this.tellDrain());
+    else this.tellDrain();
   }
 
   end(code: number, reason: string): void {

@@ -37,6 +37,7 @@ const OWN_SUITES = {
   bun: [
     { file: "runtime/broker/sqlite/sqlite_test.ts", only: "backup" },
     { file: "tests/environment_test.ts", only: "no proxy" },
+    { file: "tests/large_messages_test.ts" },
     { file: "tests/own_host_test.ts", only: "refuses a subprotocol" },
     { file: "tests/tls_test.ts", only: "by its address|suggest TLS|sends its certificate" },
     { file: "toolkit/web/server_test.ts" },
