@@ -10,7 +10,7 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { allow, allowPublic, auth, cached, once, once } from "../../os/mod.ts";
+import { allow, allowPublic, auth, cached, once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { AuthWorld, eventually } from "../../tests/support/auth_world.ts";
 import { createGateway } from "../gateway/mod.ts";
