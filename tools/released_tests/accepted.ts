@@ -21,6 +21,12 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "The test lists all rows of muon_handled. The expected rows are still there, beside new rows for each method.",
   },
   {
+    file: "os/outbox/postgres_outbox_test.ts",
+    test: "has its tables in the first schema of the search path",
+    kind: "private detail",
+    reason: "The test expects one row in muon_handled. A key now has three rows, all in the expected schema.",
+  },
+  {
     file: "os/responses/caller_property_test.ts",
     test: "cached gives each call its own response, and an honest retry the stored one",
     kind: "corrected wrong result",
