@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { contentOf } from "./content.ts";
+import { contentOf, contentOfClaims } from "./content.ts";
 
 /** The source is a text, so that no compiler rewrites it. Each call creates a new class, as another process does. */
 const instanceOf = (source) =>
@@ -73,4 +73,13 @@ test("different values have different contents", () => {
 
 test("the order of fields makes no difference", () => {
   assert.equal(contentOf({ a: 1, b: { c: 2, d: 3 } }), contentOf({ b: { d: 3, c: 2 }, a: 1 }));
+});
+
+test("only whole texts may change places in a claim", () => {
+  assert.equal(
+    contentOfClaims({ "cognito:groups": ["a", "b"] }),
+    contentOfClaims({ "cognito:groups": ["b", "a"] }),
+  );
+  assert.notEqual(contentOfClaims({ scope: "tenant:12" }), contentOfClaims({ scope: "tenant:21" }));
+  assert.notEqual(contentOfClaims({ scope: [1, 2] }), contentOfClaims({ scope: [2, 1] }));
 });
