@@ -3,11 +3,13 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
+import * as z from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../mod.ts";
 import { ErrorReports } from "../runtime/system/error_reports.ts";
 import { lineLogger, LOG_LEVELS, writes } from "../runtime/system/log.ts";
 import { inMemory, VirtualClock } from "../testing.ts";
 import { failEverywhere, USERS_BY_ERROR } from "./fixtures/failing_handlers.ts";
+import { Workflow, workflows } from "../os/mod.ts";
 
 @Service("shop")
 class Shop {
@@ -154,4 +156,38 @@ test("both options must be functions", () => {
   for (const name of ["onError", "withScope"]) {
     assert.throws(() => createService({ [name]: "sentry" }), new RegExp(`"${name}" .* must be a function`));
   }
+});
+
+test("onError gets an outage, a failed run, and a rare bug within a flood", async () => {
+  @Service("stock")
+  class Stock {
+    @Method()
+    take(kind) {
+      throw kind === "outage"
+        ? new MuonError("unavailable", kind)
+        : kind === "rare"
+        ? new TypeError(kind)
+        : new Error(kind);
+    }
+
+    @Workflow({ input: z.string() })
+    order(status) {
+      return Promise.reject(new MuonError(status, `run with ${status}`));
+    }
+  }
+  const reported = new Set();
+  const onError = (error) => reported.add(error.detail ?? error.message);
+  await using service = createService({ ...inMemory({ isolated: true }), log: SILENT, onError }).handle(
+    Stock,
+  );
+  await service.start();
+  await Promise.allSettled(
+    [...Array(300).fill("flood"), "rare", "outage"].map((kind) => service.client("stock").take(kind)),
+  );
+  for (const status of ["not_found", "internal"]) {
+    const run = workflows(service, "stock").order(status);
+    await run.start(status);
+    await assert.rejects(run.result(), { status: status === "internal" ? "aborted" : status });
+  }
+  assert.deepEqual([...reported].sort(), ["flood", "outage", "rare", "run with internal"]);
 });

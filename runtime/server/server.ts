@@ -12,7 +12,7 @@ import { type Clock, outsideOfTime, type Timer } from "../system/clock.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { type Entropy, uuid } from "../system/entropy.ts";
-import { MuonError, type Status } from "../model/errors.ts";
+import { isError, MuonError, type Status } from "../model/errors.ts";
 import { isPromise, isStream } from "../util/async.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
@@ -32,6 +32,7 @@ import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
+import { alsoReporting } from "../system/error_reports.ts";
 
 /**
  * A call counts as over this long before its deadline, in ms: the calls that its handler makes have the same deadline,
@@ -345,12 +346,17 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     }
     // A call that ended early is already logged, but its handler may have failed for another reason.
     if (!early || isFault) {
-      calls.failed(status, `${service} ${entry.definition.name}`, () => ({
-        ...calls.fields(context === undefined ? callerOf(call) : callerIn(context), { status, ms }),
-        detail,
-        errorId,
-        error: isFault || inner ? error : undefined,
-      }));
+      // A flood of one error must not hide an error of another class.
+      const kind = `${service} ${entry.definition.name}${
+        isFault && isError(error) ? ` ${classOf(error)}` : ""
+      }`;
+      calls.failed(status, kind, () =>
+        alsoReporting(status === "unavailable" ? error : undefined, {
+          ...calls.fields(context === undefined ? callerOf(call) : callerIn(context), { status, ms }),
+          detail,
+          errorId,
+          error: isFault || inner ? error : undefined,
+        }));
     }
     context?.sendHeader(call);
     try {
@@ -472,4 +478,9 @@ interface Answered {
   readonly started: number;
   readonly context: ServerCall;
   readonly output: unknown;
+}
+
+/** Not `name`, which may come from a caller. The number of classes is limited. */
+function classOf(error: Error): string {
+  return Object.getPrototypeOf(error)?.constructor?.name ?? "";
 }

@@ -21,6 +21,14 @@ export interface ReportTarget {
   readonly log: Logger;
 }
 
+const unloggedErrors = new WeakMap<LogFields, unknown>();
+
+/** Returns the fields of a warning, and lets `onError` of a process get an error whose stack does not belong in the log. */
+export function alsoReporting(error: unknown, fields: LogFields): LogFields {
+  if (error !== undefined) unloggedErrors.set(fields, error);
+  return fields;
+}
+
 /** Passes a log line to `onError`, at once and so in the current async context. Never rejects. */
 export async function reportLine(line: LogLine, { onError, log }: ReportTarget): Promise<void> {
   const { level, message, fields: { error, ...fields } } = line;
@@ -61,7 +69,8 @@ export class ErrorReports implements AsyncDisposable {
   #reporting(log: Logger, base: LogFields): Logger {
     const reportingAt = (level: "warn" | "error") => (message: string, own?: LogFields): void => {
       log[level](message, own);
-      const fields = mergeFields(base, own);
+      const error = own && unloggedErrors.get(own);
+      const fields = mergeFields(base, error === undefined ? own : { ...own, error });
       // A failed event or step is only a warning, because it is tried again.
       if (level === "error" || fields.error !== undefined) void this.#report({ level, message, fields });
     };

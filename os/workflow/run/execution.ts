@@ -18,6 +18,8 @@ import { concluded } from "./conclusion.ts";
 import { activeHead, blockedHead, type Conclusion, decide, type Decision, shareOfLimit } from "./decision.ts";
 import { type Claim, LostRun, Ownership } from "./ownership.ts";
 import { Wakeup } from "./wakeup.ts";
+import { CallLog } from "../../../runtime/server/call_log.ts";
+import { alsoReporting } from "../../../runtime/system/error_reports.ts";
 
 /** What an {@link Execution} needs from its worker. */
 export interface ExecutionOptions {
@@ -237,7 +239,12 @@ export class Execution {
     if (state === "blocked") {
       this.#log.error("run blocked", { reason, ...outcome?.as === "bug" && { error: outcome.error } });
     }
-    if (state === "failed") this.#log.warn("run failed", { reason });
+    if (state === "failed") {
+      const fault = outcome?.as === "failed" && CallLog.isFault(outcome.error.status)
+        ? outcome.error
+        : undefined;
+      this.#log.warn("run failed", alsoReporting(fault, { reason }));
+    }
     if (ended !== undefined) this.#options.parts.endings.ended(this.#id, { state, value: last?.value });
   }
 
