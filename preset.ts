@@ -5,6 +5,7 @@
  * @module
  */
 
+import { loadOnce } from "./runtime/util/async.ts";
 import { checkNode } from "./adapters/node/version.ts";
 import type { BuiltIn } from "./runtime/config/plugin_catalog.ts";
 import { STRATEGY_NAMES } from "./runtime/selector/strategies.ts";
@@ -79,11 +80,11 @@ const runtime = globalThis as {
 const node = runtime.process?.versions?.node;
 if (runtime.Bun === undefined && runtime.Deno === undefined && node !== undefined) checkNode(node);
 
-let loaded: Promise<System> | undefined;
+const loadSystem = loadOnce(load);
 
 /** The system of the runtime this is. */
 export function system(): Promise<System> {
-  return loaded ??= load();
+  return loadSystem();
 }
 
 async function load(): Promise<System> {

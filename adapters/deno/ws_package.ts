@@ -5,18 +5,19 @@
  */
 
 import process from "node:process";
+import { loadOnce } from "../../runtime/util/async.ts";
 
 /** Variables that `ws` reads when it is loaded. They disable its optional native packages. */
 const VARIABLES = ["WS_NO_BUFFER_UTIL", "WS_NO_UTF_8_VALIDATE"];
 
-let loaded: Promise<unknown> | undefined;
+const loadWs = loadOnce(load);
 
 /**
  * Loads `ws` if there is no permission to read its variables. They count as set then. Otherwise a later import would
  * fail. With the permission, this does nothing.
  */
 export function prepareWs(): Promise<unknown> {
-  return loaded ??= load();
+  return loadWs();
 }
 
 async function load(): Promise<void> {

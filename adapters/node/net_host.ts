@@ -11,6 +11,7 @@ import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
 import { asOwnRequest, captureContext as captureOnNode } from "./async_context.ts";
+import { loadOnce } from "../../runtime/util/async.ts";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
@@ -108,6 +109,8 @@ export async function serveNet(
   },
 ): Promise<Host> {
   const { hostname = "127.0.0.1", port = 0, tls } = options;
+  // Node 22 never repeats a failed import. If the first caller took the last free file, no caller would get through.
+  if (process.versions.node.startsWith("22.")) importWs().catch(() => {});
   const host = new NetHost(options, clock, captureContext);
   const server = tls === undefined
     ? createNetServer({ noDelay: true, allowHalfOpen: true }, (socket) => host.accept(socket))
@@ -158,7 +161,7 @@ class NetHost implements Host {
   #server: Server | undefined;
   #sweeper: Timer | undefined;
   #slowClients: Pick<Timer, "cancel"> | undefined;
-  #sockets: Promise<WebSocketServer> | undefined;
+  readonly #sockets = loadOnce(() => webSocketServer(this.#options.maxMessage ?? LIMITS.maxMessage));
   #accepted = 0;
   #draining = false;
   /**
@@ -397,8 +400,7 @@ class NetHost implements Host {
     connection.detached = true;
     const { protocol } = found;
     const maxMessage = this.#options.maxMessage ?? LIMITS.maxMessage;
-    this.#sockets ??= webSocketServer(maxMessage);
-    this.#sockets.then((sockets) => {
+    this.#sockets().then((sockets) => {
       if (this.#draining) return writeRefusal(draining(request), socket);
       // Without `verifyClient`, `handleUpgrade` is synchronous, so no other upgrade can change this option in between.
       sockets.options.handleProtocols = () => protocol.subprotocol;

@@ -177,11 +177,15 @@ function withCause<T>(path: string, work: () => T): T {
 
 /** Returns why no file can be opened in a folder. Closing the database file itself would release SQLite's locks. */
 function obstacleIn(folder: string): NodeJS.ErrnoException | undefined {
+  const opened: number[] = [];
   try {
     accessSync(folder, constants.W_OK);
-    closeSync(openSync(folder, constants.O_RDONLY));
+    // SQLite needs the file, its log and the index of the log.
+    while (opened.length < 3) opened.push(openSync(folder, constants.O_RDONLY));
   } catch (error) {
     if (hasCode(error, ["EACCES", "EROFS", "EMFILE", "ENFILE"])) return error as NodeJS.ErrnoException;
+  } finally {
+    for (const file of opened) closeSync(file);
   }
 }
 

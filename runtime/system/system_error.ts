@@ -27,7 +27,9 @@ export function lacksPermission(error: unknown): boolean {
 
 /** Whether the process or the machine may open no further file or connection. */
 export function isOutOfFiles(error: unknown): boolean {
-  return hasCode(error, ["EMFILE", "ENFILE"]);
+  // When an import fails, Bun and Deno give the reason only as a text.
+  return hasCode(error, ["EMFILE", "ENFILE"]) ||
+    /^EMFILE reading|Too many open files \(os error/.test(messageOf(error));
 }
 
 /** Whether an error has one of these codes of the system, such as `EROFS`. */

@@ -51,3 +51,12 @@ export async function* iterateUntil<T>(
     if (!ended) (async () => await iterator.return?.())().catch(() => {});
   }
 }
+
+/** Returns a function that loads something once. A failure is not kept: the process may have been out of files. */
+export function loadOnce<T>(load: () => Promise<T>): () => Promise<T> {
+  let loading: Promise<T> | undefined;
+  return () => {
+    if (loading === undefined) (loading = load()).catch(() => loading = undefined);
+    return loading;
+  };
+}

@@ -6,7 +6,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
 import { spawnProgram } from "../processes.ts";
-import { NEEDS_POSIX } from "../support/systems.ts";
+import { NEEDS_POSIX, systemError } from "../support/systems.ts";
+import { loadOnce } from "../../runtime/util/async.ts";
+import { loadPlugin } from "../../runtime/config/plugin_catalog.ts";
+import { fileError } from "../../runtime/broker/sqlite/writer.ts";
 
 async function errorsWithout(what) {
   const cwd = await mkdtemp(join(tmpdir(), "muon-refused-"));
@@ -36,4 +39,19 @@ test("a missing right", { skip: NEEDS_POSIX }, async () => {
   assert.match(errors.store, /--kv/);
   assert.match(errors.events, /--broker_address/);
   assert.match(errors.registry, /--registry_address/);
+});
+
+test("what could not be loaded is loaded at the next use, and then kept", async () => {
+  let attempts = 0;
+  const load = loadOnce(() => ++attempts === 1 ? Promise.reject(systemError("EMFILE")) : Promise.resolve({}));
+  await assert.rejects(loadPlugin(load), /EMFILE.*ulimit -n/);
+  assert.equal(await load(), await load());
+  assert.equal(attempts, 2);
+});
+
+test("a read-only file is an outage of the node, and no fault of the caller", () => {
+  assert.equal(
+    fileError(new Error("attempt to write a readonly database"), "events.db").status,
+    "unavailable",
+  );
 });

@@ -209,7 +209,7 @@ const ADVICE: Readonly<Record<SqlFailure, readonly [MuonError["status"], string]
     "it is damaged. Stop the services, then save what can be read with `sqlite3 FILE .recover`, or move the file away to " +
     "begin with an empty one",
   ],
-  readonly: ["permission_denied", "this user may not write to it: give another file with FLAG"],
+  readonly: ["unavailable", "this user may not write to it: give another file with FLAG"],
   missing: [
     "failed_precondition",
     "it cannot be opened: give a file in a directory that this user may write to with FLAG",

@@ -17,16 +17,15 @@ import { speaksOf } from "../speaks.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
 import type { GrpcContext } from "./context.ts";
 import type { GrpcServer } from "./server.ts";
+import { loadOnce } from "../../util/async.ts";
 
 /** Name of the transport, and of the protocol in a node's record. */
 const NAME = "grpc";
 const CONTENT_TYPE = /^application\/grpc(?:$|[+; ])/i;
 
 // Kept, because a repeated `import()` takes real time, which a simulation does not wait for.
-let clientModule: Promise<typeof import("./dial.ts")> | undefined;
-let serverModule: Promise<typeof import("./server.ts")> | undefined;
-const loadClient = () => clientModule ??= import("./dial.ts");
-const loadServer = () => serverModule ??= import("./server.ts");
+const loadClient = loadOnce(() => import("./dial.ts"));
+const loadServer = loadOnce(() => import("./server.ts"));
 
 /** Options of {@link createGrpcTransport}. */
 export interface GrpcOptions {
@@ -78,7 +77,7 @@ class GrpcProtocol implements ServedProtocol {
   #drained: AbortSignal | undefined;
 
   constructor(load: () => Promise<GrpcServer>) {
-    this.#load = load;
+    this.#load = loadOnce(load);
   }
 
   matches(head: RequestHead): boolean {
@@ -89,7 +88,7 @@ class GrpcProtocol implements ServedProtocol {
   stream(stream: HttpStream, peer: Peer): Promise<void> | undefined {
     if (this.#server !== undefined) return void this.#server.serve(stream, peer);
     const drained = this.#drained;
-    return (this.#loading ??= this.#load()).then((server) => {
+    return (this.#loading = this.#load()).then((server) => {
       this.#server = server;
       if (drained !== undefined) void server.drain(drained);
       if (!stream.closed) server.serve(stream, peer);
@@ -110,7 +109,7 @@ class GrpcProtocol implements ServedProtocol {
 
   async drain(signal: AbortSignal): Promise<void> {
     this.#drained = signal;
-    await (await this.#loading)?.drain(signal);
+    await (await this.#loading?.catch((): undefined => undefined))?.drain(signal);
   }
 }
 

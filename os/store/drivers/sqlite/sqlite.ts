@@ -134,7 +134,9 @@ export class SqliteKv implements Db, WithOrigin {
   }
 
   async isCreated(): Promise<boolean> {
-    return await this.#system.platform.files!.stat(this.#path) !== undefined;
+    return await this.#system.platform.files!.stat(this.#path).catch((error) => {
+      throw fileError(error, this.#path, { kind: FILE });
+    }) !== undefined;
   }
 
   async *dump({ signal }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
