@@ -11,6 +11,7 @@ import type { Setting } from "./setting_source.ts";
 import { UsageError } from "./usage_error.ts";
 import { isConfigured } from "../plugin/plugin.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "./plugin_catalog.ts";
+import { withoutSlashBeforeDrive } from "../system/file_path.ts";
 
 /** The text of a setting, and where it was set. */
 export interface Written {
@@ -171,7 +172,7 @@ function layerOf(
   const [whole, scheme = "", after = ""] = url;
   const secure = after !== "" && Object.hasOwn(TLS_SCHEMES, scheme) && !isPlugin(scheme);
   const name = secure ? TLS_SCHEMES[scheme] : scheme;
-  const rest = secure ? whole : after;
+  const rest = secure ? whole : withoutSlashBeforeDrive(after);
   if (rest !== "" && address !== undefined) {
     const message = `${choice!.from} and ${address.from} both have an address: leave one out`;
     throw place === "code" ? new TypeError(message) : new UsageError(message);

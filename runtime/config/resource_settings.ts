@@ -11,6 +11,7 @@ import type { PluginCatalog, PluginLoader } from "./plugin_catalog.ts";
 import type { MeshOptions } from "./options.ts";
 import type { Written } from "./choices.ts";
 import { UsageError } from "./usage_error.ts";
+import { withoutSlashBeforeDrive } from "../system/file_path.ts";
 
 /** A plugin that a resource chooses. */
 export interface PluginByUrl {
@@ -121,5 +122,5 @@ export function splitUrl(url: string): { readonly name: string; readonly address
   // One letter before the colon is a drive of Windows.
   const [, name, rest = ""] = /^([a-z][\w+.-]+):(?:\/\/)?(.*)$/is.exec(url) ?? [];
   if (name === undefined) return { name: url, address: undefined };
-  return { name: name.toLowerCase(), address: rest === "" ? undefined : rest };
+  return { name: name.toLowerCase(), address: rest === "" ? undefined : withoutSlashBeforeDrive(rest) };
 }

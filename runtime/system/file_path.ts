@@ -14,3 +14,8 @@ export function folderToCreate(path: string): string {
   const folder = path.slice(0, Math.max(0, startOfName(path) - 1));
   return /^([a-z]:)?$/i.test(folder) ? "." : folder;
 }
+
+/** Removes the slash that a URL has before a drive of Windows: `sqlite:///C:/data/kv.db`. */
+export function withoutSlashBeforeDrive(address: string): string {
+  return address.replace(/^\/(?=[a-z]:[\\/])/i, "");
+}

@@ -35,15 +35,20 @@ export function stoppable<Child extends ChildProcess>(
 /**
  * Asks a process to stop: with SIGTERM, or on Windows as `runtime/system/stop_file.ts` describes. On every system, a
  * process that does not listen for the request ends at once.
+ *
+ * @param options `afterCtrlC`: the console has sent Ctrl-C to the child, too, so on Windows the child is not killed.
  */
-export function askToStop(child: ChildProcess): void {
+export function askToStop(
+  child: ChildProcess,
+  { afterCtrlC = false }: { readonly afterCtrlC?: boolean } = {},
+): void {
   const file = stopFiles.get(child);
   if (file === undefined) return send(child, "SIGTERM");
   try {
     // "r+" fails unless the child has created the file.
     writeFileSync(file, "stop\n", { flag: "r+" });
   } catch {
-    killProcess(child);
+    if (!afterCtrlC) killProcess(child);
   }
 }
 

@@ -10,7 +10,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { constants } from "node:os";
 import process from "node:process";
 import type { Clock } from "../../plugin.ts";
-import { wrongUse } from "../cli/command.ts";
+import { Terminated, wrongUse } from "../cli/command.ts";
 import { fileReason } from "../process/file_error.ts";
 import { askToStop, killProcess, stoppable } from "../process/child_process.ts";
 
@@ -30,6 +30,8 @@ export interface ProgramOptions {
   readonly stopTimeout: number;
   /** Clock for that timeout. */
   readonly clock: Clock;
+  /** The command's signal, which tells Ctrl-C from SIGTERM. */
+  readonly signal: AbortSignal;
 }
 
 /**
@@ -40,7 +42,7 @@ export interface ProgramOptions {
  */
 export async function startProgram(
   command: readonly string[],
-  { env, output, stopTimeout, clock }: ProgramOptions,
+  { env, output, stopTimeout, clock, signal }: ProgramOptions,
 ): Promise<Program> {
   const [file = "", ...args] = command;
   const child = stoppable((variables) =>
@@ -60,7 +62,7 @@ export async function startProgram(
   return {
     exited,
     async [Symbol.asyncDispose]() {
-      askToStop(child);
+      askToStop(child, { afterCtrlC: signal.aborted && !(signal.reason instanceof Terminated) });
       const timer = clock.after(stopTimeout, kill);
       await exited;
       timer.cancel();

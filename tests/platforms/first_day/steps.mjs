@@ -97,7 +97,11 @@ console.log("a backup replaces its file, and is restored into a new folder");
 const restored = resolve("new folder", "kv.db");
 for (let round = 0; round < 2; round++) await run(MUON, "store", "backup", "backup.jsonl");
 await run(MUON, "store", "restore", "backup.jsonl", `sqlite:${restored}`);
-const reader = await connect({ settings: { kv: `sqlite:${restored}` } });
+// On Windows, such a URL has a slash before the drive.
+const urlOf = (path) => `sqlite:///${path.replaceAll("\\", "/").replace(/^\//, "")}`;
+const reader = await connect({ broker: urlOf(resolve("events.db")), settings: { kv: urlOf(restored) } });
+await reader.publish("restored", 1);
+assert.ok(existsSync("events.db"));
 assert.equal(await reader.use(kv("users", z.boolean())).get("ada"), true);
 await reader[Symbol.asyncDispose]();
 

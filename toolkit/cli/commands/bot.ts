@@ -125,7 +125,7 @@ async function inputNamed(
     const options = { token: required("discord_token"), url: urlOf("discord_url") };
     return (await import("../../bot/discord.ts")).discord(options, context);
   }
-  if (!/^[./]/.test(name)) {
+  if (!/^(?:[./]|[a-z]:[\\/])/i.test(name)) {
     throw wrongUse(`There is no input ${name}`, "--inputs terminal, slack, discord, or ./my_input.ts");
   }
   try {

@@ -155,7 +155,7 @@ export default defineCommand({
     };
     const program = command.length === 0
       ? undefined
-      : await startProgram(command, { env, clock, stopTimeout, output: io.json ? 2 : 1 });
+      : await startProgram(command, { env, clock, stopTimeout, signal: io.signal, output: io.json ? 2 : 1 });
     const following = node && followHealth(io, { line, node, settings, signal: ended.signal });
     try {
       const code = await Promise.race([interrupted(io), ...(program === undefined ? [] : [program.exited])]);
