@@ -7,7 +7,6 @@
 import type { AsyncResource } from "node:async_hooks";
 import process from "node:process";
 import type { RunInContext } from "../../runtime/system/platform.ts";
-import { isBunBefore } from "./old_bun.ts";
 
 interface Contexts {
   /** Creates a resource that holds the current context. */
@@ -19,8 +18,8 @@ interface Contexts {
   readonly change: boolean;
 }
 
-const IS_NODE = process.versions.deno === undefined && process.versions.bun === undefined;
-const IS_OLD_BUN = isBunBefore("1.4.4");
+const IS_BUN = process.versions.bun !== undefined;
+const IS_DENO = process.versions.deno !== undefined;
 
 let contexts: Contexts | undefined;
 
@@ -48,11 +47,11 @@ export function captureContext(): RunInContext {
 
 /**
  * Begins a request in a copy of the current context. On Node 22, all requests of a connection have one resource, so a
- * value of `enterWith` would reach the following requests. Before 1.4.4, Bun passes such a value to pipelined requests.
+ * value of `enterWith` would reach the following requests. Bun passes such a value to pipelined requests.
  */
 export function asOwnRequest<R>(begin: () => R): R {
-  if (IS_OLD_BUN) return process.getBuiltinModule("node:async_hooks").AsyncLocalStorage.snapshot()(begin);
-  if (!IS_NODE) return begin();
+  if (IS_BUN) return process.getBuiltinModule("node:async_hooks").AsyncLocalStorage.snapshot()(begin);
+  if (IS_DENO) return begin();
   const { capture, change } = contexts ??= load();
   return change ? capture().runInAsyncScope(begin) : begin();
 }
