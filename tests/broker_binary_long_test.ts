@@ -1,5 +1,6 @@
 /** One Bun binary runs on each broker that has a client package, chosen by variables, and ends by itself. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 /** The optional packages that are installed at build time are in one file, and the others fail the start. */
 // test: once
 // test: installs
+// test: posix
 import assert from "node:assert/strict";
 import { cp } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,3 +1,4 @@
+// test: posix
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { currentRuntime } from "../tools/runtimes.ts";

@@ -1,5 +1,6 @@
 // test: once
 /** Whole programs on workerd: on miniflare, and with the built package under wrangler, which npm installs. */
+// test: posix
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

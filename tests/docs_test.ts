@@ -7,7 +7,7 @@
 // test: slow, on deno
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import process from "node:process";
@@ -19,6 +19,7 @@ import { binaryOf, currentRuntime, ROOT } from "../tools/runtimes.ts";
 import { tsc } from "../tools/steps.ts";
 import { runMuon } from "./support/run_muon.ts";
 import { blocksOf, type Snippet, snippetsOf } from "./support/snippets.ts";
+import { pathsIn } from "../tools/files.ts";
 
 // Inside the tree, so that the snippets find the package as their readers' files do.
 const scratch = join(ROOT, "tests", `.scratch-docs-${process.pid}`);
@@ -33,7 +34,7 @@ interface Page {
 const names = [
   "README.md",
   "CONTRIBUTING.md",
-  ...(await readdir(join(ROOT, "docs"), { recursive: true })).filter((name) => name.endsWith(".md")).map((
+  ...(await pathsIn(join(ROOT, "docs"))).filter((name) => name.endsWith(".md")).map((
     name,
   ) => `docs/${name}`),
 ];

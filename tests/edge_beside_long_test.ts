@@ -1,5 +1,6 @@
 // test: once
 /** Services on workerd beside processes: `examples/tickets` with `muon os`, and NATS over WebSocket. */
+// test: posix
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { test } from "node:test";

@@ -1,4 +1,5 @@
 // test: once
+// test: posix
 import { testChaos } from "./support/event_chaos.ts";
 
 testChaos({ events: 100_000, rounds: 5, pause: 50 });

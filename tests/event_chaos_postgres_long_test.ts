@@ -1,4 +1,5 @@
 // test: once
+// test: posix
 import { testChaos } from "./support/event_chaos.ts";
 
 for (const rounds of [5, 0]) {

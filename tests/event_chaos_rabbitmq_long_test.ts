@@ -1,4 +1,5 @@
 // test: once
+// test: posix
 import { testChaos } from "./support/event_chaos.ts";
 
 for (const [events, rounds] of [[100_000, 3], [100_000, 0]]) {

@@ -1,4 +1,5 @@
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";

@@ -18,6 +18,7 @@ import { binaryOf, currentRuntime, ROOT, type Runtime, RUNTIMES } from "../tools
 import { type Spawned, spawnOn } from "./processes.ts";
 import { repository } from "./support/package.ts";
 import { snippetsOf } from "./support/snippets.ts";
+import { NEEDS_POSIX } from "./support/systems.ts";
 
 const exec = promisify(execFile);
 const here = currentRuntime();
@@ -173,7 +174,7 @@ describe("README's tour", () => {
 // The page itself uses two runtimes, so that one run of it is enough.
 if (here === "node") {
   test("docs/start.md leads from an empty folder to a call between two runtimes, as printed", {
-    skip: without("git"),
+    skip: NEEDS_POSIX || without("git"),
   }, async () => {
     const page = await readFile(join(ROOT, "docs", "start.md"), "utf8");
     const blocks = [...page.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)]

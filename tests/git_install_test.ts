@@ -1,6 +1,7 @@
 /** muon from a git URL: the greeter, and examples/tickets as binaries in a folder without node_modules. */
 // test: once
 // test: installs
+// test: posix
 import assert from "node:assert/strict";
 import { readdir, readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";

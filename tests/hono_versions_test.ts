@@ -1,6 +1,7 @@
 /** A project uses the middleware and applications of its own Hono in the packed package, whichever release it has. */
 // test: once
 // test: installs
+// test: posix
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";

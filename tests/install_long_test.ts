@@ -1,5 +1,6 @@
 /** The ways in that build muon without an installed checkout. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";

@@ -1,6 +1,7 @@
 /** The ways in of docs/guides/install.md that need no git, and the guides' Dockerfiles. */
 // test: once
 // test: installs
+// test: posix
 import { dirname } from "node:path";
 import { test } from "node:test";
 import { RUNTIMES } from "../tools/runtimes.ts";

@@ -1,4 +1,5 @@
 // test: slow, on bun
+// test: posix
 import { testKeptEvents } from "./support/kept_events.ts";
 
 testKeptEvents({ name: "the default broker" });

@@ -10,10 +10,11 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { ROOT } from "../tools/runtimes.ts";
 import { targetsOf, withoutCode } from "./support/links.ts";
+import { pathsIn } from "../tools/files.ts";
 
 const names = [
   ...(await readdir(ROOT)).filter((name) => name.endsWith(".md")),
-  ...(await readdir(join(ROOT, "docs"), { recursive: true })).filter((name) => name.endsWith(".md")).map((
+  ...(await pathsIn(join(ROOT, "docs"))).filter((name) => name.endsWith(".md")).map((
     name,
   ) => `docs/${name}`),
 ];

@@ -1,4 +1,5 @@
 /** A service goes on when its log cannot be written. */
+// test: posix
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,6 +1,7 @@
 /** The packed package, as two linters of packages see it. The first run downloads them. */
 // test: once
 // test: installs
+// test: posix
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";

@@ -5,6 +5,7 @@
  * dialects of decorators.
  */
 // test: installs
+// test: posix
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";

@@ -18,7 +18,7 @@ const PLUGIN = (name: string) => `
 const FILES = {
   "main.ts": `
     import process from "node:process";
-    import { connect } from ${JSON.stringify(join(ROOT, "mod.ts"))};
+    import { connect } from ${JSON.stringify(new URL("../mod.ts", import.meta.url))};
     for (const registry of process.argv.slice(2)) {
       try {
         await using mesh = await connect({ registry, registryAddress: "host:1" });

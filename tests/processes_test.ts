@@ -3,6 +3,7 @@ import process from "node:process";
 import { describe, test } from "node:test";
 import { RUNTIMES } from "../tools/runtimes.ts";
 import { spawnOn } from "./processes.ts";
+import { NEEDS_POSIX } from "./support/systems.ts";
 
 const ECHO = "tests/fixtures/echo.ts";
 
@@ -19,7 +20,7 @@ for (const runtime of RUNTIMES) {
       delete process.env.MICRO_ECHO;
     });
 
-    test("is heard line by line, and ends by itself when asked to", async () => {
+    test("is heard line by line, and ends by itself when asked to", { skip: NEEDS_POSIX }, async () => {
       await using echo = spawnOn(runtime, ECHO);
       await echo.ready(/ready/);
       echo.write("a line\n");

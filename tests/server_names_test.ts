@@ -13,6 +13,7 @@ import { writeZone } from "../tools/servers/dns.ts";
 import { freePorts, startServer } from "../tools/servers/server.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "./fixtures/tls.ts";
 import { until, withVariables } from "./support/registries.ts";
+import { NEEDS_LINUX } from "./support/systems.ts";
 
 const system = await machine();
 const IDENTITY = { cert: SERVER_CERT, key: SERVER_KEY };
@@ -29,7 +30,7 @@ class Echo {
 
 test(
   "each transport accepts the name in DNS or the IP address, and nothing else",
-  { skip: without("dns") },
+  { skip: NEEDS_LINUX || without("dns") },
   async () => {
     const [port] = await freePorts();
     const zone = ["localhost,other,127.0.0.2", "localhost.test,127.0.0.1"].map((line) =>
@@ -62,31 +63,35 @@ test(
   },
 );
 
-test("Consul's client follows CONSUL_TLS_SERVER_NAME, and reuses its connection", async (t) => {
-  const server = createServer(
-    IDENTITY,
-    (request, response) => response.end(String(request.socket.remotePort)),
-  );
-  t.after(() => {
-    server.closeAllConnections();
-    server.close();
-  });
-  await once(server.listen(0, "127.0.0.2"), "listening");
-  const open = (name) =>
-    ConsulClient.open({
-      address: `https://127.0.0.2:${server.address().port}`,
-      tls: TRUST,
-      system: withVariables(system, { CONSUL_TLS_SERVER_NAME: name }),
+test(
+  "Consul's client follows CONSUL_TLS_SERVER_NAME, and reuses its connection",
+  { skip: NEEDS_LINUX },
+  async (t) => {
+    const server = createServer(
+      IDENTITY,
+      (request, response) => response.end(String(request.socket.remotePort)),
+    );
+    t.after(() => {
+      server.closeAllConnections();
+      server.close();
     });
-  const client = await open("localhost");
-  const ports = new Set();
-  for (let n = 0; n < 5; n++) ports.add((await client.get("port")).body);
-  assert.ok(ports.size <= 2, `${ports.size} connections`);
-  await assert.rejects((await open("other.test")).get("port"), REFUSED);
-});
+    await once(server.listen(0, "127.0.0.2"), "listening");
+    const open = (name) =>
+      ConsulClient.open({
+        address: `https://127.0.0.2:${server.address().port}`,
+        tls: TRUST,
+        system: withVariables(system, { CONSUL_TLS_SERVER_NAME: name }),
+      });
+    const client = await open("localhost");
+    const ports = new Set();
+    for (let n = 0; n < 5; n++) ports.add((await client.get("port")).body);
+    assert.ok(ports.size <= 2, `${ports.size} connections`);
+    await assert.rejects((await open("other.test")).get("port"), REFUSED);
+  },
+);
 
 test("a node of Redis Cluster may have the written, the announced or the chosen name", {
-  skip: without("redis"),
+  skip: NEEDS_LINUX || without("redis"),
 }, async () => {
   const [port, bus] = await freePorts(2);
   await using redis = await startServer("redis", {

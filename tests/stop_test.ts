@@ -8,6 +8,7 @@ import { after, before, test } from "node:test";
 import { connect, SILENT } from "../mod.ts";
 import { currentRuntime } from "../tools/runtimes.ts";
 import { spawnOn, type SpawnOptions, spawnProgram } from "./processes.ts";
+import { NEEDS_POSIX } from "./support/systems.ts";
 
 let directory: string;
 before(async () => {
@@ -21,7 +22,7 @@ const start = (options: SpawnOptions = {}) =>
     ...options,
   });
 
-test("a second signal ends the process at once, while a call hangs", async () => {
+test("a second signal ends the process at once, while a call hangs", { skip: NEEDS_POSIX }, async () => {
   await using service = start();
   await service.ready(/muon: stubborn/);
   await using mesh = await connect({ registryAddress: directory, log: SILENT });
@@ -86,7 +87,7 @@ test("all lines are JSON, without a banner, if stderr is not a terminal", async 
 
 const onBun = currentRuntime() === "bun" ? test : () => {};
 
-onBun("Ctrl-C ends a service under bun --watch, too", async () => {
+onBun("Ctrl-C ends a service under bun --watch, too", { skip: NEEDS_POSIX }, async () => {
   await using service = spawnProgram(process.execPath, {
     args: ["--watch", "tests/fixtures/stubborn.ts"],
     env: { MICRO_REGISTRY_ADDRESS: directory },

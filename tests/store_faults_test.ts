@@ -1,5 +1,6 @@
 /** Buckets and locks on real stores that fail. The slow faults are in store_faults_long_test.ts. */
 // test: slow, on deno
+// test: posix
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { connect, SILENT, system } from "../mod.ts";

@@ -1,6 +1,7 @@
 /** The recipes of docs/guides/testing.md pass in a project that has the built package, each with its own command. */
 // test: once
 // test: installs
+// test: posix
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";

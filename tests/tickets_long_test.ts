@@ -1,5 +1,6 @@
 /** `examples/tickets` as binaries, on each registry and broker. Only variables choose them. */
 // test: once
+// test: posix
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";

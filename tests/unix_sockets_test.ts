@@ -1,4 +1,5 @@
 /** Stores that are reached over a Unix socket. */
+// test: posix
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";

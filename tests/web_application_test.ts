@@ -1,6 +1,7 @@
 /** The application of docs/guides/web_application.md, with the built package, in Chromium. */
 // test: once
 // test: installs
+// test: posix
 import assert from "node:assert/strict";
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";

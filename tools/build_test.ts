@@ -10,6 +10,7 @@ import { promisify } from "node:util";
 import { spawnOn } from "../tests/processes.ts";
 import { builtPackage } from "../tests/support/package.ts";
 import { binaryOf, currentRuntime, ROOT } from "./runtimes.ts";
+import { NEEDS_POSIX } from "../tests/support/systems.ts";
 
 const CONSUMER = `
 import { connect, createService, Method, Service } from "@muon/muon";
@@ -80,7 +81,7 @@ describe("the built package", () => {
   });
   after(() => rm(folder, { recursive: true, force: true }));
 
-  test("holds what is published and nothing else", async () => {
+  test("holds what is published and nothing else", { skip: NEEDS_POSIX }, async () => {
     const { tarball } = await builtPackage();
     const { stdout } = await exec("npm", ["pack", "--dry-run", "--json", tarball], { cwd: home });
     const [{ files, unpackedSize }] = JSON.parse(stdout) as [

@@ -96,8 +96,10 @@ async function findFiles(): Promise<TestFile[]> {
     const task = leftOut.endsWith("_long_test.ts") ? "test:long" : "test";
     throw new Error(`This command leaves out ${leftOut}. To run that file: deno task ${task} ${leftOut}`);
   }
-  if (found.length === 0) throw new Error("This command has no test file to run.");
-  return found;
+  const skipped = found.filter(({ posix }) => posix && process.platform === "win32");
+  for (const { path } of skipped) console.log(`Skipped, because it needs Linux or macOS: ${path}`);
+  if (found.length === skipped.length) throw new Error("This command has no test file to run.");
+  return found.filter((file) => !skipped.includes(file));
 }
 
 /** Runs a file on one runtime after the other, so that it never competes with itself for a port or a folder. */

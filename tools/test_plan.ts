@@ -10,7 +10,7 @@
  * | `*_long_test.ts`         |             |                        | all three     |
  *
  * `// test: installs` moves a file from the first column to the second. `// test: alone` runs a file after the others,
- * with no file beside it.
+ * with no file beside it. `// test: posix` skips a file on Windows.
  *
  * @module
  */
@@ -34,11 +34,13 @@ export interface TestFile {
   readonly alone: boolean;
   /** Whether the file packs or installs the package, or builds a binary or a Go program. */
   readonly installs: boolean;
+  /** Whether the file needs Linux or macOS, for example for `sh` or signals. */
+  readonly posix: boolean;
   /** The only runtime of a slow file outside of `test:long`. */
   readonly slowOn: Runtime | undefined;
 }
 
-const MARKS = ["once", "alone", "installs", ...RUNTIMES.map((runtime) => `slow, on ${runtime}`)];
+const MARKS = ["once", "alone", "installs", "posix", ...RUNTIMES.map((runtime) => `slow, on ${runtime}`)];
 
 /** Each entry gets a fifth of the files in `test`. Node has one entry, because it takes longest to load a file. */
 const SHARES: readonly Runtime[] = ["deno", "deno", "bun", "bun", "node"];
@@ -59,6 +61,7 @@ export function readTestFile(path: string, text: string): TestFile {
     once: marks.includes("once"),
     alone: marks.includes("alone"),
     installs: marks.includes("installs"),
+    posix: marks.includes("posix"),
     slowOn: RUNTIMES.find((runtime) => marks.includes(`slow, on ${runtime}`)),
   };
 }

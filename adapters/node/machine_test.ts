@@ -11,6 +11,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { listenError } from "../web/address.ts";
+import { NEEDS_LINUX, NEEDS_POSIX } from "../../tests/support/systems.ts";
 
 const { clock, entropy, platform, random } = ownSystem();
 const files = platform.files!;
@@ -33,19 +34,23 @@ describe("machine", () => {
     assert.equal(platform.env("MUON_TEST_VARIABLE"), undefined);
   });
 
-  test("the registry directory is the same inside and outside of a login session", () => {
-    const before = process.env.XDG_RUNTIME_DIR;
-    const expected = join(tmpdir(), `muon-${process.getuid?.()}`);
-    try {
-      // Login sessions have it; what systemd or cron starts does not.
-      process.env.XDG_RUNTIME_DIR = "/run/user/1000";
-      assert.equal(platform.runtimeDirectory, expected);
-      delete process.env.XDG_RUNTIME_DIR;
-      assert.equal(platform.runtimeDirectory, expected);
-    } finally {
-      if (before !== undefined) process.env.XDG_RUNTIME_DIR = before;
-    }
-  });
+  test(
+    "the registry directory is the same inside and outside of a login session",
+    { skip: NEEDS_POSIX },
+    () => {
+      const before = process.env.XDG_RUNTIME_DIR;
+      const expected = join(tmpdir(), `muon-${process.getuid?.()}`);
+      try {
+        // Login sessions have it; what systemd or cron starts does not.
+        process.env.XDG_RUNTIME_DIR = "/run/user/1000";
+        assert.equal(platform.runtimeDirectory, expected);
+        delete process.env.XDG_RUNTIME_DIR;
+        assert.equal(platform.runtimeDirectory, expected);
+      } finally {
+        if (before !== undefined) process.env.XDG_RUNTIME_DIR = before;
+      }
+    },
+  );
 
   test("a server whose start takes long outlives the reader of its output, too", async () => {
     using _alive = keepAlive();
@@ -113,56 +118,66 @@ describe("machine", () => {
     assert.ok(number >= 0 && number < 1);
   });
 
-  test("signals are handled instead of ending the process, until the second one", async () => {
-    const script = fileURLToPath(new URL("../../tests/fixtures/signals.ts", import.meta.url));
-    const flags = { deno: ["run", "-A", "--no-check"], bun: [], node: ["--import", "tsx"] }[runtime];
-    const child = spawn(process.execPath, [...flags, script, "--one", "two"], {
-      stdio: ["ignore", "ignore", "pipe"],
-      cwd: fileURLToPath(new URL("../..", import.meta.url)),
-    });
-    let said = "";
-    // process.kill, as Deno's child.kill signals but once.
-    child.stderr.on("data", (chunk) => {
-      const before = said;
-      said += chunk;
-      const now = (text: string) => said.includes(text) && !before.includes(text);
-      if (now("ready")) process.kill(child.pid!, "SIGTERM");
-      if (now("heard SIGTERM")) process.kill(child.pid!, "SIGINT");
-    });
-    const code = await new Promise((resolve) => child.on("close", resolve));
-    assert.equal(code, 7, said);
-    assert.ok(said.includes(`ready ${runtime} --one two\nheard SIGTERM\nheard SIGINT\n`), said);
-    assert.ok(!said.includes("disposed"), said);
-  });
+  test(
+    "signals are handled instead of ending the process, until the second one",
+    { skip: NEEDS_POSIX },
+    async () => {
+      const script = fileURLToPath(new URL("../../tests/fixtures/signals.ts", import.meta.url));
+      const flags = { deno: ["run", "-A", "--no-check"], bun: [], node: ["--import", "tsx"] }[runtime];
+      const child = spawn(process.execPath, [...flags, script, "--one", "two"], {
+        stdio: ["ignore", "ignore", "pipe"],
+        cwd: fileURLToPath(new URL("../..", import.meta.url)),
+      });
+      let said = "";
+      // process.kill, as Deno's child.kill signals but once.
+      child.stderr.on("data", (chunk) => {
+        const before = said;
+        said += chunk;
+        const now = (text: string) => said.includes(text) && !before.includes(text);
+        if (now("ready")) process.kill(child.pid!, "SIGTERM");
+        if (now("heard SIGTERM")) process.kill(child.pid!, "SIGINT");
+      });
+      const code = await new Promise((resolve) => child.on("close", resolve));
+      assert.equal(code, 7, said);
+      assert.ok(said.includes(`ready ${runtime} --one two\nheard SIGTERM\nheard SIGINT\n`), said);
+      assert.ok(!said.includes("disposed"), said);
+    },
+  );
 });
 
 describe("files", () => {
-  test("files are written whole, with the given mode, and no temporary file remains", async () => {
-    await using temporary = await directory();
-    const inner = join(temporary.path, "a", "b");
-    await files.makeDirectory(inner, { mode: 0o700 });
-    await files.makeDirectory(inner);
-    assert.equal((await files.stat(inner))?.kind, "directory");
-    assert.equal((await files.stat(inner))?.mode, 0o700);
-    assert.equal((await files.stat(inner))?.owner, process.getuid?.());
-    const path = join(inner, "x.json");
-    await files.writeAtomic(path, utf8("one"), { mode: 0o666 });
-    assert.equal((await files.stat(path))?.mode, 0o666);
-    await files.writeAtomic(path, utf8("two, longer"));
-    const read = await files.read(path);
-    assert.deepEqual(read, utf8("two, longer"));
-    assert.equal(Object.getPrototypeOf(read), Uint8Array.prototype);
-    const found = await files.stat(path);
-    assert.equal(found?.size, 11);
-    assert.equal(found?.kind, "file");
-    assert.ok(Math.abs(found.modified - clock.wall()) < 60_000);
-    assert.deepEqual(await files.list(inner), ["x.json"]);
-    await files.remove(path);
-    await files.remove(path);
-    assert.deepEqual(await files.list(inner), []);
-  });
+  test(
+    "files are written whole, with the given mode, and no temporary file remains",
+    { skip: NEEDS_POSIX },
+    async () => {
+      await using temporary = await directory();
+      const inner = join(temporary.path, "a", "b");
+      await files.makeDirectory(inner, { mode: 0o700 });
+      await files.makeDirectory(inner);
+      assert.equal((await files.stat(inner))?.kind, "directory");
+      assert.equal((await files.stat(inner))?.mode, 0o700);
+      assert.equal((await files.stat(inner))?.owner, process.getuid?.());
+      const path = join(inner, "x.json");
+      await files.writeAtomic(path, utf8("one"), { mode: 0o666 });
+      assert.equal((await files.stat(path))?.mode, 0o666);
+      await files.writeAtomic(path, utf8("two, longer"));
+      const read = await files.read(path);
+      assert.deepEqual(read, utf8("two, longer"));
+      assert.equal(Object.getPrototypeOf(read), Uint8Array.prototype);
+      const found = await files.stat(path);
+      assert.equal(found?.size, 11);
+      assert.equal(found?.kind, "file");
+      assert.ok(Math.abs(found.modified - clock.wall()) < 60_000);
+      assert.deepEqual(await files.list(inner), ["x.json"]);
+      await files.remove(path);
+      await files.remove(path);
+      assert.deepEqual(await files.list(inner), []);
+    },
+  );
 
-  test("a missing path is not an error, and a link counts as neither file nor directory", async () => {
+  test("a missing path is not an error, and a link counts as neither file nor directory", {
+    skip: NEEDS_POSIX,
+  }, async () => {
     await using temporary = await directory();
     const none = join(temporary.path, "none");
     assert.equal(await files.read(none), undefined);
@@ -185,7 +200,7 @@ describe("files", () => {
     assert.deepEqual(await files.list(temporary.path), ["key"]);
   });
 
-  test("a failed write keeps the old file and leaves no other", async () => {
+  test("a failed write keeps the old file and leaves no other", { skip: NEEDS_POSIX }, async () => {
     await using temporary = await directory();
     await assert.rejects(files.writeAtomic(join(temporary.path, "none", "x"), utf8("x")), { code: "ENOENT" });
     // Not even the superuser can rename a file over a directory.
@@ -208,7 +223,7 @@ describe("files", () => {
 });
 
 describe("errors of listening", () => {
-  test("errors of listening say what to do, on every runtime", () => {
+  test("errors of listening say what to do, on every runtime", { skip: NEEDS_LINUX }, () => {
     const deno = Object.assign(new Error("Permission denied (os error 13)"), { name: "PermissionDenied" });
     const node = Object.assign(new Error("listen EACCES: permission denied 0.0.0.0:80"), { code: "EACCES" });
     for (const cause of [deno, node]) {

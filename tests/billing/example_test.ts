@@ -1,6 +1,7 @@
 /** `examples/billing` with the built package: its types, its own tests on the virtual clock, and its page. */
 // test: installs
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { without } from "../../tools/programs.ts";

@@ -1,5 +1,6 @@
 /** `examples/billing` as processes on PostgreSQL, through crashes, a restart of the database and a deploy. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";

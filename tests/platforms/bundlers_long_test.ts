@@ -1,5 +1,6 @@
 /** Bundles of the packed package run where no package is installed. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";

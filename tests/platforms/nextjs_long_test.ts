@@ -1,5 +1,6 @@
 /** The files of docs/guides/nextjs.md, with both bundlers of Next.js. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { cp, rm } from "node:fs/promises";

@@ -1,5 +1,6 @@
 /** The recipe of docs/guides/error_trackers.md, with Sentry's package and a mock of Sentry's server. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";

@@ -1,5 +1,6 @@
 /** The package under the versions and settings of TypeScript that docs/guides/toolchains.md names, and under Jest. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";

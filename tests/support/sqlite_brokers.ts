@@ -19,6 +19,8 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
+import { NEEDS_POSIX } from "./systems.ts";
+import { notApplicable } from "../../testing/conformance/not_applicable.ts";
 
 const { platform } = await machine();
 
@@ -93,6 +95,7 @@ export function sqliteHarness({ attempts }: BrokerSettings): BrokerHarness {
     wall: () => clock.wall(),
     tooLarge: 50_001,
     empty() {
+      if (NEEDS_POSIX) notApplicable("Windows deletes no open file");
       for (const name of readdirSync(at.path)) rmSync(join(at.path, name));
     },
     start() {

@@ -3,6 +3,7 @@
  * `WORKFLOW_RUNS` sets the number of runs. There is a fault for each 100 runs, and there are at least 12.
  */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,5 +1,6 @@
 /** The exit codes of commands that a signal ends. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../../tests/support/command.ts";

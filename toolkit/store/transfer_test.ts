@@ -22,6 +22,7 @@ import { manualWall } from "../../tests/support/stores.ts";
 import { backupSource, writeBackup } from "./backup_file.ts";
 import { spool } from "./pipes.ts";
 import { hasEntries, storeSource, transfer } from "./transfer.ts";
+import { NEEDS_POSIX } from "../../tests/support/systems.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-transfer-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
@@ -55,7 +56,9 @@ function setUp() {
 const keysOf = ({ kv }) => Array.fromAsync(kv.list(""), ({ key }) => key);
 const one = (key: string, ttl?: number) => ({ key, value: utf8("1"), ttl });
 
-test("a restore has all values, their times of expiry and the order of events, and no locks", async () => {
+test("a restore has all values, their times of expiry and the order of events, and no locks", {
+  skip: NEEDS_POSIX,
+}, async () => {
   await using world = setUp();
   const [from, to] = [world.sqlite(), world.sqlite()];
   const values = [[], [0xff, 0], [0xef, 0xbb, 0xbf, 49], [...utf8('"ü\u2028"\n')]].map((bytes) =>
@@ -155,18 +158,22 @@ test("lower tokens, lost expiries and values that do not fit are refused before 
   assert.match(world.notes.join(), /^Fencing tokens and revisions would go back/);
 });
 
-test("a backup file is written through a link, and never replaces a pipe", async () => {
-  await using world = setUp();
-  const from = world.sqlite();
-  const [file, link, pipe] = [await world.backUp(from), newPath(), newPath()];
-  symlinkSync(file, link);
-  await from.kv.commit([one("a/new")]);
-  await world.backUp(from, link);
-  assert.match(readFileSync(file, "utf8"), /a\/new/);
-  execFileSync("mkfifo", [pipe]);
-  await assert.rejects(world.backUp(from, pipe), /must be a file or a pipe/);
-  await assert.rejects(Array.fromAsync(backupSource(pipe).entries()), /must be a file or a pipe/);
-});
+test(
+  "a backup file is written through a link, and never replaces a pipe",
+  { skip: NEEDS_POSIX },
+  async () => {
+    await using world = setUp();
+    const from = world.sqlite();
+    const [file, link, pipe] = [await world.backUp(from), newPath(), newPath()];
+    symlinkSync(file, link);
+    await from.kv.commit([one("a/new")]);
+    await world.backUp(from, link);
+    assert.match(readFileSync(file, "utf8"), /a\/new/);
+    execFileSync("mkfifo", [pipe]);
+    await assert.rejects(world.backUp(from, pipe), /must be a file or a pipe/);
+    await assert.rejects(Array.fromAsync(backupSource(pipe).entries()), /must be a file or a pipe/);
+  },
+);
 
 test("an interrupted transfer says that the target has only a part", async () => {
   await using world = setUp();

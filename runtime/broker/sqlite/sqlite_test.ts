@@ -12,6 +12,7 @@ import type { SqlDatabase } from "../../system/database.ts";
 import type { Delivery, ReadFrom } from "../broker.ts";
 import { directory, fileClock, open, sqliteHarness } from "../../../tests/support/sqlite_brokers.ts";
 import { createSqliteBroker } from "./sqlite.ts";
+import { NEEDS_POSIX } from "../../../tests/support/systems.ts";
 
 const { platform } = await machine();
 const DAY = 86_400_000;
@@ -232,7 +233,9 @@ describe("sqlite broker", () => {
     assert.deepEqual(kept.map(({ message }) => message.id), ["1", "2"]);
   });
 
-  test("an events file that is deleted while in use is reported, and a new one is used at once", async () => {
+  test("an events file that is deleted while in use is reported, and a new one is used at once", {
+    skip: NEEDS_POSIX,
+  }, async () => {
     using at = directory();
     const clock = fileClock();
     const lines: string[] = [];
@@ -255,26 +258,30 @@ describe("sqlite broker", () => {
     assert.match(lines[0]!, /^error the events file was deleted or replaced .* path=.*events\.db/);
   });
 
-  test("an events file that is replaced by a backup is used from then on", async () => {
-    using at = directory();
-    const clock = fileClock();
-    const file = join(at.path, "events.db");
-    {
-      await using before = open(at.path, clock);
-      await (await before.subscribe("t", () => {}, { queue: "q" }))[Symbol.asyncDispose]();
-      await before.publish("t", messageOf("1"));
-    }
-    cpSync(file, join(at.path, "backup"));
-    await using broker = open(at.path, clock);
-    await broker.publish("t", messageOf("2"));
-    for (const name of ["events.db-wal", "events.db-shm"]) rmSync(join(at.path, name));
-    renameSync(join(at.path, "backup"), file);
-    const got: string[] = [];
-    await broker.subscribe("t", ({ message }) => void got.push(message.id), { queue: "q" });
-    await broker.publish("t", messageOf("3"));
-    await turn(clock, () => got.length === 2);
-    assert.deepEqual(got, ["1", "3"]);
-  });
+  test(
+    "an events file that is replaced by a backup is used from then on",
+    { skip: NEEDS_POSIX },
+    async () => {
+      using at = directory();
+      const clock = fileClock();
+      const file = join(at.path, "events.db");
+      {
+        await using before = open(at.path, clock);
+        await (await before.subscribe("t", () => {}, { queue: "q" }))[Symbol.asyncDispose]();
+        await before.publish("t", messageOf("1"));
+      }
+      cpSync(file, join(at.path, "backup"));
+      await using broker = open(at.path, clock);
+      await broker.publish("t", messageOf("2"));
+      for (const name of ["events.db-wal", "events.db-shm"]) rmSync(join(at.path, name));
+      renameSync(join(at.path, "backup"), file);
+      const got: string[] = [];
+      await broker.subscribe("t", ({ message }) => void got.push(message.id), { queue: "q" });
+      await broker.publish("t", messageOf("3"));
+      await turn(clock, () => got.length === 2);
+      assert.deepEqual(got, ["1", "3"]);
+    },
+  );
 
   test("nothing is opened before the first publication", async () => {
     using at = directory();

@@ -6,7 +6,7 @@ import process from "node:process";
 import { describe, test } from "node:test";
 import { openDenoKv } from "../../../adapters/deno/kv.ts";
 import { machineClock } from "../../../adapters/node/clock.ts";
-import { machineFiles } from "../../../adapters/node/files.ts";
+import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
 import { openNpmKv } from "../../../adapters/node/kv.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";
@@ -23,6 +23,7 @@ import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { MAX_RECORD, recordName } from "../stored/format.ts";
 import type { Registry } from "../registry.ts";
 import { createDenoKvRegistry, type DenoKvRegistryOptions, FORGET_AFTER, PREFIX } from "./denokv.ts";
+import { NEEDS_POSIX } from "../../../tests/support/systems.ts";
 
 function platform(files?: Platform["files"], runtimeDirectory = "/run"): Platform {
   const known = {
@@ -62,7 +63,11 @@ async function onDisk<T>(
 ): Promise<T> {
   const home = await mkdtemp(join(tmpdir(), "muon-denokv-"));
   const path = join(home, "registry.db");
-  const system = { clock: machineClock, random: seeded(1), platform: platform(machineFiles, home) };
+  const system = {
+    clock: machineClock,
+    random: seeded(1),
+    platform: platform(ownSystem().platform.files, home),
+  };
   try {
     return await work({
       path,
@@ -127,7 +132,11 @@ for (const [name, kv] of Object.entries(opens)) {
     ttl: 600,
     async create() {
       const home = await mkdtemp(join(tmpdir(), "muon-denokv-"));
-      const system = { clock: machineClock, random: seeded(1), platform: platform(machineFiles, home) };
+      const system = {
+        clock: machineClock,
+        random: seeded(1),
+        platform: platform(ownSystem().platform.files, home),
+      };
       const alive = keepAlive();
       return {
         ...registryPair(() => createDenoKvRegistry({ system, kv, poll: 50 }), async () => {
@@ -253,9 +262,13 @@ describe("the denokv registry's store", () => {
     assert.deepEqual(await registry.getService("a"), []);
   });
 
-  test("is in a directory of the user, unless an address is given", async () => {
+  test("is in a directory of the user, unless an address is given", { skip: NEEDS_POSIX }, async () => {
     const home = await mkdtemp(join(tmpdir(), "muon-denokv-"));
-    const system = { clock: machineClock, random: seeded(1), platform: platform(machineFiles, home) };
+    const system = {
+      clock: machineClock,
+      random: seeded(1),
+      platform: platform(ownSystem().platform.files, home),
+    };
     {
       await using registry = createDenoKvRegistry({ system, kv: openNpmKv });
       await registry.register(greeter("1", "a"), { ttl: 1_000 });

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { machineClock } from "../../../adapters/node/clock.ts";
-import { machineFiles } from "../../../adapters/node/files.ts";
+import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";
 import { MemoryFiles } from "../../../tests/support/memory_files.ts";
@@ -101,8 +101,8 @@ testRegistry({
   ttl: 600,
   async create() {
     const home = await mkdtemp(join(tmpdir(), "muon-registry-"));
-    const uid = (await machineFiles.stat(home))!.owner;
-    const system = { clock: machineClock, platform: platform(machineFiles, home, uid) };
+    const uid = (await ownSystem().platform.files.stat(home))!.owner;
+    const system = { clock: machineClock, platform: platform(ownSystem().platform.files, home, uid) };
     const alive = keepAlive();
     return {
       ...registryPair(() => createFileRegistry({ system, poll: 50 }), async () => {
@@ -310,8 +310,8 @@ test("a directory that another process has created again is noticed and watched"
 test("a real directory that is replaced is noticed and watched", async () => {
   using _alive = keepAlive();
   const home = await mkdtemp(join(tmpdir(), "muon-file-"));
-  const uid = (await machineFiles.stat(home))!.owner;
-  const system = { clock: machineClock, platform: platform(machineFiles, home, uid) };
+  const uid = (await ownSystem().platform.files.stat(home))!.owner;
+  const system = { clock: machineClock, platform: platform(ownSystem().platform.files, home, uid) };
   const open = () => createFileRegistry({ system, poll: 20, directory: join(home, "nodes") });
   const here = open();
   const there = open();

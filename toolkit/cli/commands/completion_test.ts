@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { runMuon } from "../../../tests/support/run_muon.ts";
 import { without } from "../../../tools/programs.ts";
 import { candidates } from "./completion.ts";
+import { NEEDS_POSIX } from "../../../tests/support/systems.ts";
 
 const names = [
   "plain",
@@ -22,15 +23,19 @@ const names = [
   "a\\:b\\",
 ];
 
-test("bash offers names as text, and the completed line passes them on unchanged", async () => {
-  const script = `${(await runMuon(["completion", "bash"])).text}
+test(
+  "bash offers names as text, and the completed line passes them on unchanged",
+  { skip: NEEDS_POSIX },
+  async () => {
+    const script = `${(await runMuon(["completion", "bash"])).text}
     names=("$@")
     muon() { printf '%s\\thelp\\n' "\${names[@]}"; }
     COMP_WORDS=(muon subscribe ""); COMP_CWORD=2; _muon
     eval "printf '%s\\n' \${COMPREPLY[*]}"`;
-  const passed = execFileSync("bash", ["-c", script, "bash", ...names], { encoding: "utf8" });
-  assert.deepEqual(passed.trimEnd().split("\n"), names);
-});
+    const passed = execFileSync("bash", ["-c", script, "bash", ...names], { encoding: "utf8" });
+    assert.deepEqual(passed.trimEnd().split("\n"), names);
+  },
+);
 
 test("zsh completes a line that passes each name on unchanged", { skip: without("zsh") }, async () => {
   // Each command takes the next name.

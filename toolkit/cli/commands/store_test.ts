@@ -9,6 +9,7 @@ import { system } from "../../../mod.ts";
 import { SqliteKv } from "../../../os/store/drivers/sqlite/sqlite.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { main } from "../main.ts";
+import { NEEDS_POSIX } from "../../../tests/support/systems.ts";
 
 const KEYS = ["muon.config.log/1", "muon.config/1", "muon.outbox/1", "orders.old/1", "orders/1", "users/1"];
 
@@ -139,7 +140,7 @@ test("a backup goes through the standard streams, and is refused if it is cut", 
   assert.equal(await world.keys(), KEYS.join(" "));
 });
 
-test("a backup goes through a named pipe", async () => {
+test("a backup goes through a named pipe", { skip: NEEDS_POSIX }, async () => {
   await using world = await setUp();
   execFileSync("mkfifo", [`${world.folder}/pipe`]);
   await Promise.all([world.store("backup ~/pipe FROM"), world.store("restore ~/pipe TO")]);

@@ -1,5 +1,6 @@
 /** `muon dev` with real files and processes. */
 // test: slow, on bun
+// test: posix
 import assert from "node:assert/strict";
 import { mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -8,6 +8,7 @@ import { VirtualClock } from "../../../../testing.ts";
 import { manualWall } from "../../../../tests/support/stores.ts";
 import { compile } from "../../query.ts";
 import { SqliteKv } from "./sqlite.ts";
+import { NEEDS_POSIX } from "../../../../tests/support/systems.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-kv-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
@@ -37,7 +38,9 @@ test("a checkpoint in the worker thread copies the log into the file", async () 
 
 const keysOf = (store: SqliteKv) => Array.fromAsync(store.list(""), ({ key }) => key);
 
-test("a backup that is copied over the file of running stores is used, and stays whole", async () => {
+test("a backup that is copied over the file of running stores is used, and stays whole", {
+  skip: NEEDS_POSIX,
+}, async () => {
   const path = join(folder, "restored.db");
   const clock = new VirtualClock();
   const system = { ...manualWall().system, clock };
@@ -61,21 +64,25 @@ test("a backup that is copied over the file of running stores is used, and stays
   assert.deepEqual(await keysOf(later), ["after", "before"]);
 });
 
-test("a store that closes after its file was restored leaves the backup as it is", async () => {
-  const path = join(folder, "closed.db");
-  const { system } = manualWall();
-  const value = new Uint8Array(1);
-  for (const key of ["before", "mistake"]) {
-    const backup = key === "mistake" && readFileSync(path);
-    await using store = new SqliteKv(path, system);
-    await store.commit([{ key, value }]);
-    if (backup === false) continue;
-    writeFileSync(path, backup);
-    for (const file of ["-wal", "-shm"]) rmSync(path + file);
-  }
-  await using later = new SqliteKv(path, system);
-  assert.deepEqual(await keysOf(later), ["before"]);
-});
+test(
+  "a store that closes after its file was restored leaves the backup as it is",
+  { skip: NEEDS_POSIX },
+  async () => {
+    const path = join(folder, "closed.db");
+    const { system } = manualWall();
+    const value = new Uint8Array(1);
+    for (const key of ["before", "mistake"]) {
+      const backup = key === "mistake" && readFileSync(path);
+      await using store = new SqliteKv(path, system);
+      await store.commit([{ key, value }]);
+      if (backup === false) continue;
+      writeFileSync(path, backup);
+      for (const file of ["-wal", "-shm"]) rmSync(path + file);
+    }
+    await using later = new SqliteKv(path, system);
+    assert.deepEqual(await keysOf(later), ["before"]);
+  },
+);
 
 test("a dump has the entries of one moment", async () => {
   await using store = new SqliteKv(join(folder, "dump.db"), manualWall().system);
