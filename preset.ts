@@ -5,6 +5,7 @@
  * @module
  */
 
+import { failedImport } from "./runtime/system/system_error.ts";
 import { loadOnce } from "./runtime/util/async.ts";
 import { checkNode } from "./adapters/node/version.ts";
 import type { BuiltIn } from "./runtime/config/plugin_catalog.ts";
@@ -80,7 +81,7 @@ const runtime = globalThis as {
 const node = runtime.process?.versions?.node;
 if (runtime.Bun === undefined && runtime.Deno === undefined && node !== undefined) checkNode(node);
 
-const loadSystem = loadOnce(load);
+const loadSystem = loadOnce(() => load().catch(failedImport));
 
 /** The system of the runtime this is. */
 export function system(): Promise<System> {

@@ -44,11 +44,12 @@ function connect(path: string): Connection {
   return isBunBefore("1.4.4") ? finalizingOnClose(database) : database;
 }
 
-function keepingEmptyBytes(statement: SqlStatement): SqlStatement {
+/** A statement may be the first to open SQLite's log, so its errors need their cause, too. */
+function adapted(statement: SqlStatement, path: string): SqlStatement {
   return {
-    run: (...values) => statement.run(...values.map(bindable)),
-    get: (...values) => statement.get(...values.map(bindable)),
-    all: (...values) => statement.all(...values.map(bindable)),
+    run: (...values) => withCause(path, () => statement.run(...values.map(bindable))),
+    get: (...values) => withCause(path, () => statement.get(...values.map(bindable))),
+    all: (...values) => withCause(path, () => statement.all(...values.map(bindable))),
   };
 }
 
@@ -115,7 +116,7 @@ export function openSqlite(path: string): SqlDatabase {
     prepare(sql) {
       const statement = withCause(path, () => database.prepare(sql));
       noteLogs();
-      return keepingEmptyBytes(statement);
+      return adapted(statement, path);
     },
     async sync() {
       checkpoints.whenQuiet();

@@ -17,18 +17,15 @@ import type { MeshOptions } from "./options.ts";
 import { UsageError } from "./usage_error.ts";
 import type { OwnFlag, OwnFlags } from "../model/custom_flags.ts";
 import { isConfigured, type PluginDefinition, type PluginKind, pluginProblem } from "../plugin/plugin.ts";
-import { isOutOfFiles, RAISE_FILE_LIMIT } from "../system/system_error.ts";
+import { failedImport } from "../system/system_error.ts";
 
 const loaded = new WeakMap<PluginLoader, PluginDefinition>();
 
 /** Loads a built-in plugin. Later calls return the same one. */
 export async function loadPlugin(load: PluginLoader): Promise<PluginDefinition> {
   let plugin = loaded.get(load);
-  try {
-    if (plugin === undefined) loaded.set(load, plugin = (await load()).default);
-  } catch (cause) {
-    if (!isOutOfFiles(cause)) throw cause;
-    throw new StartError(`Cannot load a part of muon: ${messageOf(cause)}; ${RAISE_FILE_LIMIT}`, { cause });
+  if (plugin === undefined) {
+    loaded.set(load, plugin = (await Promise.resolve(load()).catch(failedImport)).default);
   }
   return plugin;
 }

@@ -5,6 +5,7 @@
  */
 
 import { messageOf } from "../model/errors.ts";
+import { StartError } from "./start_error.ts";
 
 /** What to do about an error for which {@link isOutOfFiles} holds. */
 export const RAISE_FILE_LIMIT =
@@ -44,4 +45,10 @@ export function hasCode(error: unknown, codes: readonly string[]): boolean {
  */
 export function withCure(error: unknown, move: string): string {
   return `${messageOf(error)}; ${isOutOfFiles(error) ? RAISE_FILE_LIMIT : move}`;
+}
+
+/** Throws the error of an `import()` again, with the cure if the process is out of files. */
+export function failedImport(cause: unknown): never {
+  if (!isOutOfFiles(cause)) throw cause;
+  throw new StartError(`Cannot load a part of muon: ${messageOf(cause)}; ${RAISE_FILE_LIMIT}`, { cause });
 }

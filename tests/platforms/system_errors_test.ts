@@ -11,11 +11,11 @@ import { loadOnce } from "../../runtime/util/async.ts";
 import { loadPlugin } from "../../runtime/config/plugin_catalog.ts";
 import { fileError } from "../../runtime/broker/sqlite/writer.ts";
 
-async function errorsWithout(what) {
+async function errorsWithout(what, spare = 0) {
   const cwd = await mkdtemp(join(tmpdir(), "muon-refused-"));
   await using _ = { [Symbol.asyncDispose]: () => rm(cwd, { recursive: true }) };
   await chmod(cwd, 0o777);
-  const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/refused.ts", [what]);
+  const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/refused.ts", [what, `${spare}`]);
   await using program = spawnProgram("sh", {
     args: ["-c", 'ulimit -n 1000; exec "$0" "$@"', file, ...args],
     env,
@@ -31,6 +31,10 @@ test("too many open files", { skip: NEEDS_POSIX }, async () => {
   const { page, ...others } = await errorsWithout("files");
   assert.match(page, /too many open files/i);
   for (const [name, error] of Object.entries(others)) assert.match(`${name}: ${error}`, /ulimit -n/);
+});
+
+test("enough files for a database, but not for its log", { skip: NEEDS_POSIX }, async () => {
+  assert.match((await errorsWithout("files", 2)).store, /ulimit -n/);
 });
 
 test("a missing right", { skip: NEEDS_POSIX }, async () => {
