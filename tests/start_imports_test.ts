@@ -3,7 +3,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { join, posix } from "node:path";
 import { test } from "node:test";
 import { ROOT } from "../tools/runtimes.ts";
 
@@ -26,7 +26,7 @@ async function loadedWith(
     if (file === except) continue;
     const text = (await readFile(join(ROOT, file), "utf8")).replaceAll(/^ *\/?\*.*/gm, "");
     for (const [, named, bare, later] of text.matchAll(imports)) {
-      loaded.add(join(dirname(file), named ?? bare ?? later!));
+      loaded.add(posix.join(file, "..", named ?? bare ?? later!));
     }
   }
   return loaded;

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { spawnOn } from "../tests/processes.ts";
+import { NEEDS_POSIX } from "../tests/support/systems.ts";
 
 describe("the demo", () => {
   let directory: string;
@@ -42,7 +43,7 @@ describe("the demo", () => {
     assert.deepEqual(await registries(), []);
   });
 
-  test("takes its processes along when it is interrupted", async () => {
+  test("takes its processes along when it is interrupted", { skip: NEEDS_POSIX }, async () => {
     await using demo = spawnOn("deno", "tools/demo.ts", { env: { TMPDIR: directory } });
     const [, port] = await demo.ready(/deno \| +address +127\.0\.0\.1:(\d+)/);
     assert.equal((await registries()).length, 1);

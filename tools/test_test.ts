@@ -1,5 +1,6 @@
 /** The runner of tests, run over tests that go wrong in every way it has to notice. */
 // test: once
+// test: posix
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

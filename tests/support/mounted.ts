@@ -1,5 +1,6 @@
 /** muon inside a web framework whose middleware keeps the user in an `AsyncLocalStorage`. */
 import { AsyncLocalStorage } from "node:async_hooks";
+import * as z from "zod";
 import * as current from "../../edge.ts";
 import { type Context, type Interceptor, SILENT } from "../../mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
@@ -25,8 +26,13 @@ export function mounted(
   let runs = 0;
   @Service("shop")
   class Shop {
-    @Method({ http: "POST /run/:id", interceptors: interceptorsOf(() => session.getStore()) })
-    run(_: unknown, ctx: Context) {
+    @Method({
+      input: z.object({ id: z.string() }),
+      output: z.unknown(),
+      http: "POST /run/:id",
+      interceptors: interceptorsOf(() => session.getStore()),
+    })
+    run(_: { id: string }, ctx: Context) {
       onRun(ctx);
       return { user: session.getStore(), run: ++runs };
     }

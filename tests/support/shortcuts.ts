@@ -6,7 +6,10 @@ import { definePlugin } from "../../plugin.ts";
 import { AuthWorld } from "./auth_world.ts";
 
 /** Returns the service `shop`, whose methods all have the same options. */
-export function shopWith(options: object, { members = ["run"], ...service } = {}) {
+export function shopWith(
+  options: object,
+  { members = ["run"], ...service }: { members?: string[]; [option: string]: unknown } = {},
+) {
   return {
     name: "shop",
     version: "1.0.0",

@@ -6,6 +6,7 @@
  * comment names. Tests with real servers and programs write `golden/real/`.
  */
 // test: slow, on bun
+// test: posix
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -17,6 +17,7 @@ import {
 } from "../../tests/support/command.ts";
 import { type NotesWorld, startNotes } from "../../tests/support/notes.ts";
 import { freePort } from "./program.ts";
+import { NEEDS_POSIX } from "../../tests/support/systems.ts";
 
 const TOKEN = "0123456789abcdef";
 const BEARER = { authorization: `Bearer ${TOKEN}` };
@@ -215,23 +216,27 @@ describe("a program", () => {
     assert.equal(await isListed("py.flaky"), true);
   });
 
-  test("is deregistered when it ends, and the sidecar ends with its exit code", async () => {
-    using app = await startApp();
-    const file = join(world.folder, "end");
-    await using sidecar = start(
-      `--server_name py.short --server_address ${app.address} -- sh -c 'until [ -e "${file}" ]; do sleep 0.1; done; exit 7'`,
-    );
-    await sidecar.printed(/ready/);
-    await writeFile(file, "");
-    assert.equal(await sidecar.exited, 7);
-    assert.equal(await isListed("py.short"), false);
-    assert.match(
-      await runMuon("sidecar --sidecar_address :0 -- no-such-program", world),
-      /no such program[^]*exit 2/,
-    );
-  });
+  test(
+    "is deregistered when it ends, and the sidecar ends with its exit code",
+    { skip: NEEDS_POSIX },
+    async () => {
+      using app = await startApp();
+      const file = join(world.folder, "end");
+      await using sidecar = start(
+        `--server_name py.short --server_address ${app.address} -- sh -c 'until [ -e "${file}" ]; do sleep 0.1; done; exit 7'`,
+      );
+      await sidecar.printed(/ready/);
+      await writeFile(file, "");
+      assert.equal(await sidecar.exited, 7);
+      assert.equal(await isListed("py.short"), false);
+      assert.match(
+        await runMuon("sidecar --sidecar_address :0 -- no-such-program", world),
+        /no such program[^]*exit 2/,
+      );
+    },
+  );
 
-  test("is killed if it ignores SIGTERM", async () => {
+  test("is killed if it ignores SIGTERM", { skip: NEEDS_POSIX }, async () => {
     const file = join(world.folder, "pid");
     await using sidecar = start(
       `--stop_timeout 50ms -- sh -c 'trap "" TERM; echo $$ > "${file}"; exec sleep 600'`,

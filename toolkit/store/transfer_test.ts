@@ -201,21 +201,25 @@ test("an interrupted transfer warns before it waits for anything", async () => {
   assert.match(said, /has only a part/);
 });
 
-test("an interrupted backup removes its file before it waits for anything", async () => {
-  await using world = setUp();
-  const from = world.sqlite();
-  await from.kv.commit([one("a/1")]);
-  const own = mkdtempSync(newPath());
-  const interrupt = new AbortController();
-  let left;
-  const progress = () => {
-    interrupt.abort();
-    left = readdirSync(own);
-  };
-  const about = { store: "", time: 0, signal: interrupt.signal, progress };
-  await assert.rejects(writeBackup(join(own, "backup"), world.sourceOf(from), about));
-  assert.deepEqual([left, readdirSync(own)], [[], []]);
-});
+test(
+  "an interrupted backup removes its file before it waits for anything",
+  { skip: NEEDS_POSIX },
+  async () => {
+    await using world = setUp();
+    const from = world.sqlite();
+    await from.kv.commit([one("a/1")]);
+    const own = mkdtempSync(newPath());
+    const interrupt = new AbortController();
+    let left;
+    const progress = () => {
+      interrupt.abort();
+      left = readdirSync(own);
+    };
+    const about = { store: "", time: 0, signal: interrupt.signal, progress };
+    await assert.rejects(writeBackup(join(own, "backup"), world.sourceOf(from), about));
+    assert.deepEqual([left, readdirSync(own)], [[], []]);
+  },
+);
 
 test("an interrupted restore removes its copy of a pipe before it waits for anything", async () => {
   const interrupt = new AbortController();

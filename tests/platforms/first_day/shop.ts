@@ -9,13 +9,13 @@ const stopping = Promise.withResolvers<void>();
 
 @Service("shop")
 class Shop {
-  @Subscribe("trial.began", { queue: "shop" })
+  @Subscribe("trial.began", { input: z.string(), queue: "shop" })
   async welcome(user: string, ctx: Context): Promise<void> {
     await ctx.use(users).set(user, true);
     console.log(`welcomed ${user}`);
   }
 
-  @Method()
+  @Method({ output: z.string() })
   async work(): Promise<string> {
     console.log("working");
     await stopping.promise;

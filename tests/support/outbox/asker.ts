@@ -37,7 +37,8 @@ export async function startAsker(
   await service.start();
   return {
     lines,
-    call: (method: string, ...given: unknown[]) => service.client(name)[method]!(given),
+    call: (method: "pay" | "refund", ...given: unknown[]) =>
+      service.client<Record<typeof method, (given: unknown[]) => boolean>>(name)[method](given),
     withoutContext: (...given: unknown[]) => first(given, service),
     async event(topic: string, id: string, ...given: unknown[]): Promise<boolean> {
       handled = Promise.withResolvers();
