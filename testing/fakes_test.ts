@@ -72,7 +72,7 @@ test("first of a fake outbox is true once for the event, and once for each key o
   }
 });
 
-test("a fake outbox returns promises, unless it is told otherwise", () => {
+test("a fake outbox returns promises, unless it has the option sync", () => {
   // @ts-expect-error The outbox of SQLite needs `sync`.
   const events: Outbox<object, string, boolean> = fakeOutbox();
   assert.ok(events.first(tx, "7") as unknown instanceof Promise);

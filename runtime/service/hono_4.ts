@@ -22,7 +22,7 @@ export async function keepHono4Members<E extends Env>(app: Hono<E>): Promise<voi
   if (Reflect.has(app, "mount")) return;
   const loading = MODULES.map((name) => import(/* webpackIgnore: true */ /* @vite-ignore */ name));
   // A bundle lacks the modules. Routes that were written for Hono 5 must still work there.
-  const modules = await Promise.all(loading).catch(() => undefined);
+  const modules = await Promise.all(loading).catch((): undefined => undefined);
   if (modules === undefined) return;
   const replacements: Replacements = Object.assign({}, ...modules);
   addToApplication(app, replacements);

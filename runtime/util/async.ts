@@ -56,7 +56,7 @@ export async function* iterateUntil<T>(
 export function loadOnce<T>(load: () => Promise<T>): () => Promise<T> {
   let loading: Promise<T> | undefined;
   return () => {
-    if (loading === undefined) (loading = load()).catch(() => loading = undefined);
+    if (loading === undefined) (loading = load()).catch((): undefined => loading = undefined);
     return loading;
   };
 }
