@@ -8,9 +8,9 @@ import { createFileRegistry } from "../../runtime/registry/file/file.ts";
 import { UserKey } from "../../runtime/system/user_key.ts";
 import { ownSystem } from "../../testing/conformance/own_adapter.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { spawnOn } from "../../tests/processes.ts";
+import { spawnOn, spawnProgram } from "../../tests/processes.ts";
 import { imitate, NEEDS_POSIX, systemError } from "../../tests/support/systems.ts";
-import { currentRuntime } from "../../tools/runtimes.ts";
+import { binaryOf, currentRuntime } from "../../tools/runtimes.ts";
 import { ownState } from "../../tools/test_state.ts";
 import { stateDirectory } from "./state_directory.ts";
 import { windowsFiles } from "./windows_files.ts";
@@ -101,6 +101,16 @@ describe("the state directory", () => {
       () => onWindows({ XDG_STATE_HOME: folderWith(), LOCALAPPDATA: loop }),
       /Cannot tell whether/,
     );
+  });
+
+  test("is XDG_STATE_HOME if Deno's permissions hide the system's folder", async () => {
+    const env = { XDG_STATE_HOME: folderWith(), LOCALAPPDATA: folderWith("kv.db") };
+    for (const platform of ["darwin", "win32"]) {
+      const args = ["run", "--no-prompt", "--allow-env", "tests/fixtures/state_directory.ts", platform];
+      await using program = spawnProgram(binaryOf("deno"), { args, env });
+      assert.equal(await program.exited, 0, program.stderr);
+      assert.equal(program.stdout.trim(), env.XDG_STATE_HOME);
+    }
   });
 
   test("follows these rules on macOS, but not on Linux", { skip: NEEDS_POSIX }, async () => {
