@@ -106,6 +106,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: "host:port for http routes alone",
     initial: "none",
   },
+  public_reuse_port: {
+    sets: "publicReusePort",
+    yields: true,
+    kind: "boolean",
+    help: "Share that port with the next version",
+    initial: "false",
+  },
   server_cors: {
     sets: "cors",
     kind: "origins",
@@ -137,6 +144,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: "duration",
     help: "How long a stop waits for calls",
     initial: seconds(SERVICE_DEFAULTS.stopTimeout),
+  },
+  check_timeout: {
+    sets: "checkTimeout",
+    yields: true,
+    kind: "duration",
+    help: "How long a readiness check may take",
+    initial: seconds(SERVICE_DEFAULTS.checkTimeout),
   },
   namespace: {
     sets: "namespace",

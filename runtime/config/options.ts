@@ -237,6 +237,13 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    */
   readonly publicAddress?: string;
   /**
+   * Lets processes of the same user share the port of `publicAddress` (`SO_REUSEPORT`), so that a new version can start
+   * before the old version stops. Both need the option. The start fails on a system that cannot share a port.
+   *
+   * @default {false}
+   */
+  readonly publicReusePort?: boolean;
+  /**
    * Origins whose pages may call from a browser, such as `https://app.example`; `*`: all, without cookies. Pages that
    * the service itself serves are always allowed, if it is called by an IP address, `localhost` or the advertised name.
    *
@@ -303,9 +310,11 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
   readonly grpc?: boolean;
   /**
    * Readiness checks by name, which run in the background and for `/readyz`. The node is not ready if one throws, returns
-   * `false` or takes longer than a second. Nodes that are ready then get its work. @default {{}}
+   * `false` or takes longer than `checkTimeout`. Nodes that are ready then get its work. @default {{}}
    */
   readonly checks?: Readonly<Record<string, () => unknown>>;
+  /** How long each readiness check may take, also that of a resource, in ms. @default {1000} */
+  readonly checkTimeout?: number;
   /** Run before the service starts to listen. @default {[]} */
   readonly beforeStart?: Hook | readonly Hook[];
   /** Run when other processes can find the service. @default {[]} */
@@ -328,6 +337,7 @@ export const SERVICE_DEFAULTS = {
   registerTtl: 60_000,
   registerInterval: 20_000,
   stopTimeout: 10_000,
+  checkTimeout: 1_000,
 } as const;
 
 /** Names of all options of a mesh. Any other name is an error. */
@@ -379,6 +389,7 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   address: true,
   advertise: true,
   publicAddress: true,
+  publicReusePort: true,
   cors: true,
   insecure: true,
   registerTtl: true,
@@ -392,6 +403,7 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   ops: true,
   grpc: true,
   checks: true,
+  checkTimeout: true,
   beforeStart: true,
   afterStart: true,
   beforeStop: true,

@@ -191,6 +191,11 @@ export class Ports {
     this.#host?.started?.();
   }
 
+  /** Leaves a shared public port to the other processes. Call this while the service still accepts calls. */
+  async handOverPublic(signal: AbortSignal): Promise<void> {
+    await this.#public?.handOver?.(signal);
+  }
+
   /** Refuses new calls. Resolves when all others are over, or at the signal. */
   async drainCalls(signal: AbortSignal): Promise<void> {
     const rest = this.#rest === undefined ? [] : [this.#rest];

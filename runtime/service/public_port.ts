@@ -19,6 +19,8 @@ import { checkExposure } from "./tls.ts";
 export interface PublicPort extends HostPort {
   /** Key and certificate; `undefined`: plain HTTP. */
   readonly tls: TlsOptions | undefined;
+  /** Whether other processes may listen on the port, too. */
+  readonly reusePort?: boolean;
 }
 
 /**
@@ -51,7 +53,7 @@ export function publicPort(
   }
   const own = tls === undefined || insecure === true ? undefined : withoutClientCa(tls);
   checkExposure(address.hostname, { tls: own, options, origins, setting: "publicAddress" });
-  return { ...address, tls: own };
+  return { ...address, tls: own, ...options.publicReusePort && { reusePort: true } };
 }
 
 /** Listens on the public port. */

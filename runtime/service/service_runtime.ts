@@ -297,6 +297,8 @@ export class ServiceRuntime {
     const { clock } = this.#how.system;
     const phases = new Phases({ clock, log });
     const errors: unknown[] = [];
+    // Before the node leaves the registry: the last requests may call other services of this process.
+    if (this.#how.open?.reusePort) await this.#ports.handOverPublic(signal);
     const left = this.#own.registration?.stop(signal);
     try {
       // The order matters. The node leaves the registry first, so that no new caller finds it. It accepts calls until

@@ -268,6 +268,8 @@ export interface HostOptions {
   readonly hostname?: string;
   /** Port to bind; 0 lets the system choose. @default {0} */
   readonly port?: number;
+  /** Whether other processes may listen on the same port, and {@link Host.handOver} is needed. @default {false} */
+  readonly reusePort?: boolean;
   /** Largest WebSocket message that is accepted, in bytes. @default {4_194_304} */
   readonly maxMessage?: number;
   /** Whether {@link Protocol.stream} is needed. The own servers of Deno and Bun cannot send trailers. @default {false} */
@@ -318,6 +320,11 @@ export interface Host extends AsyncDisposable {
   started?(): void;
   /** Uses other keys and certificates for new connections. Missing if `renewable` was not set. */
   renew?(tls: TlsOptions): void;
+  /**
+   * Leaves a shared port to the other processes: stops listening, and closes each connection after its next response.
+   * Unlike `drain`, it refuses no request. Resolves when the clients have had time to move, or at the signal.
+   */
+  handOver?(signal: AbortSignal): Promise<void>;
   /** Tells HTTP/2 clients to use other nodes. Resolves when their requests in transit have arrived, within a second. */
   goAway?(): Promise<void>;
   /** Stops accepting connections. Resolves when the existing ones are closed, or when the signal is aborted. */
