@@ -61,6 +61,7 @@ export const BUILT_IN: BuiltIn = {
     transport: ["grpc", "http", "mucp", "nats", "ws", "memory"],
     kv: ["memory", "sqlite", "redis", "postgres", "etcd", "consul", "nats", "deno", "muon"],
     db: ["memory", "sqlite", "postgres", "muon"],
+    auth: ["store", "oidc"],
   },
   deprecated: { registry: { kv: () => import("./deprecated/kv_registry.ts") } },
   strategies: STRATEGY_NAMES,

@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
-import { definePlugin } from "../../runtime/plugin/plugin.ts";
+import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
 import { fetcher, secureUrl } from "../fetch.ts";
 import {
   type Account,
@@ -20,6 +20,7 @@ import {
 import { accountIn, type ClaimRules, claimRules, isIdToken, itemsOf } from "./claims.ts";
 import { ANY_TENANT, Issuer, type IssuerOptions, objectOf } from "./issuer.ts";
 import { checkJose, type Jwk, unverifiedClaims, verifyJwt } from "./jwt.ts";
+import { unsupported } from "./provider.ts";
 import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
 
 /** Assumed lifetime of a token whose response has no `expires_in`, in s. */
@@ -49,6 +50,14 @@ export class OidcAuth implements AuthProvider {
     }
     this.#options = options;
     this.#issuers = urls.map((url) => new Issuer(url, { ...options, namesItself: issuers === undefined }));
+  }
+
+  /** Warns if the tokens of a key set may name any issuer. */
+  warnOfAnyIssuer(): void {
+    const { isKeySet, issuers, flags, log } = this.#options;
+    if (isKeySet && issuers === undefined) {
+      log.warn(`tokens of all tenants that share these keys are accepted; name yours with ${flags.issuer}`);
+    }
   }
 
   async ready(): Promise<void> {
@@ -127,6 +136,12 @@ export class OidcAuth implements AuthProvider {
 
   /** The client credentials grant: {@link https://www.rfc-editor.org/rfc/rfc6749#section-4.4 | RFC 6749 §4.4}. */
   async login({ id, secret, scopes }: Login): Promise<IssuedToken> {
+    if (this.#options.isKeySet) {
+      throw unsupported(
+        "log in",
+        "A key set has no token endpoint: set MUON_AUTH_TOKEN instead of MUON_AUTH_SECRET",
+      );
+    }
     const issuer = this.#issuers[0]!;
     const { metadata } = issuer.known ?? await issuer.refresh();
     const [audience = ""] = this.#options.audiences ?? [];
@@ -191,19 +206,22 @@ const expected: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers">> = {
   }),
 };
 
+/** Creates the provider that `--auth` and its flags describe. */
+export function providerFor(
+  { address, caller, system, log, resources }: PluginContext<Record<never, never>, "auth">,
+  { isKeySet }: Pick<OidcOptions, "isKeySet">,
+): AuthProvider {
+  const flags = { url: "--auth", issuer: "--auth_issuer" };
+  const isolate = resources?.isolate;
+  const created = new OidcAuth({ ...caller.use(expected), address, isKeySet, flags, system, log, isolate });
+  // The edge creates a provider for each request.
+  if (!isolate?.memory.has(providerFor)) created.warnOfAnyIssuer();
+  isolate?.memory.set(providerFor, true);
+  return created;
+}
+
 export default definePlugin({
   kind: "auth",
   name: "oidc",
-  create({ address, caller, system, log, resources }): AuthProvider {
-    const flags = { url: "--auth", issuer: "--auth_issuer" };
-    return new OidcAuth({
-      ...caller.use(expected),
-      address,
-      isKeySet: false,
-      flags,
-      system,
-      log,
-      isolate: resources?.isolate,
-    });
-  },
+  create: (context) => providerFor(context, { isKeySet: false }),
 });

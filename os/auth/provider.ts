@@ -7,11 +7,13 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import type { AuthProvider } from "./auth.ts";
+import { parseIssuerAddress } from "./issuer_address.ts";
 
 /** The providers of `--auth`. */
 export const BUILT_IN = {
   store: () => import("./store.ts"),
   oidc: () => import("./oidc.ts"),
+  jwks: () => import("./jwks.ts"),
 };
 
 /** The default of `--auth`. */
@@ -22,8 +24,9 @@ export const provider: Resource<Promise<AuthProvider>> = {
   name: "auth provider",
   open({ setting, plugin }) {
     const url = setting("auth", DEFAULT_AUTH);
+    const issuer = parseIssuerAddress(url);
     return plugin("auth", {
-      url: /^https?:/i.test(url) ? `oidc:${url}` : url,
+      url: issuer === undefined ? url : `${issuer.plugin}:${issuer.address}`,
       builtIn: BUILT_IN,
       methods: ["verify"],
     });

@@ -41,7 +41,7 @@ export const API_AUTH_FLAGS: AuthFlags<"api"> = authFlags("api");
 /**
  * Returns the function that the flags describe; `undefined`: everyone may call.
  *
- * @throws {CommandError} If a flag is wrong.
+ * @throws {CommandError | OptionError} If a flag is wrong.
  */
 export function apiAuthorize(
   line: CommandLine<typeof API_AUTH_FLAGS>,
@@ -76,7 +76,7 @@ function suggestion(name: string): string {
 /**
  * Returns who calls a sidecar or `muon mcp`, as their flags describe it; `undefined`: callers are not told apart.
  *
- * @throws {CommandError} If a flag is wrong.
+ * @throws {CommandError | OptionError} If a flag is wrong.
  */
 export function serverIdentify(
   line: CommandLine,

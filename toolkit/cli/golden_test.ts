@@ -89,7 +89,7 @@ test("with --json, each line of output is JSON", () => {
 test("the text of each error in toolkit/ is in a golden file", () => {
   const shown = transcripts().join("");
   const texts = read(TOOLKIT, /(?<!_test)\.ts$/).flatMap((source) =>
-    [...source.matchAll(/\b(?:wrongUse|new CommandError|writeFailure|writeNote|io\.err)\(/g)]
+    [...source.matchAll(/\b(?:wrongUse|new (?:Command|Option)Error|writeFailure|writeNote|io\.err)\(/g)]
       .flatMap((call) => stringsOfCall(source.slice(call.index + call[0].length)))
   );
   assert.ok(texts.length > 200, "the search finds the errors");

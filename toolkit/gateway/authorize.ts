@@ -7,12 +7,13 @@
 import { statSync } from "node:fs";
 import { type Mesh, MuonError } from "../../mod.ts";
 import { invalidToken } from "../../os/auth/auth.ts";
+import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { reasonOf } from "../../os/auth/rules.ts";
 import { bearerOf } from "../../os/auth/token_cache.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
 import { endpointOf } from "../process/command_line.ts";
-import { wrongUse } from "../cli/command.ts";
+import { OptionError } from "../process/option_error.ts";
 import type { Exposure } from "../inspect/exposure.ts";
 import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";
 import { rememberHeaders } from "./sent_headers.ts";
@@ -150,7 +151,7 @@ const NEXT_KIND = /,\s*(?=keys:|jwks:|auth:|https?:\/\/|none(?:,|$))/;
  * Returns the function that `--api_auth` describes: that of {@link identifyBy}, or the name of a service.
  *
  * @returns `undefined` if everyone may call everything.
- * @throws {CommandError} If it is none of them, or the file cannot be read.
+ * @throws {OptionError} If it is none of them, or the file cannot be read.
  */
 export async function authorizeBy(text: string, options: AuthorizeByOptions): Promise<Authorize | undefined> {
   const admit = (caller: Caller, called: Called) => {
@@ -173,19 +174,24 @@ export async function authorizeBy(text: string, options: AuthorizeByOptions): Pr
  * these.
  *
  * @returns `undefined` if everyone may call everything.
- * @throws {CommandError} If it is none of them, or the file cannot be read.
+ * @throws {OptionError} If it is none of them, or the file cannot be read.
  */
 export async function identifyBy(text: string, options: AuthorizeByOptions): Promise<Identify | undefined> {
   const { system: { clock }, log, server = "api" } = options;
   if (isFile(text)) {
-    throw wrongUse(`--${server}_auth needs keys: before the file ${text}`, `--${server}_auth keys:${text}`);
+    throw new OptionError(
+      `--${server}_auth needs keys: before the file ${text}`,
+      `--${server}_auth keys:${text}`,
+    );
   }
   const parts = text.split(NEXT_KIND);
   const files = parts.filter((part) => part.startsWith("keys:"));
   const tokens = parts.filter((part) => part !== "none" && !files.includes(part));
-  const areIssuers = tokens.every((part) => /^https?:\/\//.test(part));
-  if (files.length > 1 || !areIssuers && (tokens.length > 1 || !/^(?:jwks:|auth:$)/.test(tokens[0]!))) {
-    throw wrongUse(
+  const areIssuers = tokens.every((part) => parseIssuerAddress(part)?.plugin === "oidc");
+  const isOneSource = tokens.length === 1 &&
+    (tokens[0] === "auth:" || parseIssuerAddress(tokens[0]!) !== undefined);
+  if (files.length > 1 || !(areIssuers || isOneSource)) {
+    throw new OptionError(
       `--${server}_auth must be ${credentialKinds(server)}: current value is ${JSON.stringify(text)}`,
       `muon help ${server}`,
     );
@@ -234,7 +240,7 @@ function checkTokenFlags(
     : source === "auth:" && audience !== undefined
     ? "audience"
     : "";
-  if (ignored !== "") throw wrongUse(noEffect(ignored), `muon help ${server}`);
+  if (ignored !== "") throw new OptionError(noEffect(ignored), `muon help ${server}`);
 }
 
 /** Each credential that is sent, and of a kind that the server takes, must be valid. */

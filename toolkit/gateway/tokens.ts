@@ -6,6 +6,7 @@
 
 import { authenticator } from "../../os/auth/authenticator.ts";
 import { claimRules, itemsOf } from "../../os/auth/claims.ts";
+import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { checkJose } from "../../os/auth/jwt.ts";
 import { BUCKET } from "../../os/auth/layout.ts";
 import { OidcAuth } from "../../os/auth/oidc.ts";
@@ -13,7 +14,7 @@ import { TokenCache } from "../../os/auth/token_cache.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { type Logger, type Mesh, MuonError } from "../../mod.ts";
 import type { System } from "../../plugin.ts";
-import { checked, wrongUse } from "../cli/command.ts";
+import { checkedOption, OptionError } from "../process/option_error.ts";
 
 /** Which tokens a server accepts. */
 export interface TokenOptions {
@@ -50,7 +51,7 @@ export async function verifyPublishers(mesh: Pick<Mesh, "use">): Promise<void> {
 /**
  * Returns the verifier for the URLs of issuers, `jwks:URL`, or `auth:`, which stands for the provider of `--auth`.
  *
- * @throws {CommandError} If a URL or a flag is wrong.
+ * @throws {OptionError} If a URL or a flag is wrong.
  */
 export async function tokenVerifier(source: string, options: TokenOptions): Promise<TokenVerifier> {
   const { mesh, system, log, setting, server = "api", audience = setting("auth_audience") } = options;
@@ -58,38 +59,37 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
   const auth = authOf(mesh);
   const start = async (provider: { ready(): Promise<void> }) => {
     await checkJose();
-    await checked(() => provider.ready(), help).catch((error) => {
+    await checkedOption(() => provider.ready(), help).catch((error) => {
       if (!(error instanceof MuonError)) throw error;
-      if (error.status !== "unavailable") throw wrongUse(error.detail, help);
+      if (error.status !== "unavailable") throw new OptionError(error.detail, help);
       log.warn("tokens are refused until their issuer responds", { error: error.detail });
     });
   };
-  if (source === "auth:") {
+  const named = parseIssuerAddress(source);
+  if (named === undefined) {
     await start(auth);
     return auth;
   }
-  const isKeySet = source.startsWith("jwks:");
+  const isKeySet = named.plugin === "jwks";
   const issuers = itemsOf(options.issuer ?? setting("auth_issuer"));
   const create = () =>
     new OidcAuth({
       ...claimRules(audience === "any" ? undefined : audience, setting),
-      address: isKeySet ? source.slice(5) : source,
+      address: named.address,
       isKeySet,
       issuers,
       flags: { url: `--${server}_auth`, issuer: `--${server}_issuer` },
       system,
       log,
     });
-  const provider = await checked(create, help);
+  const provider = await checkedOption(create, help);
   if (audience === undefined) {
-    throw wrongUse(
+    throw new OptionError(
       "An issuer gives tokens to many programs: say for whom those of this server are",
       `--${server}_audience shop, the claim aud; or --${server}_audience any`,
     );
   }
-  if (isKeySet && issuers === undefined) {
-    log.warn(`tokens of all tenants that share these keys are accepted; name yours with --${server}_issuer`);
-  }
+  provider.warnOfAnyIssuer();
   await (isKeySet ? checkJose() : start(provider));
   // The keys of a key set may appear after the start. A second verifier tries, as one that fails pauses.
   if (isKeySet) {
