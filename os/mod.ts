@@ -65,6 +65,7 @@ export type {
 } from "./auth/auth.ts";
 export { type Auth, auth } from "./auth/authenticator.ts";
 export { osCredentials, serviceToken, type ServiceTokenOptions } from "./auth/credentials.ts";
+export { type EndAllOptions, type ExtendOptions, type Sessions, sessions } from "./auth/sessions.ts";
 export { authChanged } from "./auth/layout.ts";
 export type { AuthorOptions, RecordedChange } from "./changes.ts";
 export type { Rule } from "./auth/rules.ts";

@@ -35,6 +35,8 @@ const ALGORITHMS = [
 ];
 /** Difference between the clocks of the issuer and this machine that is tolerated, in s. */
 export const CLOCK_TOLERANCE = 30;
+/** How long an entry of the store outlasts its tokens, in ms: expired tokens are tolerated briefly, and clocks differ. */
+export const EXPIRY_MARGIN = 300_000;
 
 /** A public or private key, as JSON. */
 export interface Jwk {

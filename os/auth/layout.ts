@@ -6,7 +6,7 @@
 
 import { changeTopic } from "../changes.ts";
 
-/** Gets an event for each change of a rule, an account or the signing key, and for each revoked token. */
+/** Gets an event for each change of a rule, an account or the signing key, and for each revoked token or ended session. */
 export const authChanged: ReturnType<typeof changeTopic> = /* @__PURE__ */ changeTopic("muon.auth.changed");
 
 /** Name of the bucket, as in `--kv muon.auth=URL`. */
@@ -18,6 +18,8 @@ export const RULES = `${BUCKET}/rules/`;
 export const PUBLIC_KEYS = `${BUCKET}/keys/`;
 /** Revoked values of the claims `jti` and `sid`. */
 export const REVOKED = `${BUCKET}/revoked/`;
+/** Sessions, by the hash of their account's id and their claim `sid`. */
+export const SESSIONS = `${BUCKET}/sessions/`;
 
 /** What a process that only verifies tokens never reads. */
 export const SECRETS = `${BUCKET}/secrets/`;

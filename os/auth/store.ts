@@ -31,7 +31,7 @@ import { accountIn } from "./claims.ts";
 import { osCredentials } from "./credentials.ts";
 import {
   checkJose,
-  CLOCK_TOLERANCE,
+  EXPIRY_MARGIN,
   generateKey,
   type Jwk,
   type JwtClaims,
@@ -39,14 +39,13 @@ import {
   verifyJwt,
 } from "./jwt.ts";
 import { authChanged, BUCKET, PUBLIC_KEYS, REVOKED, SECRETS } from "./layout.ts";
+import { type Session, sessionOf, SessionRecords } from "./session_records.ts";
 import { remember } from "./token_cache.ts";
 
 type Context = PluginContext<Record<never, never>, "auth">;
 
 const SIGNING_KEY = "key";
 const THUMBPRINT = /^[\w-]{43}$/;
-/** How long a revocation outlasts its tokens, in ms: expired tokens are tolerated briefly, and clocks differ. */
-const MARGIN = 10 * CLOCK_TOLERANCE * 1_000;
 
 /** A token whose signature is valid. */
 interface Signed {
@@ -59,6 +58,8 @@ interface Signed {
 export class StoreAuth implements AuthProvider {
   /** The public URL of `muon.auth`, from `--auth store:https://auth.example`. */
   readonly issuer: string | undefined;
+  /** The records of sessions. */
+  readonly sessions: SessionRecords;
   readonly #context: Context;
   readonly #audience: string;
   readonly #secrets: Documents<Jwk>;
@@ -82,6 +83,7 @@ export class StoreAuth implements AuthProvider {
     this.#secrets = new Documents(store, SECRETS);
     this.#publicKeys = new Documents(store, PUBLIC_KEYS);
     this.#revocations = new Documents(store, REVOKED);
+    this.sessions = new SessionRecords(store, context.system.clock);
     const kept = store.recent<Map<string, Signed>>("signed tokens", Infinity);
     if (kept?.get() === undefined) kept?.set(new Map());
     this.#signed = kept?.get()?.value;
@@ -95,12 +97,27 @@ export class StoreAuth implements AuthProvider {
     await Promise.all([this.#keys.ready(), this.#revoked.ready()]);
   }
 
-  verify(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, { atAnyTime: false });
+  async verify(token: string): Promise<VerifiedToken> {
+    const verified = await this.#verify(token, { atAnyTime: false });
+    return sessionOf(verified.account) === undefined
+      ? verified
+      : this.#currentUntil(verified, verified.expires);
   }
 
-  verifyExpired(token: string): Promise<VerifiedToken> {
-    return this.#verify(token, { atAnyTime: true });
+  async verifyExpired(token: string): Promise<VerifiedToken> {
+    const verified = await this.#verify(token, { atAnyTime: true });
+    const session = sessionOf(verified.account);
+    if (session === undefined) return verified;
+    // A stream must not outlast the record by which a logout of the account finds its session.
+    const expiry = await this.sessions.expiryOf(session);
+    if (expiry <= this.#context.system.clock.wall()) throw invalidToken("its session has expired");
+    return this.#currentUntil(verified, expiry);
+  }
+
+  /** Makes open streams verify a token again after a time, in ms since 1970. */
+  #currentUntil(verified: VerifiedToken, time: number): VerifiedToken {
+    const { clock } = this.#context.system;
+    return { ...verified, isCurrent: () => clock.wall() < time && verified.isCurrent!() };
   }
 
   async #verify(token: string, { atAnyTime }: { readonly atAnyTime: boolean }): Promise<VerifiedToken> {
@@ -186,7 +203,7 @@ export class StoreAuth implements AuthProvider {
 
   async revoke(token: string, { author }: AuthorOptions = {}): Promise<void> {
     // An expired token may still have open streams.
-    const found = await this.verifyExpired(token).catch(ignoreInvalid);
+    const found = await this.#verify(token, { atAnyTime: true }).catch(ignoreInvalid);
     if (found === undefined) return;
     const { account: { id, claims: { jti } }, expires } = found;
     const step = this.#revocation(String(jti), Math.max(0, expires - this.#context.system.clock.wall()));
@@ -194,13 +211,46 @@ export class StoreAuth implements AuthProvider {
     this.#revoked.written(String(jti), true);
   }
 
+  /** Returns the account of a token that this provider has signed, even if the token is expired or revoked. */
+  async signedAccount(token: string | undefined): Promise<Account | undefined> {
+    if (token === undefined) return undefined;
+    await checkJose(this.#context.system.clock);
+    return await this.#verifySignature(token, true).then(({ claims }) => this.accountOf(claims)).catch(
+      ignoreInvalid,
+    );
+  }
+
+  /**
+   * Revokes all tokens of a session.
+   *
+   * @param options `atLeastUntil`: the expiry of a known token, in case a restored store lacks the session's record.
+   */
+  async endSession(
+    session: Session,
+    { author, atLeastUntil = 0 }: AuthorOptions & { readonly atLeastUntil?: number },
+  ): Promise<void> {
+    const { account: id, sid } = session;
+    await this.#revoked.load();
+    // The session is closed first, so that no token can be issued that outlasts the revocation.
+    const expiry = Math.max(await this.sessions.close(session), atLeastUntil);
+    const step = this.#revocation(sid, Math.max(0, expiry - this.#context.system.clock.wall()));
+    // A repeated logout writes and records nothing.
+    await this.#record.commit({ ...step, revision: 0 }, {
+      action: "session.ended",
+      id,
+      author,
+      before: { sid },
+    });
+    this.#revoked.written(sid, true);
+  }
+
   /** Revokes the tokens that have an id as `jti` or `sid`. They must expire within `ttl` ms. */
   async revokeId(id: string, ttl: number): Promise<void> {
-    await this.#revocations.write(id, true, { ttl: Math.ceil(ttl) + MARGIN });
+    await this.#revocations.write(id, true, { ttl: Math.ceil(ttl) + EXPIRY_MARGIN });
   }
 
   #revocation(id: string, ttl: number): KvStep {
-    return this.#revocations.step(id, true, { ttl: Math.ceil(ttl) + MARGIN });
+    return this.#revocations.step(id, true, { ttl: Math.ceil(ttl) + EXPIRY_MARGIN });
   }
 
   async login({ id, secret, scopes }: Login): Promise<IssuedToken> {

@@ -44,6 +44,7 @@ const PARTS: Readonly<Record<string, string>> = {
   "muon.auth/revoked/": "revocations",
   "muon.auth/rules/": "rules",
   "muon.auth/secrets/": "accounts and signing key",
+  "muon.auth/sessions/": "sessions",
   "muon.config/": "settings",
   "muon.config.log/": "log of settings",
   "muon.flow/": "workflows",
