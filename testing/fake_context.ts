@@ -8,6 +8,7 @@ import { uniqueIdOf } from "../runtime/broker/event_identity.ts";
 import type { PublishOptions } from "../runtime/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/model/context.ts";
 import { Metadata, type MetadataInit, withHeaders } from "../runtime/model/metadata.ts";
+import { BEARER, tokenScheme } from "../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../runtime/model/trace.ts";
 import { SILENT } from "../runtime/system/logger.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
@@ -47,7 +48,7 @@ const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
 export function fakeContext(options: FakeContextOptions = {}): FakeContext {
   const { metadata, resources, ...members } = options;
   const { endpoint = "Test.Run", eventId } = options;
-  const opened = new Map(resources);
+  const opened = new Map<Resource<unknown>, unknown>([[tokenScheme, BEARER], ...resources ?? []]);
   const events = new FakeEvents();
   const background: PromiseLike<unknown>[] = [];
   const response: { header: Metadata; trailer: Metadata; httpStatus?: number } = {

@@ -8,6 +8,7 @@ import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { ServiceRecord } from "../../runtime/model/record.ts";
+import { tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
@@ -87,6 +88,7 @@ export class Authenticator implements Auth, Disposable {
       verify: (token) => this.#verify(token),
       verifyExpired: (token) => this.#verifyExpired(token),
       endsExpiredStreams: this.endsExpiredStreams,
+      scheme: context.use(tokenScheme),
     }, context.system.clock);
     context.use(eventCredentials).verify = (authorization) => this.authenticate(authorization);
     this.rules = new RuleStore(context);

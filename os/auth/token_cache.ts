@@ -4,6 +4,7 @@
  * @module
  */
 
+import { tokenIn } from "../../runtime/model/token_scheme.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { deepFreeze } from "../freeze.ts";
 import { type Account, invalidToken, type VerifiedToken } from "./auth.ts";
@@ -17,11 +18,6 @@ export function remember<T>(cache: Map<string, T>, key: string, value: T): void 
   cache.set(key, value);
 }
 
-/** Returns the token in a value of `authorization`; `undefined` if it has none. */
-export function bearerOf(authorization: string | null | undefined): string | undefined {
-  return /^Bearer +(\S+)$/i.exec(authorization ?? "")?.[1];
-}
-
 /** How a {@link TokenCache} verifies tokens. */
 export interface Verifier {
   /** Verifies the token of a new call. */
@@ -30,6 +26,8 @@ export interface Verifier {
   verifyExpired(token: string): Promise<VerifiedToken | undefined>;
   /** Whether an open stream ends when its token expires. */
   readonly endsExpiredStreams: boolean;
+  /** The scheme that tokens may have besides `Bearer`. */
+  readonly scheme: string;
 }
 
 /** Verifies each token once. */
@@ -65,7 +63,7 @@ export class TokenCache {
     if (this.#verifier.endsExpiredStreams) throw invalidToken("it has expired");
     const known = this.#tokens.get(authorization);
     if (known?.isCurrent?.() === true) return known.account;
-    const verified = await this.#verifier.verifyExpired(bearerOf(authorization)!);
+    const verified = await this.#verifier.verifyExpired(tokenIn(authorization, this.#verifier.scheme)!);
     if (verified === undefined) return admitted;
     // Whatever the provider says, this entry must admit no new call.
     remember(this.#tokens, authorization, { ...verified, expires: 0 });
@@ -74,8 +72,9 @@ export class TokenCache {
 
   async #learn(authorization: string): Promise<Account> {
     this.#tokens.delete(authorization);
-    const token = bearerOf(authorization);
-    if (token === undefined) throw invalidToken("send it as authorization: Bearer TOKEN");
+    const { scheme } = this.#verifier;
+    const token = tokenIn(authorization, scheme);
+    if (token === undefined) throw invalidToken(`send it as authorization: ${scheme} TOKEN`);
     const verified = await this.#verifier.verify(token);
     remember(this.#tokens, authorization, verified);
     return deepFreeze(verified.account);

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { TOKEN_COOKIE } from "../../runtime/model/authorization.ts";
+import { hasToken, TOKEN_COOKIE } from "../../runtime/model/authorization.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { SET_COOKIE } from "../../runtime/model/metadata.ts";
-import { bearerOf } from "./token_cache.ts";
+import { BEARER, tokenIn, tokenScheme } from "../../runtime/model/token_scheme.ts";
 
 const ATTRIBUTES = "Path=/; Secure; HttpOnly; SameSite=Strict";
 /** Browsers silently drop a cookie whose name and value have more than 4096 bytes. */
@@ -48,8 +48,13 @@ export function clearTokenCookie(context: Pick<Context, "setHeader">): void {
 }
 
 /** Returns the token that the caller has sent in a header or in the cookie, without verifying it. */
-export function tokenOf(context: Pick<Context, "metadata">): string | undefined {
-  return bearerOf(context.metadata.get("authorization"));
+export function tokenOf(
+  context: Pick<Context, "metadata"> & Partial<Pick<Context, "use">>,
+): string | undefined {
+  const authorization = context.metadata.get("authorization");
+  if (!hasToken(authorization)) return undefined;
+  // The context of a test may have no resources.
+  return tokenIn(authorization, BEARER) ?? tokenIn(authorization, context.use?.(tokenScheme) ?? BEARER);
 }
 
 /** Returns `undefined` if the token is no JSON Web Token. Its cookie then lasts for the browser's session. */

@@ -9,6 +9,7 @@ import { ipOf } from "../../runtime/system/peer_address.ts";
 import { isCredential } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { FENCE, type Metadata } from "../../runtime/model/metadata.ts";
+import { tokenIn, tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
 import { fromBase64Url, text } from "../../runtime/util/bytes.ts";
@@ -69,6 +70,7 @@ export class CallerFields {
   readonly #metadata: Metadata;
   readonly #comparison: Comparison;
   readonly #comparable: Comparable;
+  readonly #scheme: string;
   /** The values as texts, by the names of their keys. They are taken at once, as the handler may change a value. */
   readonly #values = new Map<string, string>();
   /** The fields that say who calls. They count even if nobody reads them. */
@@ -79,6 +81,7 @@ export class CallerFields {
     this.#metadata = unwatched(context.metadata);
     this.#comparison = comparison;
     this.#comparable = context.use(comparables);
+    this.#scheme = context.use(tokenScheme);
     for (const [{ name }, value] of this.#reads.values) {
       this.#values.set(
         name,
@@ -201,7 +204,9 @@ export class CallerFields {
         return name === "baggage" ? sentAndSeen.map((value) => baggageWithoutTrace(value)) : sentAndSeen;
       case "credential":
         // If the gateway names the account, a token without claims says nothing more, and may be renewed.
-        return sentAndSeen.map((value) => lastingClaimsIn(value) ?? sent.get("muon-account") ?? value);
+        return sentAndSeen.map((value) =>
+          lastingClaimsIn(value, { scheme: this.#scheme }) ?? sent.get("muon-account") ?? value
+        );
       case "claim":
         return this.#comparable(account?.claims?.[name]);
       case "value":
@@ -243,6 +248,8 @@ function isLastingClaim(name: string): boolean {
 
 /** Options of {@link lastingClaimsIn}. */
 interface ClaimsOptions {
+  /** The scheme that the token may have besides `Bearer`. */
+  readonly scheme: string;
   /** Writes the claims. @default {with their lists in the given order} */
   readonly toText?: (claims: object) => string | undefined;
   /** Whether a claim counts. @default {all but the times, the ids of the token and its login, and the scopes} */
@@ -254,10 +261,10 @@ interface ClaimsOptions {
  * them. But code that checks the token must read it, and then its whole text counts.
  */
 export function lastingClaimsIn(
-  credential = "",
-  { toText = (claims) => canonical(claims, false), lasts = isLastingClaim }: ClaimsOptions = {},
+  credential: string | undefined,
+  { scheme, toText = (claims) => canonical(claims, false), lasts = isLastingClaim }: ClaimsOptions,
 ): string | undefined {
-  const payload = /^(?:Bearer +)?[\w-]+\.([\w-]+)\.[\w-]+$/i.exec(credential)?.[1];
+  const payload = /^[\w-]+\.([\w-]+)\.[\w-]+$/.exec(tokenIn(credential, scheme) ?? credential ?? "")?.[1];
   if (payload === undefined) return undefined;
   try {
     const claims = JSON.parse(text(fromBase64Url(payload)));

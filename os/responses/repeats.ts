@@ -8,6 +8,7 @@
 import { isCredential, type VerifiedAccount } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
+import { tokenScheme } from "../../runtime/model/token_scheme.ts";
 import {
   CallerFields,
   differingFields,
@@ -53,6 +54,7 @@ export class RepeatingCaller {
   readonly #fields: CallerFields;
   readonly #reads: Reads;
   readonly #key: string;
+  readonly #scheme: string;
   /** They are taken at once, as the handler may change a value. */
   readonly #contents = new Map<Field, readonly (string | undefined)[]>();
   readonly #sent: ReadonlyMap<Field, string> | undefined;
@@ -62,6 +64,7 @@ export class RepeatingCaller {
     this.#fields = new CallerFields(context, forRetries(key));
     this.#reads = Reads.of(context);
     this.#key = key;
+    this.#scheme = context.use(tokenScheme);
     const { account, values, sent } = this.#reads;
     for (const [{ name }, value] of values) {
       this.#addContent(`value ${name}`, contentOf(value));
@@ -114,7 +117,10 @@ export class RepeatingCaller {
   #addTokens(sentAndSeen: readonly Metadata[]): void {
     for (const [name, value] of sentAndSeen.flatMap((metadata) => [...metadata])) {
       if (isCredential(name)) {
-        this.#addContent(`credential ${name}`, lastingClaimsIn(value, { toText: contentOfClaims }));
+        this.#addContent(
+          `credential ${name}`,
+          lastingClaimsIn(value, { scheme: this.#scheme, toText: contentOfClaims }),
+        );
       }
     }
   }
@@ -138,7 +144,7 @@ export class RepeatingCaller {
   #digestsOf(metadata: Metadata): ReadonlyMap<Field, string> {
     const digests = new Map<Field, string>();
     for (const [name, value] of Object.entries(unlistedMetadata(metadata))) {
-      const lasting = lastingPartOf(name, value);
+      const lasting = lastingPartOf(name, value, this.#scheme);
       if (lasting !== undefined) digests.set(`metadata ${name}`, this.#digest(lasting));
     }
     return digests;
@@ -151,11 +157,11 @@ export class RepeatingCaller {
 }
 
 /** Returns the part of a header that a retry keeps; `undefined` if there is none. */
-function lastingPartOf(name: string, value: string): string | undefined {
+function lastingPartOf(name: string, value: string, scheme: string): string | undefined {
   if (RETRY_METADATA.test(name)) return undefined;
   if (name === "baggage") return baggageWithoutTrace(value) || undefined;
   if (name === "cookie") return cookiesWithoutAnalytics(value) || undefined;
   // A middleware may find the tenant by the login or the scopes.
   const lasts = (claim: string): boolean => !TOKEN_CLAIMS.test(claim);
-  return lastingClaimsIn(value, { toText: contentOfClaims, lasts }) ?? JSON.stringify(value);
+  return lastingClaimsIn(value, { scheme, toText: contentOfClaims, lasts }) ?? JSON.stringify(value);
 }

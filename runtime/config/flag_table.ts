@@ -29,6 +29,7 @@ export type Extra =
   | "authAudienceClaims"
   | "authScopeClaims"
   | "authExpiredStreams"
+  | "authScheme"
   | "authIssuer"
   | "authId"
   | "eventCredentials"
@@ -363,6 +364,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     mesh: true,
     help: "Open streams whose token has expired",
     initial: "keep",
+  },
+  auth_scheme: {
+    sets: "authScheme",
+    yields: true,
+    kind: "text",
+    mesh: true,
+    help: "Scheme that tokens may have besides Bearer, as Token",
   },
   auth_id: {
     sets: "authId",

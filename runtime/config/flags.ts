@@ -169,6 +169,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     authScopeClaims: _scopeClaims,
     authIssuer: _issuer,
     authExpiredStreams: _expiredStreams,
+    authScheme: _scheme,
     authId: _id,
     eventCredentials: _credentials,
     settings: _settings,

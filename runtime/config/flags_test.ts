@@ -124,6 +124,7 @@ describe("each flag", () => {
       "auth_expired_streams",
       "auth_id",
       "auth_issuer",
+      "auth_scheme",
       "auth_scope_claims",
       "client",
       "client_pool_size",

@@ -31,10 +31,13 @@ const SHORT_CREDENTIALS =
   /(\bauthorization["']?\s*[:=]\s*["']?(?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))[\w.~+/=-]+|\b((?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?=[\w.~+/=-]*[\dA-Z=_~+/])[\w.~+/=-]{1,7}/g;
 const SHORT_BEARER =
   /\b(Bearer\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?!(?:of|or|and|is|was|in|on|for|the|auth|token|tokens|scheme|schemes)\b)[\w.~+/=-]{1,7}(?![\w[])/g;
+/** Any word can be a scheme, so only the header's name and the length tell its token from a sentence. */
+const OTHER_SCHEME = /(\bauthorization["']?\s*[:=]\s*["']?[\w.-]+ +)[\w.~+/=-]{20,}/gi;
 const PRIVATE_KEY =
   /-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[^-]|-(?!----))*(?:-----END [A-Z ]*PRIVATE KEY-----)?/g;
 /** Quick check: most texts contain none of these and need no further search. */
-const MAY_HOLD_SECRETS = /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|"\s*:|bearer|basic|PRIVATE KEY/i;
+const MAY_HOLD_SECRETS =
+  /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|"\s*:|bearer|basic|authorization|PRIVATE KEY/i;
 
 /** Replaces a secret. */
 export const REDACTED = "[redacted]";
@@ -61,6 +64,7 @@ export function redact(text: string): string {
       (all, before: string, name: string) => isSecret(name) ? `${before}"${REDACTED}"` : all,
     )
     .replaceAll(CREDENTIALS, `$1 ${REDACTED}`)
+    .replaceAll(OTHER_SCHEME, `$1${REDACTED}`)
     .replaceAll(SHORT_CREDENTIALS, `$1$2${REDACTED}`)
     .replaceAll(SHORT_BEARER, `$1${REDACTED}`);
 }

@@ -9,15 +9,16 @@ import { type Mesh, MuonError } from "../../mod.ts";
 import { invalidToken } from "../../os/auth/auth.ts";
 import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { reasonOf } from "../../os/auth/rules.ts";
-import { bearerOf } from "../../os/auth/token_cache.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
+import { parseScheme, tokenIn } from "../../runtime/model/token_scheme.ts";
 import { endpointOf } from "../process/command_line.ts";
-import { OptionError } from "../process/option_error.ts";
+import { checkedOption, OptionError } from "../process/option_error.ts";
 import type { Exposure } from "../inspect/exposure.ts";
 import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";
 import { rememberHeaders } from "./sent_headers.ts";
 import type { TokenOptions, TokenVerifier } from "./tokens.ts";
+import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
 
 /** What is known about a request before its caller is. */
 export interface AuthorizeRequest {
@@ -69,8 +70,7 @@ export interface Called {
  */
 export type Authorize = (request: AuthorizeRequest, called: Called) => Account | Promise<Account>;
 
-/** A caller without credentials, where that is allowed. Compare by identity. */
-export const ANONYMOUS: Account = { name: "" };
+export { ANONYMOUS };
 
 /** A caller whose credentials are valid. */
 export interface Caller {
@@ -90,11 +90,6 @@ export interface Caller {
  * @throws {MuonError} `unauthenticated` if that is not known.
  */
 export type Identify = (request: Pick<AuthorizeRequest, "header" | "admitted">) => Promise<Caller>;
-
-/** @throws {MuonError} `unauthenticated` if the credentials of an open call now belong to another account, or to none. */
-export function checkSameAccount(admitted: Account, current: Account): void {
-  if (current.name !== admitted.name) throw unknownCaller(`the caller is no longer ${admitted.name}`);
-}
 
 /** Who has sent a request that may last long. */
 export interface Identified {
@@ -164,7 +159,7 @@ export async function authorizeBy(text: string, options: AuthorizeByOptions): Pr
     return identify && (async (request, called) => admit(await identify(request), called));
   }
   checkTokenFlags(undefined, options);
-  const ask = byService(text, options);
+  const ask = byService(text, await schemeOf(options), options);
   const narrow = await rulesOf(options);
   return async (request, called) => admit(await narrow(unlimited(await ask(request, called))), called);
 }
@@ -200,6 +195,7 @@ export async function identifyBy(text: string, options: AuthorizeByOptions): Pro
   checkTokenFlags(source, options);
   if (text === "none" && options.rules !== true) return undefined;
   const identify = byCredentials({
+    scheme: await schemeOf(options),
     findKey: files[0] === undefined ? undefined : await openKeys(files[0].slice(5), { clock, log }),
     verify: source === undefined
       ? undefined
@@ -218,6 +214,10 @@ export function credentialKinds(server: AuthorizeByOptions["server"]): string {
 /** Whether a value of `--api_auth` is the name of a service that decides. */
 export function namesService(text: string): boolean {
   return text !== "none" && SERVICE.test(text) && !isFile(text);
+}
+
+function schemeOf({ setting }: AuthorizeByOptions): Promise<string> {
+  return checkedOption(() => parseScheme(setting("auth_scheme")), "--auth_scheme Token");
 }
 
 function isFile(text: string): boolean {
@@ -244,7 +244,8 @@ function checkTokenFlags(
 }
 
 /** Each credential that is sent, and of a kind that the server takes, must be valid. */
-function byCredentials({ findKey, verify, optional }: {
+function byCredentials({ scheme, findKey, verify, optional }: {
+  readonly scheme: string;
   readonly findKey: FindKey | undefined;
   readonly verify: TokenVerifier | undefined;
   readonly optional: boolean;
@@ -255,7 +256,7 @@ function byCredentials({ findKey, verify, optional }: {
   ].join(", or ");
   return async ({ header, admitted }) => {
     const authorization = header("authorization");
-    const bearer = bearerOf(authorization);
+    const bearer = tokenIn(authorization, scheme);
     const keyAsBearer = bearer === undefined ? undefined : await findKey?.(bearer);
     const sentKey = findKey === undefined ? null : header("x-api-key");
     const key = sentKey === null ? keyAsBearer : await findKey!(sentKey);
@@ -332,7 +333,7 @@ async function rulesOf(
 }
 
 /** Asks `authorize` of a service, with the token and what is called. It returns `{ name }`, or throws. */
-function byService(service: string, { mesh, log }: AuthorizeByOptions): Authorize {
+function byService(service: string, scheme: string, { mesh, log }: AuthorizeByOptions): Authorize {
   const endpoint = endpointOf(service, "authorize");
   const ask = (token: string, request: AuthorizeRequest) => {
     const input = { token, service: request.service, method: request.method };
@@ -341,7 +342,7 @@ function byService(service: string, { mesh, log }: AuthorizeByOptions): Authoriz
     return mesh.call<Partial<Account> | undefined>(service, endpoint, input, options);
   };
   return async (request) => {
-    const token = bearerOf(request.header("authorization")) ?? request.header("x-api-key");
+    const token = tokenIn(request.header("authorization"), scheme) ?? request.header("x-api-key");
     if (token === null) throw unknownCaller("send a token as authorization: Bearer TOKEN");
     const account = await ask(token, request).catch((thrown) => {
       const error = MuonError.from(thrown);

@@ -1,0 +1,129 @@
+/** `--auth_scheme`, in each place that reads a token. */
+// test: once
+import assert from "node:assert/strict";
+import { once as onceEmitted } from "node:events";
+import { test } from "node:test";
+import { Metadata, SILENT } from "../../mod.ts";
+import { redact } from "../../runtime/system/redact.ts";
+import { fakeContext } from "../../testing.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
+import { elapse } from "../../tests/support/elapse.ts";
+import { Issuers } from "../../tests/support/issuers.ts";
+import { mounted } from "../../tests/support/mounted.ts";
+import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
+import { accountOf, allow, allowAnyone, allowPublic, auth, cached, once, tokenOf } from "../mod.ts";
+
+const process = { settings: { auth_scheme: "Token" } };
+const sent = (token, scheme = "Token") => ({ metadata: { authorization: `${scheme} ${token}` } });
+const whoCalls = (_, ctx) => accountOf(ctx)?.id ?? "nobody";
+
+test("a guard reads the chosen scheme and Bearer, also after forwarding, and refuses other schemes", async () => {
+  await using w = await twoNodes(
+    { interceptors: [allowAnyone] },
+    (relays, ctx) => relays ? ctx.client("shop").run(false) : whoCalls(relays, ctx),
+    { process, forward: ["authorization"] },
+  );
+  const token = await w.mesh.use(auth).issue({ id: "ada" });
+  for (const scheme of ["Token", "token", "Bearer"]) {
+    assert.equal(await w.shop.run(true, sent(token, scheme)), "ada");
+  }
+  assert.equal(await w.shop.run(true), "nobody");
+  await assert.rejects(w.shop.run(false, sent(token, "JWT")), /send it as authorization: Token TOKEN/);
+  await assert.rejects(w.shop.run(false, sent("a.b.c")), { status: "unauthenticated" });
+});
+
+test("tokenOf reads another scheme only with the setting", async () => {
+  for (const [options, expected] of [[{ process }, "abc"], [{}, "none"]]) {
+    await using w = await twoNodes(
+      { interceptors: [allowPublic] },
+      (_, ctx) => tokenOf(ctx) ?? "none",
+      options,
+    );
+    assert.equal(await w.shop.run(1, sent("abc")), expected);
+  }
+  assert.equal(tokenOf(fakeContext(sent("abc"))), undefined);
+  assert.equal(tokenOf({ metadata: Metadata.from(sent("abc").metadata) }), undefined);
+});
+
+test("a stream outlasts its token, and ends when that is revoked", async () => {
+  await using w = await twoNodes({ kind: "server", interceptors: [allow("*")] }, async function* (_, ctx) {
+    yield 1;
+    await onceEmitted(ctx.signal, "abort");
+  }, { process });
+  const token = await w.mesh.use(auth).issue({ id: "ada" }, { ttl: 1_000 });
+  const items = w.shop.run(1, { ...sent(token), timeout: Infinity })[Symbol.asyncIterator]();
+  await items.next();
+  const ended = items.next().catch(({ detail }) => detail);
+  await elapse(w.clock, 10_000);
+  await w.mesh.use(auth).revoke(token);
+  await elapse(w.clock, 10_000);
+  assert.match(await ended, /it was revoked/);
+});
+
+test("once knows a caller with a renewed token, with a guard, without a guard, and behind a middleware", async () => {
+  for (const guards of [[allow("*")], []]) {
+    await using w = await twoNodes({ interceptors: [...guards, once()] }, (_, __, run) => run, { process });
+    const send = async (id) =>
+      w.shop.run(1, { idempotencyKey: "k", ...sent(await w.mesh.use(auth).issue({ id })) });
+    assert.deepEqual([await send("ada"), await send("ada")], [1, 1]);
+    assert.notEqual(await send("eve").catch(() => "refused"), 1);
+  }
+  const site = mounted(() => [once()], process);
+  for (const exp of [10, 20]) {
+    const token = `e30.${btoa(JSON.stringify({ sub: "ad", exp }))}.c2ln`;
+    assert.equal((await site.send(1, sent(token).metadata)).run, 1);
+  }
+});
+
+test("cached keeps the callers apart", async () => {
+  const method = { readOnly: true, idempotent: true, interceptors: [allow("*"), cached({ ttl: 60_000 })] };
+  await using w = await twoNodes(method, whoCalls, { process, nodes: 1 });
+  for (const id of ["ada", "eve"]) {
+    const options = sent(await w.mesh.use(auth).issue({ id }));
+    assert.deepEqual([await w.shop.run(1, options), await w.shop.run(1, options)], [id, id]);
+  }
+  assert.equal(w.runs.length, 2);
+});
+
+test("the gateway reads the scheme for muon's tokens, for an issuer's, and for a service that decides", async () => {
+  await using world = new AuthWorld();
+  await world.serve((service) =>
+    service.handle(shopWith({}, { members: ["authorize"] }), { authorize: ({ token }) => ({ name: token }) })
+  );
+  const mesh = await world.mesh(process);
+  const issuers = new Issuers(world.clock);
+  const sign = await issuers.add("https://login.example");
+  const tokens = {
+    "auth:": await mesh.use(auth).issue({ id: "ada" }),
+    "https://login.example": await sign({ aud: "muon" }),
+    shop: "ada",
+  };
+  const setting = (name) => ({ ...process.settings, auth_audience: "muon" })[name];
+  for (const [source, token] of Object.entries(tokens)) {
+    const authorize = await authorizeBy(source, { mesh, system: issuers.system(), log: SILENT, setting });
+    const ask = ({ metadata }) => authorize({ header: (name) => metadata[name] ?? null }, {});
+    assert.deepEqual(
+      [(await ask(sent(token))).name, (await ask(bearer(token))).name],
+      ["ada", "ada"],
+      source,
+    );
+    assert.equal(await statusOf(ask(sent(token, "JWT"))), "unauthenticated");
+  }
+});
+
+test("a scheme that is no word, or that browsers send, fails the start", async () => {
+  for (const auth_scheme of ["Token abc", "Token,JWT", "basic"]) {
+    await using world = new AuthWorld();
+    const add = (service) => service.handle(shopWith({ interceptors: [allow("*")] }), { run() {} });
+    await assert.rejects(world.serve(add, { settings: { auth_scheme } }), /auth_scheme must be one word/);
+  }
+});
+
+test("the log hides a token of any scheme", () => {
+  assert.equal(
+    redact("sent Authorization: Token e30.eyJzdWIiOiJhZGEifQ.c2ln"),
+    "sent Authorization: Token [redacted]",
+  );
+  assert.equal(redact("authorization: not granted"), "authorization: not granted");
+});
