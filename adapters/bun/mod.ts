@@ -10,7 +10,14 @@ import type { DialTlsOptions, System } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 import { machineClock } from "../node/clock.ts";
 import { machineFiles } from "../node/files.ts";
-import { ignoresHangup, lazyFetch, machineSystem, OWN_STATUS, type SystemOptions } from "../node/machine.ts";
+import {
+  hasParentTerminal,
+  ignoresHangup,
+  lazyFetch,
+  machineSystem,
+  OWN_STATUS,
+  type SystemOptions,
+} from "../node/machine.ts";
 import { endOfTurn } from "../node/event_loop.ts";
 import { isBunBefore } from "../node/old_bun.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
@@ -39,7 +46,7 @@ const STDERR = 2;
  */
 export function createSystem(options: SystemOptions = {}): System {
   const clock = options.clock ?? machineClock;
-  const terminal = isTerminal();
+  const terminal = isTerminal() || hasParentTerminal((name) => process.env[name]);
   return machineSystem({
     runtime: "bun",
     version: bun.version,

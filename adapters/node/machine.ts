@@ -21,6 +21,7 @@ import { outputWriter, surviveLostOutput } from "./output_writer.ts";
 import { ownAddress } from "./own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
 import { stateDirectory } from "./state_directory.ts";
+import { PARENT_TERMINAL } from "../../runtime/system/parent_terminal.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "./tls_check.ts";
 import { containRejections } from "./unhandled_rejections.ts";
@@ -93,6 +94,12 @@ const datagrams: Datagrams = {
   bind: async (options) => (await import("./datagrams.ts")).bindDatagrams(options),
 };
 
+/** Whether the parent copies the stderr of this process to a terminal. */
+export function hasParentTerminal(env: Platform["env"]): boolean {
+  const parent = env(PARENT_TERMINAL);
+  return parent !== undefined && parent === String(process.ppid);
+}
+
 function machinePlatform(
   { hangupIgnored = () => false, importMapped, procFiles, ...own }: Own,
   options: SystemOptions,
@@ -101,7 +108,8 @@ function machinePlatform(
   let outlivesTerminal: boolean | undefined;
   const writeError = own.writeError ?? outputWriter(2);
   const write = outputWriter(1);
-  const surroundings = { env, writeError, isTerminal: own.isTerminal };
+  const isTerminal = own.isTerminal || hasParentTerminal(env);
+  const surroundings = { env, writeError, isTerminal };
   acceptStopRequest(surroundings);
   return {
     writeError,
@@ -112,6 +120,7 @@ function machinePlatform(
     },
     openDenoKv: async (address) => (await import("./kv.ts")).openNpmKv(address),
     ...own,
+    isTerminal,
     files: process.platform === "win32" && own.files ? windowsFiles(own.files, machineClock) : own.files,
     // `node:https` takes other names for a certificate in the same way on each runtime. Their own `fetch` does not.
     fetchWith: (tls) =>

@@ -6,6 +6,7 @@
  * @module
  */
 
+import { PARENT_TERMINAL } from "../system/parent_terminal.ts";
 import type { Platform } from "../system/platform.ts";
 import { distance } from "../util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";
@@ -33,7 +34,7 @@ const environments = new WeakMap<Variables, TrackedVariables>();
 /** An environment that remembers which variables were asked for. Each unknown variable is reported once. */
 export class TrackedVariables implements Variables {
   readonly #source: Variables;
-  readonly #known = new Set<string>(Object.keys(FLAGS).map(variableOf));
+  readonly #known = new Set<string>([...Object.keys(FLAGS).map(variableOf), PARENT_TERMINAL]);
   readonly #reported = new Set<string>();
 
   private constructor(source: Variables) {

@@ -99,7 +99,10 @@ async function run(
   const own = { ...COMMON_FLAGS, ...command.flags };
   const flags = remote ? { ...own, ...PROXY_FLAGS } : own;
   const known = { name, flags: [...Object.keys(flags), ...serviceFlags] };
-  const { rest, notes } = withoutUnusedFlags(args, known);
+  const project = command.hasProjectSection
+    ? await (await import("./project_defaults.ts")).withProjectFlags(args, { name, flags, serviceFlags })
+    : undefined;
+  const { rest, notes } = withoutUnusedFlags(project?.args ?? args, known);
   return await withLine(
     rest,
     { flags, serviceFlags, signal: io.signal, ...options, code: { logLevel, ...options.code } },
@@ -108,8 +111,8 @@ async function run(
       const variables = command.needs === "nothing"
         ? []
         : [...unusedVariables(line.system.platform, known), ...line.misspelt];
-      for (const note of [...notes, ...variables]) writeNote(io, note);
-      if (!hasProxy(line)) return await command.run(io, line);
+      for (const note of [...project?.notes ?? [], ...notes, ...variables]) writeNote(io, note);
+      if (!hasProxy(line)) return await command.run({ ...io, json: io.json || line.flags.json }, line);
       const { runAtProxy } = await import("./proxy.ts");
       return await runAtProxy(io, line, { name, flags: own });
     },

@@ -56,6 +56,8 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   "stdin has a line of 5 MiB": (run) => run.stdin = "x".repeat(5 * 2 ** 20),
   "as another user": (run) => Object.assign(run.options.system.platform, { stateDirectory: "/home/other" }),
   "in an empty folder": enterEmptyFolder,
+  "with only a helper file": (run) =>
+    writeFileSync(`${enterEmptyFolder(run)}/start.mjs`, '// import { run } from "@muon/muon"'),
   "the folder was deleted": (run) => rmSync(enterEmptyFolder(run), { recursive: true }),
   async "with PEM files"({ options: { system: { platform } } }) {
     const write = (path: string, text: string) =>
@@ -219,7 +221,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
       rmSync("idle.mjs");
       await run.printed(/stopped/);
     }),
-  "it never registers": (run) => interruptAfter(run, () => run.printed(/failed/, 10_000)),
+  "it never registers": (run) => interruptAfter(run, () => run.printed(/still waiting/, 10_000)),
   "the program does not listen"(run) {
     run.fetch = () =>
       Promise.reject(Object.assign(new Error("connection refused"), { code: "ECONNREFUSED" }));

@@ -1,20 +1,21 @@
 /** `muon dev` */
-import { relative, resolve } from "node:path";
+import { relative } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { isLoopback, parseAddress } from "../../process/command_line.ts";
-import { checked, CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
-import { changedFiles, readSources, runsService, type Sources } from "../dev/sources.ts";
+import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
+import { findEntries, NAME_ENTRIES, requireEntries } from "../dev/entries.ts";
 import type { DevServers } from "../dev/servers.ts";
-import { type DevEvent, Supervisor } from "../dev/supervisor.ts";
+import { type DevEvent, NO_SERVICE, Supervisor } from "../dev/supervisor.ts";
+import { Watcher } from "../dev/watcher.ts";
+import { Workspace } from "../dev/workspace.ts";
 import { writeNote } from "../errors.ts";
+import { projectFiles } from "../project_defaults.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 
-/** Time between two looks at the files, in ms. */
-const INTERVAL = 100;
-/** How long a changed file must stay the same, in ms: an editor may still be writing. */
-const SETTLE = 20;
+/** Pause after the files could not be read, in ms. */
+const RETRY = 100;
 
 export default defineCommand({
   summary: "Runs services, and replaces each without losing a call when its file changes",
@@ -22,6 +23,7 @@ export default defineCommand({
   words: ["any"],
   examples: ["dev", "dev users.ts orders.ts", "dev users.ts --json -- --inspect"],
   details: "Without a file it runs those below this folder that import run or createService from muon.\n" +
+    'muon.json can name the files and flags instead: { "dev": { "files": ["services/*/main.ts"] } }\n' +
     "Arguments for the runtime stand after --.\n" +
     "It also serves the page of muon web, and all methods as muon api does, to this machine alone.",
   flags: {
@@ -30,10 +32,10 @@ export default defineCommand({
     api_address: { type: "string", help: "Address of the API, on loopback", default: "127.0.0.1:8080" },
   },
   needs: "mesh",
+  hasProjectSection: true,
   async run(io, line) {
-    const named = line.words.slice(0, line.words.length - line.afterDashes.length).map((word) =>
-      resolve(word)
-    );
+    const words = line.words.slice(0, line.words.length - line.afterDashes.length);
+    const named = words.length > 0 ? words : await projectFiles("dev");
     const addresses = { web: line.flags.web_address, api: line.flags.api_address };
     for (const [name, address] of line.flags.no_web ? [] : Object.entries(addresses)) {
       const { hostname } = await checked(() => parseAddress(address, `--${name}_address`), "muon help dev");
@@ -48,19 +50,15 @@ export default defineCommand({
         "muon dev --registry file",
       );
     }
-    let known = await readSources(process.cwd(), named);
-    const missing = named.find((file) => !known.has(file));
-    if (missing !== undefined) {
-      throw wrongUse(`There is no source file ${relative("", missing)}`, "muon help dev");
-    }
-    const servicesIn = async (sources: Sources) =>
-      named.length > 0 ? named : await runsService(sources, ({ message }) => writeNote(io, message));
-    const files = await servicesIn(known);
-    if (files.length === 0) {
-      throw new CommandError("No file below this folder imports run or createService from muon", {
-        next: "muon new hello",
-      });
-    }
+    let lastNote: string | undefined;
+    const note = ({ message }: Error): void => {
+      if (message !== lastNote) writeNote(io, message);
+      lastNote = message;
+    };
+    const files = await requireEntries(named, note);
+    using watcher = new Watcher();
+    await watcher.add({ files, folders: [process.cwd()] });
+    const workspace = new Workspace(watcher, { folder: process.cwd(), runtimeArgs: line.afterDashes });
     await using supervisor = new Supervisor({
       registry,
       clock: line.system.clock,
@@ -68,38 +66,33 @@ export default defineCommand({
       env: line.variables,
       runtimeArgs: line.afterDashes,
       output: io.json ? 2 : 1,
-      report: (event) => report(io, event),
+      brokenFile: (file) => workspace.brokenFile(file),
+      report: (event) => report(io, event, { isGuess: named.length === 0 }),
     });
-    await Promise.all(files.map((file) => supervisor.replace(file)));
+    await Promise.all([...files.map((file) => supervisor.replace(file)), workspace.track(files)]);
+    io.signal.throwIfAborted();
     // Loaded after the services have started: they are what counts.
     await using servers = line.flags.no_web
       ? undefined
       : await (await import("../dev/servers.ts")).startDevServers(line, addresses);
     if (servers !== undefined) reportServers(io, servers);
-    // The services keep running while the files cannot be read.
-    let trouble: string | undefined;
-    const tryAgain = ({ message }: Error): undefined => {
-      if (message !== trouble) writeNote(io, message);
-      trouble = message;
-    };
-    for (let last = known;;) {
-      await delay(changedFiles(known, last).length > 0 ? SETTLE : INTERVAL, undefined, { signal: io.signal });
-      const now = await readSources(process.cwd(), named).catch(tryAgain);
-      if (now === undefined) continue;
-      const isSettled = changedFiles(last, now).length === 0;
-      last = now;
-      const changed = changedFiles(known, now);
-      if (!isSettled || changed.length === 0) continue;
-      const current = (await servicesIn(now).catch(tryAgain))?.filter((file) => now.has(file));
-      if (current === undefined) continue;
-      known = now;
-      trouble = undefined;
-      // Any service may import a file that is none.
-      const isShared = changed.some((file) => !current.includes(file) && !supervisor.files.includes(file));
-      for (const file of supervisor.files) if (!current.includes(file)) supervisor.stop(file);
-      await Promise.all(
-        current.filter((file) => isShared || changed.includes(file)).map((file) => supervisor.replace(file)),
-      );
+    for (let changed: readonly string[] = [];;) {
+      try {
+        if (changed.length === 0) changed = await watcher.next(io.signal);
+        const entries = await findEntries(named, note);
+        const affected = await workspace.affected(changed, entries);
+        changed = [];
+        lastNote = undefined;
+        for (const file of supervisor.files) if (!entries.includes(file)) supervisor.stop(file);
+        // The next save must not wait for a start that hangs.
+        for (const file of affected) void supervisor.replace(file);
+        await workspace.track(affected);
+      } catch (error) {
+        io.signal.throwIfAborted();
+        // The services keep running while the files cannot be read.
+        note(error as Error);
+        await delay(RETRY, undefined, { signal: io.signal });
+      }
     }
   },
 });
@@ -112,9 +105,10 @@ function reportServers(io: Io, { web, api }: DevServers): void {
 }
 
 /** Prints what happened. */
-function report(io: Io, event: DevEvent): void {
+function report(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolean }): void {
   const file = relative("", event.file);
-  if (io.json) return io.out(`${jsonLine({ ...event, file })}\n`);
+  const broken = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
+  if (io.json) return io.out(`${jsonLine({ ...event, file, ...broken && { broken } })}\n`);
   const { green, red, yellow } = styleOf(io);
   const name = clean(file);
   if (event.event === "waiting") {
@@ -130,7 +124,12 @@ function report(io: Io, event: DevEvent): void {
   if (event.event === "stopped") {
     return io.out(`stopped  ${name}  was removed, or no longer runs a service\n`);
   }
+  if (event.event === "starting") return io.out(`${yellow("starting")}  ${name}  ${clean(event.detail)}\n`);
+  if (isGuess && event.event === "failed" && event.detail === NO_SERVICE && !event.running) {
+    io.err(`${yellow("skipped")}  ${name}  imports run or createService, but starts no service\n`);
+    return io.err(`    → ${NAME_ENTRIES}\n`);
+  }
   const rest = event.event === "failed" && event.running ? "; the old process keeps running" : "";
   io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${rest}\n`);
-  io.err(`    → fix ${name} and save it to start it again\n`);
+  io.err(`    → fix ${clean(broken ?? file)} and save it to start it again\n`);
 }

@@ -20,12 +20,18 @@ export function argumentsFor(file: string): readonly string[] {
   if ("Deno" in globalThis) return ["run", "-A"];
   if ("Bun" in globalThis || /\.[cm]?js$/.test(file)) return [];
   // Node runs TypeScript, but no decorators.
+  const tsx = findPackage("tsx", file);
+  return tsx === undefined ? [] : ["--import", pathToFileURL(tsx).href];
+}
+
+/** Returns the main file of a package that is installed for a source file, for the working directory or for muon. */
+export function findPackage(name: string, file: string): string | undefined {
   for (const from of [file, join(process.cwd(), "x"), import.meta.url]) {
     try {
-      return ["--import", pathToFileURL(createRequire(from).resolve("tsx")).href];
+      return createRequire(from).resolve(name);
     } catch {
       // Not installed there.
     }
   }
-  return [];
+  return undefined;
 }

@@ -1,18 +1,21 @@
 /**
- * The source files that `muon dev` watches. It reads their times again and again: that works in containers and on
- * network drives, too, where no system tells of changes.
+ * Finds the source files that `muon dev` watches, and tells which have changed.
  *
  * @module
  */
 
+import type { Stats } from "node:fs";
 import { readdir, readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { VENDOR } from "../own_package.ts";
 import { isDenied, isMissing } from "../../../runtime/system/system_error.ts";
 import { unreadableFile } from "../local_file.ts";
+import { PAGE_MARKER } from "./pages.ts";
+
+const STAMP = ["mtimeMs", "size", "ino"] as const;
 
 /** Source files, each with what differs after a change. */
-export type Sources = ReadonlyMap<string, string>;
+export type Sources = ReadonlyMap<string, Pick<Stats, typeof STAMP[number]>>;
 
 const SOURCE = /(?<!\.d)\.[cm]?[jt]sx?$/;
 const TEST = /[._](?:test|spec)\.\w+$/;
@@ -22,17 +25,17 @@ const IMPORT =
   /import\s*\{[^}]*\b(?:run|createService)\b[^}]*\}\s*from\s*["'][^"']*(?:muon|\/mod\.ts)[^"']*["']/;
 
 /**
- * Finds source files.
+ * Finds source files, and the files that mark a page.
  *
  * @param folder Where to look, with the folders below it.
  * @param others Files that are watched wherever they are.
  * @throws {CommandError} If the system fails. The files would otherwise count as deleted.
  */
 export async function readSources(folder: string, others: readonly string[]): Promise<Sources> {
-  const found = new Map<string, string>();
+  const found = new Map(await readStamps(others));
   const add = async (path: string) => {
-    const stats = await stat(path).catch(others.includes(path) ? unlessGone : unlessForeign);
-    if (stats?.isFile()) found.set(path, `${stats.mtimeMs} ${stats.size} ${stats.ino}`);
+    const stats = await stat(path).catch(unlessForeign);
+    if (stats?.isFile()) found.set(path, stats);
   };
   const visit = async (path: string): Promise<void> => {
     const entries =
@@ -41,18 +44,29 @@ export async function readSources(folder: string, others: readonly string[]): Pr
       const inner = join(path, entry.name);
       if (SKIPPED.test(entry.name) || inner === join(folder, VENDOR)) return;
       if (entry.isDirectory()) await visit(inner);
-      else if (SOURCE.test(entry.name) && !TEST.test(entry.name)) await add(inner);
+      else if (PAGE_MARKER.test(entry.name) || SOURCE.test(entry.name) && !TEST.test(entry.name)) {
+        await add(inner);
+      }
     }));
   };
   await visit(folder);
-  await Promise.all(others.map(add));
   return found;
+}
+
+/**
+ * As {@link readSources}, for these files alone. Missing files are left out.
+ *
+ * @throws {CommandError} If the system fails.
+ */
+export async function readStamps(files: readonly string[]): Promise<Sources> {
+  const all = await Promise.all(files.map((file) => stat(file).catch(unlessGone)));
+  return new Map(all.flatMap((stats, at) => stats?.isFile() ? [[files[at]!, stats] as const] : []));
 }
 
 /** The files that differ, were added or deleted. */
 export function changedFiles(before: Sources, after: Sources): readonly string[] {
   return [...new Set([...before.keys(), ...after.keys()])].filter((file) =>
-    before.get(file) !== after.get(file)
+    STAMP.some((field) => before.get(file)?.[field] !== after.get(file)?.[field])
   );
 }
 
@@ -72,7 +86,7 @@ export async function runsService(
       if (isDenied(error)) skipped(unreadableFile(file, error));
       return unlessForeign(error);
     });
-    if (text !== undefined && IMPORT.test(text)) files.push(file);
+    if (text !== undefined && SOURCE.test(file) && IMPORT.test(text)) files.push(file);
   }
   return files.sort();
 }

@@ -1,0 +1,141 @@
+/** `muon dev` with a project's settings, fixed ports and starts that go wrong. */
+// test: slow, on bun
+// test: posix
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { pathToFileURL } from "node:url";
+import { spawnOn } from "../../../tests/processes.ts";
+import { eventually } from "../../../tests/support/command.ts";
+import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
+import { DebugPorts } from "./debug_ports.ts";
+
+const IMPORT = `import { createService } from "${pathToFileURL(join(ROOT, "mod.ts"))}";`;
+const word = (text: string) => `export const word = "${text}";`;
+const service = (options = {}, before = "") =>
+  `${IMPORT} import { word } from "./word.ts"; ${before}
+  await createService({ name: "hello", ...${
+    JSON.stringify(options)
+  } }).app((app) => app.get("/", (c) => c.text(word))).run();`;
+
+async function freePort() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
+  return port;
+}
+
+async function dev(t: TestContext, files: Record<string, string>, runtimeArgs: string[] = []) {
+  const cwd = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
+  const write = (name: string, text: string) => writeFile(join(cwd, name), text);
+  const defaults = {
+    "package.json": `{ "type": "module" }`,
+    "muon.json": `{ "dev": { "no_web": true } }`,
+    "word.ts": word("old"),
+  };
+  for (const [name, text] of Object.entries({ ...defaults, ...files })) await write(name, text);
+  const onDeno = currentRuntime() === "deno" ? [`--config=${join(ROOT, "deno.json")}`] : [];
+  const args = [
+    "dev",
+    "--registry_address",
+    join(cwd, ".nodes"),
+    "--broker=memory",
+    "--",
+    ...onDeno,
+    ...runtimeArgs,
+  ];
+  const muon = spawnOn(currentRuntime(), "toolkit/cli/muon.ts", { args, cwd });
+  t.after(async () => {
+    await muon.stop("SIGINT");
+    await rm(cwd, { recursive: true, force: true });
+  });
+  const ready = (count: number) =>
+    eventually(() => muon.stdout.match(/^ready/gm)?.length === count).catch(() =>
+      assert.fail(muon.stdout + muon.stderr)
+    );
+  return { muon, write, ready };
+}
+
+const FIXED = {
+  "a fixed public port": (port: number) => service({ publicAddress: `127.0.0.1:${port}` }),
+  "the port of another server": (port: number) =>
+    service(
+      {},
+      `(await import("node:http")).createServer((_, response) => response.end(word)).listen(${port}, "127.0.0.1").unref();`,
+    ),
+};
+for (const [name, source] of Object.entries(FIXED)) {
+  test(`${name} survives saves`, async (t) => {
+    const port = await freePort();
+    const { muon, write, ready } = await dev(t, { "main.ts": source(port) });
+    await ready(1);
+    for (const count of [2, 3]) {
+      await write("word.ts", word(`v${count}`));
+      await ready(count);
+      assert.equal(await (await fetch(`http://127.0.0.1:${port}`)).text(), `v${count}`);
+    }
+    assert.equal(muon.stdout.match(/has a fixed port/g).length, 1);
+    assert.doesNotMatch(muon.stderr, /^failed/m);
+  });
+}
+
+test("an attached debugger does not hold up a save, and can attach again", async (t) => {
+  const address = `127.0.0.1:${await freePort()}`;
+  const { muon, write, ready } = await dev(t, { "main.ts": service() }, [`--inspect=${address}`]);
+  const attach = async () => {
+    const socket = new WebSocket(muon.stderr.match(new RegExp(`ws://${address}\\S+`, "g")).at(-1));
+    await once(socket, "open");
+    socket.send(`{"id":1,"method":"Runtime.enable"}`);
+    await once(socket, "message");
+    return socket;
+  };
+  await ready(1);
+  await attach();
+  const saved = Date.now();
+  await write("word.ts", word("new"));
+  await ready(2);
+  assert.ok(Date.now() - saved < 15_000, "the old process was only killed at the timeout");
+  (await attach()).close();
+});
+
+test("each file keeps a debugger port of its own", () => {
+  const ports = new DebugPorts(["--inspect-brk=[::1]:7000/x"]);
+  assert.deepEqual(
+    ["a", "b", "a"].flatMap((file) => ports.argumentsFor(file)),
+    [7000, 7001, 7000].map((port) => `--inspect-brk=[::1]:${port}/x`),
+  );
+  assert.match(new DebugPorts(["--inspect=7000"]).argumentsFor("a")[0], /^--inspect=[\w.]+:7000/);
+  assert.equal(new DebugPorts(["--inspect=127.0.0.1:0"]).areFixed, false);
+});
+
+test("muon.json names files and flags, a syntax error names its file, and a save ends a start that hangs", async (t) => {
+  const { muon, write, ready } = await dev(t, {
+    "muon.json": JSON.stringify({
+      dev: { files: ["*_main.ts"], no_web: true, broker: "overridden", no_wep: 1 },
+    }),
+    "a_main.ts": service(),
+    "other.ts": service(),
+  });
+  await ready(1);
+  assert.match(muon.stderr, /"dev.no_wep" in muon.json is no flag.*no_web/);
+  await write("word.ts", "const x = {;");
+  await muon.ready(/fix word\.ts/);
+  await write(
+    "word.ts",
+    `${word("")} console.log("hangs"); await new Promise((end) => setTimeout(end, 60_000));`,
+  );
+  await muon.ready(/hangs/);
+  await write("word.ts", word("new"));
+  await ready(2);
+  assert.doesNotMatch(muon.stdout, /other\.ts|every method/);
+});
+
+test("a guess that starts no service asks for the entry files", async (t) => {
+  const { muon } = await dev(t, { "start.ts": `${IMPORT} export const start = () => createService();` });
+  await muon.ready(/skipped {2}start\.ts.*\n.*name the entry files/);
+});

@@ -1,0 +1,104 @@
+/**
+ * One process of `muon dev`.
+ *
+ * @module
+ */
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import process from "node:process";
+import { isatty } from "node:tty";
+import { PARENT_TERMINAL } from "../../../runtime/system/parent_terminal.ts";
+import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
+import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
+
+/** How muon, the runtimes and their debuggers say that a port is taken. */
+const PORT_TAKEN = /EADDRINUSE|AddrInUse|(?:address is|address already|port \d+) in use/i;
+/** What Node and Deno say when a program is over, and only an attached debugger keeps its process alive. */
+const HELD_BY_DEBUGGER = /Waiting for (?:the debugger|inspector) to disconnect/;
+/** So many characters of stderr are kept, as those words may arrive in two parts. */
+const OVERLAP = 64;
+/** How long stderr may stay open after the process has ended, in ms. A child of the process may have inherited it. */
+const LAST_OUTPUT = 200;
+
+/** What a process is started with. */
+export interface ProcessOptions {
+  /** Variables beside those of this process. */
+  readonly env: Readonly<Record<string, string>>;
+  /** Arguments of the runtime. */
+  readonly runtimeArgs: readonly string[];
+  /** Where its stdout goes: 1, or 2 for stderr. */
+  readonly output: 1 | 2;
+}
+
+/** Runs an entry file on the runtime of this process. */
+export class ServiceProcess {
+  /** The entry file. */
+  readonly file: string;
+  /** The ids of its nodes end with this id. */
+  readonly id: string = randomUUID();
+  /** When it was started, as `performance.now()`. */
+  readonly startedAt: number = performance.now();
+  /** Resolves with how the process has ended. */
+  readonly ended: Promise<string>;
+  /** Resolves if the process says that a port is taken. Any library may open a port, so only stderr can tell. */
+  readonly portTaken: Promise<void>;
+  readonly #child: ChildProcess;
+  #isStopping = false;
+
+  constructor(file: string, { env, runtimeArgs, output }: ProcessOptions) {
+    this.file = file;
+    const own = { MUON_SERVER_ID: this.id, ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) } };
+    const child = this.#child = stoppable((variables) =>
+      spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file], {
+        env: { ...process.env, ...env, ...RUNTIME_VARIABLES, ...variables, ...own },
+        stdio: ["ignore", output, "pipe"],
+      })
+    );
+    this.portTaken = new Promise((resolve) => {
+      let text = "";
+      child.stderr?.on("data", (chunk: Uint8Array) => {
+        child.stderr.pause();
+        process.stderr.write(chunk, () => child.stderr.resume());
+        text = text.slice(-OVERLAP) + chunk;
+        if (PORT_TAKEN.test(text)) resolve();
+        if (this.#isStopping && HELD_BY_DEBUGGER.test(text)) this.kill();
+      });
+    });
+    this.ended = new Promise((resolve) => {
+      const end = (): void => resolve(`it ended with ${child.signalCode ?? `exit code ${child.exitCode}`}`);
+      child.once("error", (error) => resolve(error.message));
+      child.once("exit", () => setTimeout(end, LAST_OUTPUT));
+      child.once("close", end);
+    });
+  }
+
+  /** Its process id. */
+  get pid(): number {
+    return this.#child.pid!;
+  }
+
+  /** Whether the process has ended with exit code 0. */
+  get hasSucceeded(): boolean {
+    return this.#child.exitCode === 0;
+  }
+
+  /** Asks the process to stop. Only the first call counts: at a second request, a service would drop its calls. */
+  stop(): void {
+    if (!this.#isStopping) askToStop(this.#child);
+    this.#isStopping = true;
+  }
+
+  /** Ends the process at once. */
+  kill(): void {
+    killProcess(this.#child);
+  }
+
+  /** Asks the process to stop, kills it after `ms`, and resolves when it has ended. */
+  async endWithin(ms: number): Promise<void> {
+    this.stop();
+    const timer = setTimeout(() => this.kill(), ms);
+    await this.ended;
+    clearTimeout(timer);
+  }
+}
