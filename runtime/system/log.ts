@@ -118,7 +118,11 @@ export function machineLogger(
 ): Logger {
   const { level, record } = options;
   const now = () => clock.wall();
-  const textOfLine = formatFor(platform, options.format) === "json" ? jsonLine : textLine;
+  const textOfLine = formatFor(platform, options.format) === "json"
+    ? jsonLine
+    : platform.isTerminal
+    ? terminalLines
+    : textLine;
   return logger({ level, now }, (line) => {
     const text = textOfLine(line, { now });
     if (platform.writeLog === undefined) platform.writeError(text);
@@ -245,6 +249,20 @@ function textLine({ level, message, fields }: LogLine, options: LoggerOptions): 
   return `${line.replaceAll(UNPRINTABLE, " ")}\n`;
 }
 
+/** As {@link textLine}, with the stacks of errors below the line. They are indented, so that none can fake a log line. */
+function terminalLines(line: LogLine, options: LoggerOptions): string {
+  const fields = { ...line.fields };
+  let stacks = "";
+  for (const [key, value] of Object.entries(fields)) {
+    if (!isError(value) || isSecret(key)) continue;
+    delete fields[key];
+    for (const row of `${key}: ${stacksOf(value)}`.split("\n")) {
+      stacks += `  ${row.replaceAll(UNPRINTABLE, " ")}\n`;
+    }
+  }
+  return textLine({ ...line, fields }, options) + stacks;
+}
+
 /** Formats a line as JSON, with its newline, as {@link jsonLogger} writes it. */
 export function jsonLine({ level, message, fields }: LogLine, options: LoggerOptions): string {
   const time = timeOf(options);
@@ -267,11 +285,13 @@ function timeOf({ time, now }: LoggerOptions): string | undefined {
   return isoTime(now === undefined ? Date.now() : now());
 }
 
+function stacksOf(error: Error): string {
+  const texts = [error, ...innerErrors(error) ?? []].map((one) => isError(one) ? stackOf(one) : show(one));
+  return redact(texts.join("\nincludes: "));
+}
+
 function show(value: unknown): string {
-  if (isError(value)) {
-    const texts = [value, ...innerErrors(value) ?? []].map((one) => isError(one) ? stackOf(one) : show(one));
-    return JSON.stringify(redact(texts.join("\nincludes: ")));
-  }
+  if (isError(value)) return JSON.stringify(stacksOf(value));
   if (typeof value === "string") {
     const shown = redact(value);
     return BARE.test(shown) ? shown : JSON.stringify(shown);

@@ -224,6 +224,27 @@ test("a machine's logger has the time, and the form that fits its stderr", () =>
   assert.equal(written({ level: "error" }), "");
 });
 
+test("in a terminal, a stack has several lines, which are indented and have no secrets or escapes", () => {
+  const error = Object.assign(new Error(), {
+    stack: "Error: redis://a:hunter2@db\x1b[2J\n    at f (a.ts:1:2)",
+  });
+  const written = (isTerminal: boolean) => {
+    let text = "";
+    const platform = { isTerminal, writeError: (line: string) => text += line };
+    machineLogger({ clock: { wall: () => 0 }, platform } as never, { format: "text" }).error("failed", {
+      error,
+      n: 1,
+    });
+    return text.trimEnd().split("\n");
+  };
+  assert.deepEqual(written(true), [
+    "00:00:00.000Z error failed n=1",
+    "  error: Error: redis://a:[redacted]@db [2J",
+    "      at f (a.ts:1:2)",
+  ]);
+  assert.equal(written(false).length, 1);
+});
+
 test("logging does not fail for values that cannot be converted to text", () => {
   const lines: string[] = [];
   const ring: Record<string, unknown> = Object.create(null);
