@@ -13,6 +13,9 @@ const describing = (...services: object[]) => `console.log(JSON.stringify(${JSON
 export const FILES = {
   "good/shop.proto": PROTO,
   "bad/shop.proto": PROTO.replace("string", "Missing"),
+  "blank/shop.proto": "",
+  "comments/shop.proto": "// Later\n",
+  "mac/shop.proto": `// A shop\n${PROTO}`.replaceAll("\n", "\r"),
   "old.proto": PROTO.replace("string", "bool"),
   "empty.mjs": "",
   "crash.mjs": "process.exit(3);",

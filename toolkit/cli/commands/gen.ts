@@ -1,9 +1,10 @@
 /** `muon gen` */
-import { statSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { buf, commandOf } from "../../codegen/buf.ts";
 import { createPlugin, loadPackages } from "../../codegen/protoc_plugin.ts";
-import { defineCommand, wrongUse } from "../command.ts";
+import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
+import { writeNote } from "../errors.ts";
 import { writeOutput } from "../output_file.ts";
 import { jsonLine } from "../view/json.ts";
 import { pathExists } from "../local_file.ts";
@@ -12,6 +13,9 @@ const OPTIONS = "target=ts,import_extension=ts";
 
 /** The files that `buf build` prints as JSON. */
 type Image = { file: { name: string; bufExtension?: { isImport?: boolean } }[] };
+
+/** The members of such a file from which code is generated. */
+const DECLARATIONS = ["messageType", "enumType", "service", "extension"];
 
 export default defineCommand({
   summary: "Generates typed services and clients from .proto files",
@@ -47,6 +51,7 @@ export default defineCommand({
     };
     const template = JSON.stringify({ version: "v2", plugins: [plugin] });
     const image: Image = JSON.parse(await buf(["build", ...input, "--output", "-#format=json"], how));
+    checkDeclarations(io, image, folder);
     await buf(["generate", ...input, "--include-imports", "--template", template], how);
 
     const own = image.file.filter(({ bufExtension }) => !bufExtension?.isImport).map(({ name }) => name);
@@ -61,6 +66,32 @@ export default defineCommand({
     return 0;
   },
 });
+
+/** buf accepts a file without declarations, and the generated code would then replace good code with nothing. */
+function checkDeclarations(io: Io, image: Image, folder: string): void {
+  const own = image.file.filter(({ bufExtension }) => !bufExtension?.isImport);
+  for (const { name } of own) {
+    const path = join(folder, name);
+    // With a buf.yaml, names are relative to their module.
+    if (!pathExists(path)) continue;
+    const text = readFileSync(path, "utf8");
+    if (text.trim() === "") writeNote(io, `${path} is empty`);
+    if (/\/\/[^\r\n]*\r+[^\r\n]/.test(text)) {
+      throw new CommandError(`The lines of ${path} end in CR alone, so a comment hides the lines after it`, {
+        next: "save the file with LF or CRLF as line ends",
+        status: "invalid_argument",
+      });
+    }
+  }
+  if (own.some((file) => DECLARATIONS.some((kind) => kind in file))) return;
+  throw new CommandError(
+    `There is no message, enum or service in ${own.map(({ name }) => join(folder, name)).join(", ")}`,
+    {
+      next: "declare one, or name another folder",
+      status: "invalid_argument",
+    },
+  );
+}
 
 /** Runs `protoc-gen-muon` in this process: if muon is a single binary, there is no script that buf could start. */
 function generateServices(image: Image, fileToGenerate: string[]) {
