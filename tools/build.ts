@@ -108,7 +108,7 @@ process.exit(built ? 0 : 1);
 /** Replaces the JavaScript files of the sources by a few bundles. */
 async function putTogether(): Promise<void> {
   try {
-    await writeFile(join(out, "toolkit", "web", "page.js"), await bundlePage());
+    await writeFile(join(out, "toolkit", "serving", "page_files.js"), await bundlePage());
     await unwrapImports();
     const { folder, metafile } = await split();
     const sources = (await readdir(out, { recursive: true })).filter((file) =>

@@ -1,5 +1,5 @@
 /**
- * Bundles the pages of `muon web` and `muon api` into one module, which replaces `toolkit/web/page.ts` in the npm package.
+ * Bundles the pages of `muon web` and `muon api` into one module, which replaces `toolkit/serving/page_files.ts` in the npm package.
  *
  * @module
  */

@@ -44,6 +44,10 @@ const STORAGE: readonly (readonly string[])[] = [
 /** A folder may import the folders of lower layers. Of its own layer and higher ones, it may import only types. */
 const LAYERS = [COMPOSITION, STORAGE];
 
+/** The folders of floor 6 that may import nothing from {@link TOOLKIT_PROGRAM}, not even types. */
+const TOOLKIT_LIBRARY = /^toolkit\/(?:gateway|serving|inspect)\//;
+const TOOLKIT_PROGRAM = /^toolkit\/(?:cli|web)\//;
+
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
 const SHARED = new Set(["model", "system", "util", "http2", "engine"]);
 const ENTRIES = new Set([
@@ -149,6 +153,11 @@ export function climbs(
   if (here.floor === 1 && there.floor === 1 && here.concept !== there.concept) {
     const face = `runtime/${there.concept}/${there.concept}.ts`;
     if (to !== face) return no(`a concept sees of another one its interface file alone, ${face}`);
+  }
+  if (TOOLKIT_LIBRARY.test(from) && TOOLKIT_PROGRAM.test(to)) {
+    return no(
+      "the gateway, serving/ and inspect/ are libraries, which know neither the command nor the dashboard",
+    );
   }
   if (!options.type && climbsLayers(from, to)) {
     return no("within a floor, a folder imports only the folders of lower layers (tools/floors.ts)");

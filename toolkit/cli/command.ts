@@ -5,7 +5,8 @@
  */
 
 import type { CommandLine } from "../process/command_line.ts";
-import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord, Status } from "../../plugin.ts";
+import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord } from "../../plugin.ts";
+import { CommandError } from "../process/command_error.ts";
 
 /** Where a command writes, and how. */
 export interface Io {
@@ -82,6 +83,8 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   readonly flags?: F;
   /** muon's flags for services that it reads, beside those of a process that calls. @default {[]} */
   readonly serviceFlags?: readonly string[];
+  /** Whether a section of its name in `muon.json` has defaults for its flags. @default {false} */
+  readonly hasProjectSection?: boolean;
   /** More for `muon help COMMAND`. @default {nothing} */
   readonly details?: string;
   /** Lowest level that is logged unless a flag sets it. @default {"error"} */
@@ -106,31 +109,7 @@ export function defineCommand<const F extends OwnFlags = Record<never, never>>(c
   return command as unknown as Command;
 }
 
-/** Why a command failed, and what to do next. */
-export class CommandError extends Error {
-  /** A command line to try, or a sentence. */
-  readonly next: string;
-  /** 2: the command line is wrong, and nothing was sent. */
-  readonly exitCode: 1 | 2;
-  /** Its status in JSON. By default `invalid_argument` for the exit code 2, else `not_found`. */
-  readonly status: Status;
-
-  /** @param how `exitCode` is 1 unless it says so. */
-  constructor(
-    message: string,
-    how: {
-      readonly next: string;
-      readonly exitCode?: 1 | 2;
-      readonly status?: Status;
-      readonly cause?: unknown;
-    },
-  ) {
-    super(message, { cause: how.cause });
-    this.next = how.next;
-    this.exitCode = how.exitCode ?? 1;
-    this.status = how.status ?? (this.exitCode === 2 ? "invalid_argument" : "not_found");
-  }
-}
+export { CommandError };
 
 /**
  * Runs something with what was written on the command line: where muon refuses it, the command line is wrong.
@@ -171,7 +150,4 @@ export function interrupted({ signal }: Pick<Io, "signal">): Promise<never> {
 /** The reason of {@link Io.signal} after SIGTERM, with which a supervisor stops a server. */
 export class Terminated extends Error {}
 
-/** Splits the value of a flag at its commas. */
-export function listOf(text: string | undefined): readonly string[] {
-  return (text ?? "").split(",").map((part) => part.trim()).filter((part) => part !== "");
-}
+export { listOf } from "../process/flag_list.ts";

@@ -7,8 +7,7 @@
 import { MuonError, pathOf, redact, StartError, UsageError } from "../process/command_line.ts";
 import type { Status } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { OptionError } from "../process/option_error.ts";
-import { CommandError, type Io, wrongUse } from "./command.ts";
+import { CommandError, type Io } from "./command.ts";
 import type { CommandFlags } from "./global_flags.ts";
 import { memberOfEndpoint } from "./services.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
@@ -35,7 +34,6 @@ export interface Failure {
  * @returns `undefined`, if it is a mistake in this program: its stack is wanted then.
  */
 export function failureOf(thrown: unknown, command?: CommandFlags): Failure | undefined {
-  if (thrown instanceof OptionError) return failureOf(wrongUse(thrown.message, thrown.next));
   if (thrown instanceof CommandError) {
     const { message: detail, next, exitCode, status } = thrown;
     return { detail, next, exitCode, status };

@@ -4,25 +4,16 @@
  * @module
  */
 
-import { type CommandLine, type Description, MuonError } from "../process/command_line.ts";
+import { type CommandLine, MuonError } from "../process/command_line.ts";
 import { askEach, isWebServer, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
-import { describeNodes } from "../inspect/describe_nodes.ts";
-import { isUnlisted, withMethods } from "../inspect/unlisted_methods.ts";
+import { type Described, describeRecord } from "../inspect/describe_record.ts";
+import { isUnlisted } from "../inspect/unlisted_methods.ts";
 
-export { toNode };
+export { type Described, describeRecord, toNode };
 
 /** How long a node has to answer, in ms. */
 const PATIENCE = 2_000;
-
-/** How long a node has to describe itself, in ms: what is there is shown without it. */
-const DESCRIBE_TIMEOUT = 1_000;
-
-/** A record, and the schemas that its nodes have. */
-export interface Described extends ServiceRecord {
-  /** The schemas; `null`: no node responds, or has any. */
-  readonly describe: Description | null;
-}
 
 /** What one node said. */
 export interface NodeAnswer<T> {
@@ -83,29 +74,6 @@ export function isAlive({ node, error }: NodeAnswer<unknown>): boolean {
 export function reasonOf({ status, detail }: MuonError): string {
   const reason = detail.slice(detail.lastIndexOf(": ") + 1).trim();
   return reason.length > 0 && reason.length < 60 ? `${status}: ${reason}` : status;
-}
-
-/** Asks the nodes of a record for its schemas. They are not in the registry. */
-export async function describeRecord(
-  line: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
-  record: ServiceRecord,
-  signal: AbortSignal,
-): Promise<Described> {
-  const mesh = await line.mesh();
-  const timeout = line.flags.timeout ?? DESCRIBE_TIMEOUT;
-  const { description = null } = await describeNodes(record, async (nodes) => {
-    for (const node of nodes.slice(0, 3)) {
-      try {
-        const options = { ...toNode(node), timeout, signal };
-        const found = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options);
-        if (Array.isArray(found?.endpoints) && Array.isArray(found.subscriptions)) return found;
-      } catch {
-        signal.throwIfAborted();
-      }
-    }
-    return undefined;
-  });
-  return withMethods({ ...record, describe: description }, description);
 }
 
 /** Returns the records with their methods. The nodes are asked only if the registry does not know them. */

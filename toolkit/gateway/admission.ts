@@ -4,11 +4,13 @@
  * @module
  */
 
-import { type Logger, MuonError, type Peer } from "../../mod.ts";
+import type { Logger, Peer } from "../../mod.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import { type BareRequest, isPromise, RateLimit } from "../serving/rest.ts";
-import { type Account, ANONYMOUS, type Authorize, type Called, checkSameAccount } from "./authorize.ts";
+import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
+import type { Account, Authorize, Called } from "./authorize.ts";
 import { ipOf, networkOf } from "./client_address.ts";
 import type { Passed } from "./handler.ts";
 import { withPublicMethods } from "./public_methods.ts";

@@ -9,7 +9,8 @@ import { readFile } from "node:fs/promises";
 import type { Logger } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { encodingOf } from "../../runtime/util/text_file.ts";
-import { listOf, wrongUse } from "../cli/command.ts";
+import { listOf } from "../process/flag_list.ts";
+import { OptionError } from "../process/option_error.ts";
 import { methodPatterns } from "../inspect/exposure.ts";
 import { fileReason } from "../process/file_error.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
@@ -37,14 +38,14 @@ const KEY_LINE =
 /**
  * Reads a file of keys, and reads it again when it is used after a second.
  *
- * @throws {CommandError} If it cannot be read, or a line is wrong.
+ * @throws {OptionError} If it cannot be read, or a line is wrong.
  */
 export async function openKeys(
   path: string,
   { clock, log }: { readonly clock: Clock; readonly log: Logger },
 ): Promise<FindKey> {
   let text: string | undefined = await readText(path).catch((error: NodeJS.ErrnoException) => {
-    throw wrongUse(
+    throw new OptionError(
       `Cannot read the keys in ${path}: ${fileReason(error)}`,
       "write it with a line for each key: muon help api",
     );
@@ -106,7 +107,7 @@ function parseKeys(
     try {
       // sha256sum prints "-" after the hash.
       if (name === undefined || patterns === "-") {
-        throw wrongUse(
+        throw new OptionError(
           `Line ${at + 1} of ${path} must have a name, the SHA-256 of a key, and what it may call`,
           "write acme HASH shop.orders,shop.catalog.* where HASH is the output of: printf %s KEY | sha256sum | cut -c-64",
         );

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { wrongUse } from "../cli/command.ts";
+import { OptionError } from "../process/option_error.ts";
 import type { Rate } from "../serving/rest.ts";
 
 const PERIODS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000 };
@@ -12,12 +12,12 @@ const PERIODS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_60
 /**
  * Reads a rate, such as `50/s`, `300/m` or `1000/h`.
  *
- * @throws {CommandError} If it is none.
+ * @throws {OptionError} If it is none.
  */
 export function parseRate(text: string): Rate {
   const [, requests, unit = ""] = /^([1-9]\d{0,8})\/(s|m|h)$/.exec(text) ?? [];
   if (requests === undefined) {
-    throw wrongUse(
+    throw new OptionError(
       `--api_rate must be requests in a second, minute or hour: current value is ${JSON.stringify(text)}`,
       "--api_rate 50/s, 300/m or 1000/h",
     );

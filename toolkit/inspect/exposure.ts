@@ -7,7 +7,7 @@
 
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
-import { wrongUse } from "../cli/command.ts";
+import { OptionError } from "../process/option_error.ts";
 
 /** Decides which methods may be called from outside. */
 export interface Exposure {
@@ -30,7 +30,7 @@ const PATTERN = /^!?[\w.*-]+$/;
  *
  * @param patterns Separated by commas. `undefined`: only methods that declare `http`.
  * @param callers `areInMesh`: whether they count as a part of the mesh, so that all operations of a workflow can be exposed.
- * @throws {CommandError} If a pattern has other characters.
+ * @throws {OptionError} If a pattern has other characters.
  *
  * @example
  * ```ts
@@ -60,7 +60,7 @@ export function exposureOf(
  * @param from Where they are written, for the error.
  * @param how `excludesAnyCase`: whether `!shop.Open` also excludes `shop.open`.
  * @returns A function that says whether they include a method (`true`), exclude it (`false`), or do not mention it.
- * @throws {CommandError} If a pattern has other characters.
+ * @throws {OptionError} If a pattern has other characters.
  */
 export function methodPatterns(
   patterns: string,
@@ -70,7 +70,7 @@ export function methodPatterns(
   const list = patterns.split(",").map((pattern) => pattern.trim()).filter((pattern) => pattern !== "");
   const wrong = list.find((pattern) => !PATTERN.test(pattern));
   if (wrong !== undefined) {
-    throw wrongUse(
+    throw new OptionError(
       `${from} takes names of services and methods, with * for any part: one is ${JSON.stringify(wrong)}`,
       "write them as 'shop.*,!shop.payments'",
     );

@@ -8,9 +8,18 @@ import { isOnEdge } from "../../os/nodes/places.ts";
 import { type CommandLine, MuonError } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import type { ResourceReport, ServiceRecord } from "../../plugin.ts";
-import type { Usage } from "../web/model.ts";
 
-export type { Usage };
+/** What one node of a service uses. */
+export interface Usage {
+  /** Version of the service. */
+  readonly version: string;
+  /** Id of the node that responded. Another node may have other variables or files. */
+  readonly node?: string;
+  /** Its resources. */
+  readonly resources: readonly ResourceReport[];
+  /** Why no node shows them. */
+  readonly error?: string;
+}
 
 /** Asks up to three nodes of a record, one after the other, until one responds. Nodes of Go Micro use nothing. */
 export async function readUsage(

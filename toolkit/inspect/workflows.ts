@@ -15,8 +15,8 @@ import {
 } from "../../os/workflow/inspect/messages.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
-import { CommandError, type COMMON_FLAGS } from "../cli/command.ts";
-import { describeRecord } from "../cli/nodes.ts";
+import { CommandError } from "../process/command_error.ts";
+import { describeRecord, type LineWithTimeout } from "./describe_record.ts";
 import { type CommandLine, MuonError } from "../process/command_line.ts";
 import { isUnlisted } from "./unlisted_methods.ts";
 
@@ -41,11 +41,11 @@ const TIMEOUT = 5_000;
 
 /** The workflows of a mesh, as an operator reaches them. */
 export class WorkflowNodes {
-  readonly #line: CommandLine<typeof COMMON_FLAGS>;
+  readonly #line: LineWithTimeout;
   readonly #signal: AbortSignal;
 
   constructor(line: CommandLine, signal: AbortSignal) {
-    this.#line = line as CommandLine<typeof COMMON_FLAGS>;
+    this.#line = line as LineWithTimeout;
     this.#signal = signal;
   }
 

@@ -4,14 +4,13 @@
  * @module
  */
 
-/** An option, or the flag that it comes from, has a wrong value. */
-export class OptionError extends Error {
-  /** A value or a command line to try instead. */
-  readonly next: string;
+import { CommandError } from "./command_error.ts";
 
+/** An option, or the flag that it comes from, has a wrong value. */
+export class OptionError extends CommandError {
+  /** @param next A value or a command line to try instead. */
   constructor(message: string, next: string) {
-    super(message);
-    this.next = next;
+    super(message, { next, exitCode: 2 });
   }
 }
 

@@ -15,7 +15,7 @@ import {
 import type { Peer } from "../../mod.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
 import type { Protocol } from "../../runtime/system/host.ts";
-import { checked, wrongUse } from "../cli/command.ts";
+import { checkedOption, OptionError } from "../process/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
 import { LOGGED } from "./outside_error.ts";
@@ -53,7 +53,7 @@ export interface Section extends Handlers, Pick<GuardOptions, "origins" | "types
  *
  * @param line Has the machine, the flags for TLS, and the log.
  * @param options `address`: `host:port`.
- * @throws {CommandError} If other machines could reach it, and it has neither a token nor client certificates, or no TLS.
+ * @throws {OptionError} If other machines could reach it, and it has neither a token nor client certificates, or no TLS.
  *
  * @example
  * ```ts
@@ -174,7 +174,7 @@ function behind(
 /**
  * Checks that a server may listen on an address, and returns how it does.
  *
- * @throws {CommandError} As {@link serveGuarded}.
+ * @throws {OptionError} As {@link serveGuarded}.
  */
 export async function checkListening(
   { options, tlsEnabled: enabled }: Pick<CommandLine, "options" | "tlsEnabled">,
@@ -183,11 +183,11 @@ export async function checkListening(
     readonly addressFlag?: string | undefined;
   },
 ): Promise<{ readonly hostname: string; readonly port: number; readonly tls: ReturnType<typeof listenTls> }> {
-  const { hostname, port } = await checked(() => parseAddress(address, flag), `${flag} 127.0.0.1:8080`);
+  const { hostname, port } = await checkedOption(() => parseAddress(address, flag), `${flag} 127.0.0.1:8080`);
   const local = isLoopback(hostname);
   const asksForCertificate = options.tls?.clientCa !== undefined && enabled !== false;
   if (enabled === true && options.tls?.cert === undefined) {
-    throw wrongUse(
+    throw new OptionError(
       "--enable_tls needs a certificate and its key",
       "--tls_cert_file cert.pem --tls_key_file key.pem",
     );
@@ -195,21 +195,21 @@ export async function checkListening(
   // On loopback a certificate is for the calls that this process makes: browsers would not know it by that name.
   const tls = local && !asksForCertificate && enabled !== true
     ? undefined
-    : await checked(() => listenTls(options.tls, { enabled }), "muon help flags");
+    : await checkedOption(() => listenTls(options.tls, { enabled }), "muon help flags");
   if (token !== undefined && token.length < SHORTEST_TOKEN) {
-    throw wrongUse(
+    throw new OptionError(
       `--${name}_token must have at least ${SHORTEST_TOKEN} characters`,
       `--${name}_token $(openssl rand -hex 16)`,
     );
   }
   if (!local && token === undefined && !asksForCertificate && !authenticates) {
-    throw wrongUse(
+    throw new OptionError(
       `Will not listen on ${address} without a token: everyone on that network could use it`,
       `--${name}_token $(openssl rand -hex 16), or client certificates: --tls_client_ca_file`,
     );
   }
   if (!local && tls === undefined && options.insecure !== true) {
-    throw wrongUse(
+    throw new OptionError(
       `Will not listen on ${address} without TLS: everyone on that network could read requests`,
       "--tls_cert_file and --tls_key_file, or --insecure behind a proxy that ends TLS",
     );

@@ -8,7 +8,7 @@ import type { Mesh } from "../../mod.ts";
 import { registeredTelemetry } from "../../runtime/tracing/recorder.ts";
 import type { Host, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
 import { METRICS_CONTENT_TYPE } from "../../runtime/util/metrics_text.ts";
-import { checked } from "../cli/command.ts";
+import { checkedOption } from "../process/option_error.ts";
 import { type CommandLine, isLoopback, parseAddress, StartError } from "../process/command_line.ts";
 import { observed, type RouteOf } from "./request_observer.ts";
 import { requestSpans } from "./request_spans.ts";
@@ -48,7 +48,7 @@ const NO_STORE = { "cache-control": "no-store" };
 /**
  * Starts to watch a command, as its flags say.
  *
- * @throws {CommandError} If `--stats_address` is no address.
+ * @throws {OptionError} If `--stats_address` is no address.
  * @throws {StartError} If it cannot listen there.
  */
 export async function openOps(
@@ -97,7 +97,7 @@ export async function openOps(
 
 async function listen({ system }: Pick<CommandLine, "system">, address: string): Promise<Host> {
   const flag = "--stats_address";
-  const { hostname, port } = await checked(() => parseAddress(address, flag), `${flag} 127.0.0.1:9090`);
+  const { hostname, port } = await checkedOption(() => parseAddress(address, flag), `${flag} 127.0.0.1:9090`);
   return await system.platform.serve({ hostname, port }).catch((cause) => {
     if (!(cause instanceof StartError)) throw cause;
     throw new StartError(cause.message.replaceAll("--server_address", flag), { cause });

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Decision, ResourceReport } from "../../plugin.ts";
+import type { Decision } from "../../plugin.ts";
 import type { Backlog } from "../inspect/backlog.ts";
 
 /**
@@ -208,14 +208,4 @@ export interface SubscriptionDetails {
   readonly type: string;
 }
 
-/** What one node of a service uses. */
-export interface Usage {
-  /** Version of the service. */
-  readonly version: string;
-  /** Id of the node that responded. Another node may have other variables or files. */
-  readonly node?: string;
-  /** Its resources. */
-  readonly resources: readonly ResourceReport[];
-  /** Why no node shows them. */
-  readonly error?: string;
-}
+export type { Usage } from "../inspect/resources.ts";

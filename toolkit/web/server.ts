@@ -21,7 +21,7 @@ import { WorkflowNodes } from "../inspect/workflows.ts";
 import { tokenFor, tryCall } from "./call.ts";
 import { runInConsole } from "./console.ts";
 import type { Monitor } from "./monitor.ts";
-import { pageFile } from "./page.ts";
+import { pageFile } from "../serving/page_files.ts";
 import { fields } from "./stats.ts";
 
 /** Largest body of a request, in bytes. */

@@ -5,7 +5,7 @@
  */
 
 import { type BareAnswer, utf8 } from "../../serving/rest.ts";
-import { pageFile } from "../../web/page.ts";
+import { pageFile } from "../../serving/page_files.ts";
 import type { GatewayHandler } from "../handler.ts";
 
 /** Serves `/docs`, with its files. `/` leads there, if no method has that route. */

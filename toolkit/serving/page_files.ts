@@ -1,5 +1,5 @@
 /**
- * The files of the page. This is how a checkout serves them: as they are, with Preact and htm from `node_modules`, so that a
+ * The files of the dashboard and of `/docs`. This is how a checkout serves them: as they are, with Preact and htm from `node_modules`, so that a
  * change is there when the page is loaded again. The build replaces this module by one that contains them, bundled.
  *
  * @module
@@ -37,7 +37,7 @@ export async function pageFile(name: string): Promise<PageFile | undefined> {
   // In a project that links a clone, Deno fetches a package only when it is imported.
   if (wanted !== undefined) await import(wanted);
   const url = wanted === undefined
-    ? new URL(`./page/${name}`, import.meta.url).href
+    ? new URL(`../web/page/${name}`, import.meta.url).href
     : import.meta.resolve(wanted);
   try {
     const text = await readFile(fileURLToPath(url), "utf8");

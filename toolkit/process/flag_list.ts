@@ -1,0 +1,10 @@
+/**
+ * Reads lists in flags and in files.
+ *
+ * @module
+ */
+
+/** Splits the value of a flag at its commas. */
+export function listOf(text: string | undefined): readonly string[] {
+  return (text ?? "").split(",").map((part) => part.trim()).filter((part) => part !== "");
+}
