@@ -9,7 +9,7 @@ import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { ACCOUNT, CARRIED } from "../../runtime/events/event_credentials.ts";
-import { RECHECKS } from "../../runtime/server/rechecks.ts";
+import { recheck } from "../../runtime/server/rechecks.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { type Account, checkScopes, isOsService } from "./auth.ts";
@@ -102,13 +102,12 @@ function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
 /** Leaves the server a check to repeat, in case the call has a stream. */
 function addRecheck(admitted: Account | undefined, call: Invocation, authorize: Authorize): void {
   // A later interceptor may replace the metadata.
-  const { metadata, values } = call;
-  const recheck = async (): Promise<void> => {
+  const { metadata } = call;
+  recheck(call, async () => {
     const account = admitted &&
       await call.use(authenticator).recheck(metadata.get("authorization")!, admitted);
     await authorize(account, call, () => {});
-  };
-  values.set(RECHECKS, [...values.get(RECHECKS), recheck]);
+  });
 }
 
 function byToken(call: Invocation): Account | Promise<Account> | undefined {

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { type ValueKey, valueKey } from "../model/context.ts";
-import { isOfCall, MuonError } from "../model/errors.ts";
+import { type Context, type ValueKey, valueKey } from "../model/context.ts";
+import { isOfCall, MuonError, valueText } from "../model/errors.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 
@@ -24,6 +24,36 @@ export type Recheck = () => unknown;
 
 /** The checks of the guards that a call has passed. */
 export const RECHECKS: ValueKey<readonly Recheck[]> = valueKey("rechecks", []);
+
+/**
+ * Lets a guard check its caller again, every 4 s while a stream of the call is open. If `check` throws `unauthenticated`
+ * or `permission_denied`, or returns `false` or `null`, the call ends with `unauthenticated`. If it fails otherwise or hangs for a
+ * minute, the call ends with `unavailable`.
+ *
+ * @throws {TypeError} If `check` is no function.
+ *
+ * @example
+ * ```ts
+ * const signedIn: Interceptor = (next) => async (call) => {
+ *   call.values.set(user, await userOf(call.metadata)); // Throws `unauthenticated`.
+ *   recheck(call, () => userOf(call.metadata));
+ *   return next(call);
+ * };
+ * ```
+ */
+export function recheck({ values }: Pick<Context, "values">, check: () => unknown): void {
+  if (typeof check !== "function") {
+    throw new TypeError(`recheck needs a function: current value is ${valueText(check)}`);
+  }
+  const orRefuse = async (): Promise<void> => {
+    const result = await check();
+    // Libraries say in these ways that a session is gone. To ignore that would leave the stream open.
+    if (result === false || result === null) {
+      throw new MuonError("unauthenticated", "its guard refuses the caller");
+    }
+  };
+  values.set(RECHECKS, [...values.get(RECHECKS), orRefuse]);
+}
 
 /**
  * Repeats a check until the result is canceled.
