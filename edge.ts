@@ -80,6 +80,9 @@ export { bytesOfText, textOfBytes } from "./runtime/util/binary_text.ts";
 export type { Input } from "./runtime/model/input.ts";
 export type { Handler, Interceptor, Invocation } from "./runtime/model/interceptor.ts";
 export type { Resource } from "./runtime/model/resource.ts";
+export { bind } from "./runtime/model/bind.ts";
+export { declared } from "./runtime/server/declared_error.ts";
+export { recheck } from "./runtime/server/rechecks.ts";
 export { Metadata } from "./runtime/model/metadata.ts";
 export { httpStatusOf as httpStatus } from "./runtime/transport/http/errors.ts";
 

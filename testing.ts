@@ -38,6 +38,7 @@ export { inMemory, type InMemoryOptions } from "./testing/in_memory.ts";
 export { type FakeContext, fakeContext, type FakeContextOptions } from "./testing/fake_context.ts";
 export type { FakeEvent } from "./testing/fake_events.ts";
 export { type FakeOutbox, fakeOutbox } from "./testing/fake_outbox.ts";
+export { type Fake, replace } from "./testing/replace.ts";
 export { replay } from "./testing/replay.ts";
 export type { ExportedJournal } from "./runtime/model/workflow.ts";
 export { simulate, type SimulateOptions, SimulationError } from "./testing/simulate.ts";

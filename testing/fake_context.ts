@@ -8,6 +8,7 @@ import { uniqueIdOf } from "../runtime/broker/event_identity.ts";
 import type { PublishOptions } from "../runtime/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/model/context.ts";
 import { Metadata, type MetadataInit, withHeaders } from "../runtime/model/metadata.ts";
+import { isOnlyBound } from "../runtime/model/resource.ts";
 import { BEARER, tokenScheme } from "../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../runtime/model/trace.ts";
 import { SILENT } from "../runtime/system/logger.ts";
@@ -36,7 +37,7 @@ const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
 
 /**
  * Creates a context without a service. It has no deadline, is never aborted, and logs nothing. `client`, `call`, `read`
- * and `use` throw a `TypeError`, unless the options provide them.
+ * and `use` throw a `TypeError`, unless the options provide them. A resource of `bind` is built from this context.
  *
  * @example
  * ```ts
@@ -85,10 +86,11 @@ export function fakeContext(options: FakeContextOptions = {}): FakeContext {
     client: () => missing("ctx.client", "client"),
     call: () => missing("ctx.call", "call"),
     read: () => missing("ctx.read", "read"),
-    use: <T>(resource: Resource<T>): T =>
-      opened.has(resource)
-        ? opened.get(resource) as T
-        : missing(`the resource "${resource.name}"`, "resources"),
+    use<T>(resource: Resource<T>): T {
+      if (opened.has(resource)) return opened.get(resource) as T;
+      if (isOnlyBound(resource)) return resource.bind!(undefined as T, context);
+      return missing(`the resource "${resource.name}"`, "resources");
+    },
     ...members,
   };
   for (const name of inheritedNames(options)) {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { MuonError, SILENT } from "../../mod.ts";
+import { MuonError, recheck, SILENT } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
@@ -77,6 +77,34 @@ for (const [how, expected] of [["ended", "unauthenticated"], ["refused", "intern
     assert.equal(await result, expected);
   });
 }
+
+for (
+  const [how, signedOut, expected, within] of [
+    ["refuses", () => Promise.reject(new MuonError("permission_denied", "no")), "unauthenticated", 4_000],
+    ["returns false", () => false, "unauthenticated", 4_000],
+    ["returns null", () => Promise.resolve(null), "unauthenticated", 4_000],
+    ["keeps failing", () => Promise.reject(new Error("no database")), "unavailable", 60_000],
+  ]
+) {
+  test(`a stream ends with ${expected} when the check of a program's own guard ${how}`, async () => {
+    let check = () => {};
+    const guard = (next) => async (call) => {
+      await check();
+      recheck(call, () => check());
+      return allow("*")(next)(call);
+    };
+    await using w = await open("server", { guard });
+    await elapse(w.clock, 20_000);
+    assert.equal(w.signal.aborted, false);
+    check = signedOut;
+    await elapse(w.clock, within);
+    assert.deepEqual([await w.result, w.signal.aborted], [expected, true]);
+  });
+}
+
+test("recheck refuses the result of a check in place of its function", () => {
+  assert.throws(() => recheck({}, Promise.resolve(true)), /needs a function/);
+});
 
 test("a stream ends when a rule denies it", async () => {
   await using w = await open("server", { guard: allow() });

@@ -50,7 +50,7 @@ import { publicationMetrics } from "../events/event_stats.ts";
 import { Publisher } from "../events/publisher.ts";
 import { Resources } from "./resources.ts";
 import type { Neighbour } from "./neighbours.ts";
-import type { MeshOptions } from "../config/options.ts";
+import type { MeshOptions, ServiceOptions } from "../config/options.ts";
 import { settingsOfCode } from "../config/resource_settings.ts";
 import type { Mesh } from "./mesh.ts";
 
@@ -86,7 +86,7 @@ export class MeshCore implements Mesh, Outgoing {
 
   constructor(
     components: Components,
-    options: MeshOptions,
+    options: MeshOptions & Pick<ServiceOptions, "uses">,
     { accept, address, services }: Serving = {},
   ) {
     this.#components = components;
@@ -123,6 +123,7 @@ export class MeshCore implements Mesh, Outgoing {
     });
     this.resources = new Resources({
       settings,
+      uses: [...services ?? [], options].flatMap(({ uses = [] }) => uses),
       parts: {
         broker,
         recorder,

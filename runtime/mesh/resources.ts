@@ -14,7 +14,7 @@ import type {
   ResourceContext,
   ResourcePluginKind,
 } from "../model/resource.ts";
-import { resourceProblem } from "../model/resource.ts";
+import { isOnlyBound, REPLACES, resourceProblem } from "../model/resource.ts";
 import type { PluginLoader } from "../config/plugin_catalog.ts";
 import { captureContext } from "../system/async_context.ts";
 import { neverConnected } from "../system/fetch.ts";
@@ -36,6 +36,8 @@ const CLOSE_TIMEOUT = 5_000;
 export interface ResourcesOptions {
   /** Settings and plugins. */
   readonly settings: ResourceSettings;
+  /** The listed resources, of which some may replace others. The last replacement wins. @default {none} */
+  readonly uses?: readonly AnyResource[];
   /** Makes the calls of resources. */
   readonly caller: Caller;
   /** Names the broker. */
@@ -55,6 +57,7 @@ export class Resources implements AsyncDisposable {
   readonly #options: ResourcesOptions;
   readonly #context: ResourceContext;
   readonly #opened = new Map<AnyResource, unknown>();
+  readonly #replacements = new Map<unknown, AnyResource>();
   /** Resources whose `open` has not returned yet, the outermost first. */
   readonly #opening: AnyResource[] = [];
   /** Checks that have not ended yet: a slow resource is not asked again meanwhile. */
@@ -66,6 +69,9 @@ export class Resources implements AsyncDisposable {
 
   constructor(options: ResourcesOptions) {
     this.#options = options;
+    for (const listed of options.uses ?? []) {
+      if (REPLACES in listed) this.#replacements.set(listed[REPLACES], listed);
+    }
     const { settings, caller, plugins: { system, log } } = options;
     // muon's resources ask for `--NAME`, so that they never read a program's own flag of that name.
     const find = (name: string) => {
@@ -93,9 +99,16 @@ export class Resources implements AsyncDisposable {
   }
 
   /** Returns a resource as `open` returned it, or as `bind` makes it for a handler. */
-  use<T>(resource: Resource<T>, context?: Context): T {
-    const opened = this.#opened.has(resource) ? this.#opened.get(resource) as T : this.#open(resource);
+  use<T>(asked: Resource<T>, context?: Context): T {
+    const resource = this.actual(asked);
+    const isOpen = this.#opened.has(resource) || context !== undefined && isOnlyBound(resource);
+    const opened = isOpen ? this.#opened.get(resource) as T : this.#open(resource);
     return context === undefined || resource.bind === undefined ? opened : resource.bind(opened, context);
+  }
+
+  /** Returns the replacement of a resource, or else the resource itself. */
+  actual<T>(resource: Resource<T>): Resource<T> {
+    return this.#replacements.get(resource) ?? resource;
   }
 
   /**
@@ -150,7 +163,7 @@ export class Resources implements AsyncDisposable {
 
   /** Resolves if a resource is open and ready. */
   check(resource: AnyResource): Promise<void> {
-    return this.#checking.run(resource, () => this.#ready(resource));
+    return this.#checking.run(resource, () => this.#ready(this.actual(resource)));
   }
 
   /** Closes all resources, the last one first. Waits for 5 seconds at most, and logs what fails. */
@@ -208,6 +221,7 @@ export class Resources implements AsyncDisposable {
   }
 
   async #ready(resource: AnyResource): Promise<void> {
+    if (isOnlyBound(resource)) return;
     const opened = await this.use(resource);
     await resource.ready?.(opened);
   }

@@ -57,9 +57,13 @@ export interface Throws<E> {
    */
   error<K extends keyof E & string>(
     type: K,
-    ...data: E[K] extends { readonly data: StandardSchemaV1<infer I, unknown> } ? [data: I] : []
+    ...data: DataArgument<E[K]>
   ): Error;
 }
+
+/** The argument for the data of a declared error, if its declaration has a schema. */
+export type DataArgument<D> = [D] extends [{ readonly data: StandardSchemaV1<infer I, unknown> }] ? [data: I]
+  : [];
 
 /** The types of the data of some errors, by name. `muon types` writes the same. */
 export type DataOf<E> = {

@@ -30,6 +30,17 @@ export interface ResourceReport {
 // deno-lint-ignore no-explicit-any
 export type AnyResource = Resource<any>;
 
+/** Marks a resource that has nothing to open: its `bind` builds the whole value. */
+export const ONLY_BOUND: unique symbol = Symbol.for("muon.resource.onlyBound");
+
+/** The key under which an entry of `uses` has the resource that it replaces. */
+export const REPLACES: unique symbol = Symbol.for("muon.resource.replaces");
+
+/** Whether a resource has the mark {@link ONLY_BOUND}. */
+export function isOnlyBound(resource: AnyResource): boolean {
+  return ONLY_BOUND in Object(resource);
+}
+
 /** Returns what is wrong with a resource, or `undefined` if it is valid. */
 export function resourceProblem(resource: unknown): string | undefined {
   const { name, open } = Object(resource) as Partial<AnyResource>;

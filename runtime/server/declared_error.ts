@@ -5,6 +5,7 @@
  */
 
 import { DECLARED, declaredOf, type NativeTypes } from "../model/declared_detail.ts";
+import type { DataArgument, ErrorDeclarations } from "../model/declared_errors.ts";
 import { schemaHash } from "../model/description.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
@@ -13,6 +14,31 @@ import { type AnySchema, jsonSchema, validate } from "../model/schema.ts";
 import { isPromise } from "../util/async.ts";
 import { isBytes, toBase64 } from "../util/bytes.ts";
 import { writeJson } from "../util/json.ts";
+
+/** The `id` of an error of {@link declared}, until a method responds with it. */
+export const WITHOUT_METHOD = "muon.declared";
+
+/**
+ * Creates a declared error in code that has no context. The method or workflow that the error reaches must declare it,
+ * or its caller gets `internal`.
+ *
+ * @throws {MuonError} `internal`, if the name is not in `errors`, or the data does not fit its schema.
+ *
+ * @example
+ * ```ts
+ * throw declared(errors, "NotFound", { field: "article" });
+ * ```
+ */
+export function declared<E extends ErrorDeclarations, K extends keyof E & string>(
+  errors: E,
+  type: K,
+  ...[data]: DataArgument<E[K]>
+): MuonError {
+  return declaredError({ type, data }, {
+    service: WITHOUT_METHOD,
+    endpoint: { name: "declared(…)", errors },
+  });
+}
 
 /**
  * Returns a declared error with its data checked.
@@ -26,7 +52,10 @@ export function declaredError(
     readonly data: unknown;
     readonly transformedBy?: unknown;
   },
-  { service, endpoint }: { readonly service: string; readonly endpoint: Endpoint | undefined },
+  { service, endpoint }: {
+    readonly service: string;
+    readonly endpoint: Pick<Endpoint, "name" | "errors"> | undefined;
+  },
 ): MuonError {
   const { errors = {}, name = "this handler" } = endpoint ?? {};
   if (!Object.hasOwn(errors, type)) {

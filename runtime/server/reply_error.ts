@@ -8,7 +8,7 @@ import { RefusedMessage } from "../broker/broker.ts";
 import { DECLARED, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
 import { declaredWithoutData, shortDetails } from "../model/declared_without_data.ts";
 import { isError, isOfCall, MuonError } from "../model/errors.ts";
-import { declaredError } from "./declared_error.ts";
+import { declaredError, WITHOUT_METHOD } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
 
 /**
@@ -83,7 +83,11 @@ function passedOn(
 ): MuonError | undefined {
   if (!(thrown instanceof MuonError)) return undefined;
   const declared = declaredOf(thrown);
-  if (declared !== undefined && Object.hasOwn(endpoint.errors ?? {}, declared.type)) {
+  // If the method lacks an error of `declared`, `declaredError` says so.
+  if (
+    declared !== undefined &&
+    (thrown.id === WITHOUT_METHOD || Object.hasOwn(endpoint.errors ?? {}, declared.type))
+  ) {
     if (thrown.id === service && !isOfCall(thrown)) return thrown;
     try {
       const { transformedBy } = thrown.details!.find(({ type }) => type === DECLARED)!

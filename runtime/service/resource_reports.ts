@@ -17,14 +17,19 @@ const MOST = { resources: 100, facts: 200, characters: 500 };
 
 /**
  * Returns the state of the resources that a service lists, and of other open ones that have something to report. One that
- * fails or takes longer than a second has a `problem`.
+ * fails or takes longer than `timeout` ms has a `problem`.
  */
 export async function reportResources(
   resources: Resources,
-  { listed, clock }: { readonly listed: readonly AnyResource[]; readonly clock: Clock },
+  { listed, clock, timeout = CHECK_TIMEOUT }: {
+    readonly listed: readonly AnyResource[];
+    readonly clock: Clock;
+    readonly timeout?: number | undefined;
+  },
 ): Promise<readonly ResourceReport[]> {
-  using deadline = deadlineIn(clock, CHECK_TIMEOUT);
-  const all = [...new Set([...listed, ...resources.opened.filter(({ report }) => report !== undefined)])];
+  using deadline = deadlineIn(clock, timeout);
+  const actual = listed.map((resource) => resources.actual(resource));
+  const all = [...new Set([...actual, ...resources.opened.filter(({ report }) => report !== undefined)])];
   const reports = await Promise.all(
     all.slice(0, MOST.resources).map(async (resource): Promise<ResourceReport> => {
       // A resource that is not ready may still know why: its address, for example.
@@ -38,7 +43,7 @@ export async function reportResources(
       const late = deadline.signal.aborted && failed.reason === deadline.signal.reason;
       return {
         ...report,
-        problem: late ? `no response within ${CHECK_TIMEOUT} ms` : shown(reasonOf(failed.reason)),
+        problem: late ? `no response within ${timeout} ms` : shown(reasonOf(failed.reason)),
       };
     }),
   );

@@ -1,0 +1,50 @@
+/**
+ * Makes a resource of a layer of an application: a plain object that is built from the context of each call.
+ *
+ * @module
+ */
+
+import type { Context, Resource } from "./context.ts";
+import { ONLY_BOUND } from "./resource.ts";
+
+/**
+ * Declares an object that each `ctx.use` builds anew. Its tables and clients so have the deadline, the trace and the
+ * forwarded token of that call. `service.use` and `mesh.use` throw for it, as they have no context.
+ *
+ * @param name Its name in errors.
+ * @param create Builds the object. It must open nothing, because muon does not close its result.
+ * @throws {TypeError} If the name or the function is missing.
+ *
+ * @example
+ * ```ts
+ * const library = bind("library", (ctx) => new Library(ctx.use(articles), ctx.client<Users>("users")));
+ *
+ * await ctx.use(library).read(slug);
+ * ```
+ */
+export function bind<T>(name: string, create: (context: Context) => T): Resource<T> {
+  if (typeof name !== "string" || name === "" || typeof create !== "function") {
+    throw new TypeError(
+      `bind needs a name and a function, as bind("library", (ctx) => new Library(ctx.use(articles)))`,
+    );
+  }
+  let isBuilding = false;
+  const resource: Resource<T> = {
+    name,
+    open() {
+      throw new TypeError("it is built for each call, so get it with ctx.use in a handler");
+    },
+    bind(_, context) {
+      if (isBuilding) {
+        throw new TypeError(`The resource "${name}" uses itself, directly or through other resources`);
+      }
+      isBuilding = true;
+      try {
+        return create(context);
+      } finally {
+        isBuilding = false;
+      }
+    },
+  };
+  return Object.assign(resource, { [ONLY_BOUND]: true });
+}

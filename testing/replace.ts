@@ -1,0 +1,30 @@
+/**
+ * Replaces a resource of a service with a fake.
+ *
+ * @module
+ */
+
+import { REPLACES, type Resource, resourceProblem } from "../runtime/model/resource.ts";
+
+/** What can stand for a `T`: an object with some of its public members. */
+export type Fake<T> = T extends Promise<infer Opened> ? Promise<Fake<Opened>>
+  : T extends (...parameters: never) => unknown ? T
+  : Partial<T>;
+
+/**
+ * Returns an entry for the option `uses`. Each `use` of the resource then returns the fake, also in other resources. The
+ * real resource is not opened or checked, and the fake is not closed.
+ *
+ * @throws {TypeError} If the first argument is no resource.
+ *
+ * @example
+ * ```ts
+ * createService({ ...inMemory(), uses: [replace(library, { read: () => Promise.resolve(article) })] });
+ * ```
+ */
+export function replace<T>(resource: Resource<T>, fake: NoInfer<Fake<T>>): Resource<T> {
+  const problem = resourceProblem(resource);
+  if (problem !== undefined) throw new TypeError(`replace: ${problem}`);
+  const replacement: Resource<T> = { name: resource.name, open: () => fake as T, close() {} };
+  return Object.assign(replacement, { [REPLACES]: resource });
+}
