@@ -48,8 +48,8 @@ const STARTS = [
   ["plugin.js"],
 ];
 
-/** Shares no chunks with the library, which a page would have to load whole. */
-const BROWSER = "toolkit/browser/mod.js";
+/** These entries share no chunks with the library, which a page would have to load whole. */
+const BROWSER = ["toolkit/browser/mod.js", "toolkit/browser/queries.js"];
 
 /** Is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");
@@ -117,7 +117,10 @@ async function putTogether(): Promise<void> {
     await buildForEdge();
     const browser = await bundle({
       ...SHARED,
-      entryPoints: [BROWSER],
+      entryPoints: BROWSER,
+      outdir: out,
+      outbase: out,
+      allowOverwrite: true,
       absWorkingDir: out,
       bundle: true,
       write: false,
@@ -129,7 +132,7 @@ async function putTogether(): Promise<void> {
       outdir: out,
       portable: true,
     });
-    await writeFile(join(out, BROWSER), browser.outputFiles![0]!.text);
+    for (const { path, text } of browser.outputFiles!) await writeFile(path, text);
     for (const file of await readdir(out, { recursive: true })) {
       if (!file.endsWith(".js") || file.startsWith(EDGE_FOLDER)) continue;
       await writeFile(join(out, file), markForBun(await shorten(await readFile(join(out, file), "utf8"))));
