@@ -13,8 +13,18 @@ export {
   type ScanOptions,
   type WriteOptions,
 } from "./kv/bucket.ts";
-export type { Db, DbAbilities, DbCondition, DbFilter, DbQuery, DbValue } from "./store/db.ts";
-export type { Condition, Field, Query } from "./store/query.ts";
+export type {
+  Db,
+  DbAbilities,
+  DbCondition,
+  DbField,
+  DbFilter,
+  DbItem,
+  DbQuery,
+  DbValue,
+} from "./store/db.ts";
+export type { Condition, Field, ListField, Query } from "./store/query.ts";
+export { duplicateField } from "./store/unique.ts";
 export { type Row, type Table, table, type TableOptions } from "./db/table.ts";
 export type { Fence } from "./store/fence.ts";
 export { Every, type EveryDecorator } from "./sync/every.ts";

@@ -23,7 +23,8 @@ import {
 } from "../store/kv.ts";
 import { Watches } from "../store/watches.ts";
 import { KIND } from "./databases.ts";
-import type { Db, DbFilter, DbQuery } from "../store/db.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
+import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { type DbNode, RegisteredAddress } from "./registered_address.ts";
 
 interface Options extends Pick<RecordWatchOptions, "registry" | "clock" | "random" | "log"> {
@@ -41,6 +42,8 @@ interface Place {
   opening?: Promise<Db> | undefined;
   /** The indexes that were asked for here, by `table/field`. */
   readonly indexes: Map<string, Promise<void>>;
+  /** The fields that are known to be unique here, as `table/field`. */
+  readonly unique: Set<string>;
 }
 
 /** Passes each operation to the store at the current place. */
@@ -50,6 +53,8 @@ class RegisteredDb implements Db {
   readonly #watches: Watches;
   /** The fields with an index, by table. */
   readonly #indexed = new Map<string, Set<string>>();
+  /** The fields that this process has made unique, by `table/field`. */
+  readonly #unique = new Map<string, DbField>();
   #place: Place | undefined;
   /** The store that was opened last. */
   #latest!: Db;
@@ -68,6 +73,10 @@ class RegisteredDb implements Db {
 
   get can(): Db["can"] {
     return this.#latest.can;
+  }
+
+  get queryOptions(): Db["queryOptions"] {
+    return this.#latest.queryOptions;
   }
 
   get dump(): Db["dump"] {
@@ -93,7 +102,16 @@ class RegisteredDb implements Db {
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return this.#use((db) => db.commit(steps, options), options);
+    return this.#use(async (db, place) => {
+      // A new place may have the rows without their unique indexes.
+      for (const [id, unique] of this.#unique) {
+        if (
+          place.unique.has(id) || !steps.some(({ key, value }) => value && key.startsWith(`${unique.table}/`))
+        ) continue;
+        await this.addUnique(unique);
+      }
+      return await db.commit(steps, options);
+    }, options);
   }
 
   list(prefix: string, options?: KvListOptions): AsyncIterable<KvEntry> {
@@ -106,17 +124,35 @@ class RegisteredDb implements Db {
   }
 
   find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
-    return this.#search(query.table, (db) => db.find(query, options), options);
+    return this.#search(query, (db) => db.find(query, options), options);
   }
 
   count(filter: DbFilter, options?: KvOptions): Promise<number> {
-    return this.#search(filter.table, (db) => db.count(filter, options), options);
+    return this.#search(filter, (db) => db.count(filter, options), options);
+  }
+
+  addUnique(unique: DbField): Promise<void> {
+    const id = `${unique.table}/${unique.field}`;
+    return this.#use(async (db, place) => {
+      await addUnique(db, unique);
+      this.#unique.set(id, unique);
+      place.unique.add(id);
+    });
+  }
+
+  listUnique(): Promise<readonly DbField[]> {
+    return this.#use(async (db) => await db.listUnique?.() ?? []);
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    this.#unique.delete(`${unique.table}/${unique.field}`);
+    return this.#use(async (db) => await db.dropUnique?.(unique) ?? false);
   }
 
   index(table: string, field: string): Promise<void> {
     this.#indexed.set(table, (this.#indexed.get(table) ?? new Set<string>()).add(field));
     return this.#use((db, { indexes }) => {
-      const indexing = db.index(table, field);
+      const indexing = addIndex(db, { table, field });
       indexes.set(`${table}/${field}`, indexing);
       // Only a refusal is final.
       indexing.catch((error) => isUnavailable(error) && indexes.delete(`${table}/${field}`));
@@ -158,6 +194,7 @@ class RegisteredDb implements Db {
       ...(nodes.length === 0 && { refusal }),
       left: new AbortController(),
       indexes: new Map(),
+      unique: new Set(),
     };
     if (old !== undefined && nodes.length > 0) {
       log.info("the database has moved", { ...about, to: nodes.map((node) => node.address).join() });
@@ -208,8 +245,11 @@ class RegisteredDb implements Db {
   }
 
   /** Asks a new place for the indexes that the table had at the old one. */
-  #search<T>(table: string, work: (db: Db) => Promise<T>, options?: KvOptions): Promise<T> {
+  #search<T>(filter: DbFilter, work: (db: Db) => Promise<T>, options?: KvOptions): Promise<T> {
+    const { table } = filter;
     return this.#use(async (db, { indexes }) => {
+      // The new place may have another driver than the one that the query was checked for.
+      checkQuery(db, filter);
       for (const field of this.#indexed.get(table) ?? []) {
         const indexing = indexes.get(`${table}/${field}`) ?? this.index(table, field);
         if (db.can.unindexed === false) await untilAborted(indexing, options?.signal);

@@ -92,6 +92,19 @@ test("operations, watches and indexes follow a database that moves", async () =>
   await changes.return();
 });
 
+test("unique fields follow a database that moves", async () => {
+  await using shop = await setUp();
+  await shop.register("a:1");
+  await using mesh = await connect(shop.options);
+  const seats = mesh.use(table("seats", z.object({ number: z.number() }), { unique: ["number"] }));
+  await seats.set("1", { number: 1 });
+  await shop.register("b:2");
+  await shop.logs(/has moved/);
+  await seats.set("2", { number: 1 });
+  await assert.rejects(seats.set("3", { number: 1 }), { status: "already_exists" });
+  assert.deepEqual(await Array.fromAsync(seats.find({ offset: 1 })), []);
+});
+
 test("a process stays while its nodes are listed, or none is", async () => {
   await using shop = await setUp();
   await shop.register("a:1");

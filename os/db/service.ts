@@ -15,7 +15,7 @@ import { osCredentials } from "../auth/credentials.ts";
 import type { Entry } from "../kv/bucket.ts";
 import { LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
-import { isKey, isName } from "../store/names.ts";
+import { isKey, isName, listOf } from "../store/names.ts";
 import { recalled, recent } from "../recent.ts";
 import { ABILITIES, rethrow, ServiceKv, type ServiceKvOptions, withSignal } from "../kv/service_client.ts";
 import {
@@ -28,9 +28,9 @@ import {
 } from "../kv/service_methods.ts";
 import { stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
-import { checkQuery } from "../store/query_abilities.ts";
+import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { databases, searchable } from "./databases.ts";
-import type { Db, DbFilter, DbQuery } from "../store/db.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import { type AnyQuery, checkedField, compile, decompile } from "../store/query.ts";
 import { PAGE, TableCore } from "./table.ts";
 
@@ -74,6 +74,8 @@ export interface DbMethods extends StoreMethods {
   find(input: SearchRequest, ctx: Context): AsyncIterable<KvEntry>;
   /** Creates an index. */
   index(input: { readonly table: string; readonly field: string }, ctx: Context): Promise<void>;
+  /** Makes a field unique. */
+  unique(input: DbField, ctx: Context): Promise<void>;
 }
 
 /** Definition of the service `muon.db`. */
@@ -94,6 +96,7 @@ export const dbDefinition: ServiceDefinition<DbMethods> = {
     count: "read",
     find: "stream",
     index: "write",
+    unique: "write",
     ...STORE_ENDPOINTS,
   }),
   subscriptions: [],
@@ -164,7 +167,15 @@ export const dbService: DbMethods = {
   },
   index: (input, ctx) =>
     ctx.use(databases).of(nameOf(input)).use(
-      (kv) => searchable(kv).index(input.table, checkedField(input.field)),
+      (kv) => {
+        checkedField(listOf(input.field) ?? input.field);
+        return addIndex(searchable(kv), input);
+      },
+      ctx,
+    ),
+  unique: (input, ctx) =>
+    ctx.use(databases).of(nameOf(input)).use(
+      (kv) => addUnique(searchable(kv), { table: input.table, field: checkedField(input.field) }),
       ctx,
     ),
 };
@@ -190,6 +201,8 @@ function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
 }
 
 class ServiceDb extends ServiceKv implements Db {
+  /** The service refuses what the store of a table cannot do. */
+  readonly queryOptions = ["has", "offset"] as const;
   readonly #client: Client<DbMethods>;
 
   constructor(client: Client<DbMethods>, options: ServiceKvOptions) {
@@ -204,17 +217,35 @@ class ServiceDb extends ServiceKv implements Db {
         options?.progressed?.();
         return entry;
       },
-    ).catch(rethrow);
+    ).catch(query.has || query.offset ? rethrowNewer : rethrow);
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
     const input = { table: filter.table, ...decompile({ ...filter, limit: 0 }) };
-    return (await this.#client.count(input, withSignal(options)).catch(rethrow)).count;
+    return (await this.#client.count(input, withSignal(options)).catch(filter.has ? rethrowNewer : rethrow))
+      .count;
   }
 
   async index(table: string, field: string): Promise<void> {
-    await this.#client.index({ table, field }).catch(rethrow);
+    await this.#client.index({ table, field }).catch(listOf(field) ? rethrowNewer : rethrow);
   }
+
+  async addUnique(unique: DbField): Promise<void> {
+    await this.#client.unique(unique).catch(rethrowNewer);
+  }
+}
+
+/** The code of an unknown endpoint. A store's refusal has the same status, but another code. */
+const NO_ENDPOINT = 404;
+
+/** Throws the error of a valid request that an earlier release takes for invalid, or has no endpoint for. */
+function rethrowNewer(cause: unknown): never {
+  const isUnknown = cause instanceof MuonError &&
+    (cause.status === "invalid_argument" || cause.status === "unimplemented" && cause.code === NO_ENDPOINT);
+  if (!isUnknown) rethrow(cause);
+  const message =
+    'The service muon.db is of a release without unique, has and offset. Update "muon os" first';
+  throw new MuonError("unimplemented", message, { id: "muon.db", cause });
 }
 
 export default definePlugin({

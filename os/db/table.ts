@@ -17,14 +17,16 @@ import {
   checkSchema,
   type Entry,
   type ScanOptions,
+  type WriteOptions,
 } from "../kv/bucket.ts";
 import type { Recent } from "../recent.ts";
 import { LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
-import { checkName, isField } from "../store/names.ts";
+import { checkName, isField, listOf } from "../store/names.ts";
 import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
-import { checkQuery } from "../store/query_abilities.ts";
+import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
+import { notUniqueField } from "../store/unique.ts";
 import { databases, searchable } from "./databases.ts";
 import type { Db, DbFilter } from "../store/db.ts";
 import {
@@ -33,6 +35,7 @@ import {
   cursorOf,
   type Field,
   isSearchable,
+  type ListField,
   positionOf,
   type Query,
 } from "../store/query.ts";
@@ -66,15 +69,26 @@ export interface Table<T> extends Bucket<T> {
 
 /** Options of {@link table}. */
 export interface TableOptions<T> {
-  /** Fields that get an index each. Their texts may have up to 1,024 bytes. @default {none: a query reads all rows} */
-  readonly index?: readonly Field<T>[];
+  /**
+   * Fields that get an index each. Their texts may have up to 1,024 bytes. `tags[]` is the index of a list, for `has`.
+   *
+   * @default {none: a query reads all rows}
+   */
+  readonly index?: readonly (Field<T> | `${ListField<T>}[]`)[];
+  /**
+   * Fields in each of which no two rows may have the same value, except `null`. They get an index, too. A write of a
+   * duplicate fails with `already_exists`, and `duplicateField` returns the field of that error.
+   *
+   * @default {none}
+   */
+  readonly unique?: readonly Field<T>[];
 }
 
 /**
  * Declares a table, in the store that `--db` chooses; by default that of `--kv`.
  *
  * @param schema Schema of the rows. They are objects, and are stored as JSON.
- * @throws {TypeError} If the name, the schema or an index is invalid.
+ * @throws {TypeError} If the name, the schema, an index or a unique field is invalid.
  *
  * @example
  * ```ts
@@ -86,22 +100,18 @@ export interface TableOptions<T> {
 export function table<T extends object>(
   name: string,
   schema: StandardSchemaV1<unknown, T>,
-  { index = [] }: TableOptions<NoInfer<T>> = {},
+  { index = [], unique = [] }: TableOptions<NoInfer<T>> = {},
 ): Resource<Table<T>> {
   checkName("table", name);
   checkSchema(name, schema);
-  if (!Array.isArray(index) || !index.every(isField)) {
-    throw new TypeError(
-      `index of the table ${name} must list fields of ASCII letters, digits or "_": current value is ${
-        valueText(index)
-      }`,
-    );
-  }
+  checkFields(`index of the table ${name}`, index, (field) => isField(listOf(field) ?? field));
+  checkFields(`unique of the table ${name}`, unique, isField);
+  const indexed = [...new Set([...index, ...unique])];
   const resource: Resource<TableCore> = {
     name: `table ${name}`,
     open: (context) => {
       const [store, locks] = [context.use(databases).of(name), context.use(stores).of(LOCKS)];
-      return new TableCore({ name, schema, index, context, store, locks });
+      return new TableCore({ name, schema, index: indexed, unique, context, store, locks });
     },
     ready: (table) => table.ready(),
     bind: (table, call) => counted(table.within(call), call),
@@ -111,6 +121,13 @@ export function table<T extends object>(
   return withWarmUp(readMissingKey, resource) as AnyResource;
 }
 
+function checkFields(option: string, fields: unknown, isValid: (field: unknown) => boolean): void {
+  if (Array.isArray(fields) && fields.every(isValid)) return;
+  throw new TypeError(
+    `${option} must list fields of ASCII letters, digits or "_": current value is ${valueText(fields)}`,
+  );
+}
+
 /** Time between two looks at the indexes of a table, in ms. Readiness is checked far more often. */
 const INDEX_CHECK = 60_000;
 
@@ -118,6 +135,10 @@ const INDEX_CHECK = 60_000;
 export interface SharedTable extends BucketOptions {
   /** The fields with an index. */
   readonly index: readonly string[];
+  /** The unique fields. @default {none} */
+  readonly unique?: readonly string[];
+  /** Until when the store is taken to keep these fields unique, in ms on the steady clock. */
+  uniqueUntil?: number;
   /** Log and clock. @default {queries do not create the indexes} */
   readonly context?: Pick<ResourceContext, "log" | "system">;
   /** Whether queries no longer wait for the indexes. */
@@ -146,8 +167,57 @@ export class TableCore extends BucketCore {
   /** Creates the indexes, also if the store has lost them. */
   override async ready(): Promise<void> {
     const { store } = this.#shared;
-    if (store.defersChecks) return await store.ready();
-    await this.#createIndexes({ probes: true });
+    await (store.defersChecks ? store.ready() : this.#createIndexes({ probes: true }));
+    if (!this.#isUnique) await this.#makeUnique();
+  }
+
+  override set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
+    return this.#whenUnique(() => super.set(key, value, options));
+  }
+
+  override update(
+    key: string,
+    change: (value: never) => unknown,
+    options?: Omit<WriteOptions, "revision">,
+  ): Promise<unknown> {
+    return this.#whenUnique(() => super.update(key, change, options));
+  }
+
+  /** Writes only once the store refuses duplicates. */
+  #whenUnique<T>(write: () => Promise<T>): Promise<T> {
+    if (!this.#shared.unique?.length) return write();
+    return (this.#isUnique ? write() : this.#makeUnique().then(write)).catch((error) => {
+      const { name, context } = this.#shared;
+      const field = notUniqueField(error);
+      if (field === undefined || this.#call === undefined) throw error;
+      // A handler passes the error on, and its caller must not learn the keys of other rows.
+      context?.log.error("a table takes no writes", { table: name, reason: error.detail });
+      const message =
+        `The table ${name} has duplicates in its unique field ${field}. The service's log has their keys`;
+      throw new MuonError("failed_precondition", message, { id: "muon.db" });
+    });
+  }
+
+  /** Whether the store has lately confirmed all unique fields. */
+  get #isUnique(): boolean {
+    const { unique, uniqueUntil = -Infinity, context } = this.#shared;
+    return !unique?.length || context!.system.clock.now() < uniqueUntil ||
+      this.#uniqueInIsolate?.get() !== undefined;
+  }
+
+  async #makeUnique(): Promise<void> {
+    const { name: table, unique = [], context } = this.#shared;
+    await this.#use("index", async (db) => {
+      for (const field of unique) await addUnique(db, { table, field });
+    });
+    this.#shared.uniqueUntil = context!.system.clock.now() + INDEX_CHECK;
+    this.#uniqueInIsolate?.set(true);
+  }
+
+  /** On the edge, tells later requests that the fields are unique. */
+  get #uniqueInIsolate(): Recent<true> | undefined {
+    const { name, unique, store } = this.#shared;
+    return store.recent(`unique ${name} ${unique?.join()}`, INDEX_CHECK);
   }
 
   /** @param how `probes`: whether to check first that the table can be read. */
@@ -157,7 +227,9 @@ export class TableCore extends BucketCore {
     await this.#use("index", async (db, options) => {
       if (probes) await db.find({ table: name, where: [], limit: 1 }, options);
       if (clock !== undefined && clock.now() < trustedUntil) return;
-      for (const field of index) await db.index(name, field).catch((error) => this.#refused(db, error));
+      for (const field of index) {
+        await addIndex(db, { table: name, field }).catch((error) => this.#refused(db, error));
+      }
       if (clock !== undefined) this.#shared.trustedUntil = clock.now() + INDEX_CHECK;
     });
     this.#shared.indexed = true;
@@ -185,7 +257,12 @@ export class TableCore extends BucketCore {
   }
 
   override report(): ResourceFact[] {
-    return [...super.report(), { name: "indexes", value: this.#shared.index.join(", ") || "none" }];
+    const { index, unique = [] } = this.#shared;
+    return [
+      ...super.report(),
+      { name: "indexes", value: index.join(", ") || "none" },
+      ...unique.length === 0 ? [] : [{ name: "unique", value: unique.join(", ") }],
+    ];
   }
 
   /** Applies the limits of PostgreSQL in all stores, so that a program does not fail after it has moved there. */
@@ -206,11 +283,17 @@ export class TableCore extends BucketCore {
   }
 
   async *find(query: AnyQuery = {}, { onInvalid }: ScanOptions = {}): AsyncGenerator<Row<unknown>, void> {
-    const compiled = compile(this.#shared.name, query);
+    const { offset, ...compiled } = compile(this.#shared.name, query);
     if (!this.#shared.indexed) await this.#indexSoon();
     const now = () => this.#shared.context?.system.clock.now() ?? 0;
     for (let { after, limit } = compiled, size = PAGE; limit > 0;) {
-      const page = { ...compiled, after, limit: Math.min(limit, size) };
+      const isFirst = after === compiled.after;
+      const page = {
+        ...compiled,
+        ...(isFirst && offset ? { offset } : {}),
+        after,
+        limit: Math.min(limit, size),
+      };
       const entries = await this.#use("find", async (db, options) => {
         this.#check(db, page);
         const began = now();
@@ -233,11 +316,12 @@ export class TableCore extends BucketCore {
   }
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
-    const { table, where } = compile(this.#shared.name, query);
+    const { table, where, has } = compile(this.#shared.name, query);
+    const filter = { table, where, ...has && { has } };
     if (!this.#shared.indexed) await this.#indexSoon();
     return await this.#use("count", (db, options) => {
-      this.#check(db, { table, where });
-      return db.count({ table, where }, options);
+      this.#check(db, filter);
+      return db.count(filter, options);
     });
   }
 

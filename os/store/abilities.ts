@@ -5,14 +5,14 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { DB_METHODS } from "./db.ts";
+import { type Db, DB_METHODS } from "./db.ts";
 import type { Kv, KvAbilities } from "./kv.ts";
 
 /** The built-in stores with servers or files that have all abilities. */
 export const COMPLETE = "sqlite, postgres, mysql, redis, etcd, consul or nats";
 
 /** The methods that only some stores have. */
-const OPTIONAL = ["dump", "migrate", "ready", ...DB_METHODS];
+const OPTIONAL = ["dump", "migrate", "ready", "addUnique", "listUnique", "dropUnique", ...DB_METHODS];
 
 const LACKS = {
   list: "cannot list its keys",
@@ -96,6 +96,7 @@ export function withAbilityChecks(kv: Kv): Kv {
     ...Object.fromEntries(
       OPTIONAL.filter((name) => name in kv).map((name) => [name, Reflect.get(kv, name)?.bind(kv)]),
     ),
+    ...{ queryOptions: (kv as Partial<Db>).queryOptions },
     name: kv.name,
     can: kv.can,
     format: kv.format,

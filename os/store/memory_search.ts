@@ -6,10 +6,10 @@
 
 import { looseText } from "../../runtime/util/bytes.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
-import type { DbCondition, DbQuery, DbValue } from "./db.ts";
+import type { DbCondition, DbItem, DbQuery, DbValue } from "./db.ts";
 
 /** Returns a field of an entry, as stores compare it. */
-export function fieldOf({ value }: KvEntry, field: string): DbValue {
+export function fieldOf({ value }: Pick<KvEntry, "value">, field: string): DbValue {
   return comparable(rowOf(value)?.[field]);
 }
 
@@ -30,13 +30,17 @@ export function comparable(part: unknown): DbValue {
 }
 
 /** Returns the entries that match, in order. */
-export function search(entries: readonly KvEntry[], { where, order, after, limit }: DbQuery): KvEntry[] {
+export function search(
+  entries: readonly KvEntry[],
+  { where, has, order, after, offset = 0, limit }: DbQuery,
+): KvEntry[] {
   type Position = NonNullable<DbQuery["after"]>;
   const direction = order?.descending ? -1 : 1;
   const byOrder = (a: Position, b: Position) =>
     direction * (compare(a.value, b.value) || byUtf8(a.key, b.key));
   return entries
     .filter((entry) => where.every((condition) => matches(fieldOf(entry, condition.field), condition)))
+    .filter((entry) => hasItems(entry, has))
     .map((entry) => ({
       entry,
       key: entry.key,
@@ -44,8 +48,16 @@ export function search(entries: readonly KvEntry[], { where, order, after, limit
     }))
     .filter((position) => after === undefined || byOrder(position, after) > 0)
     .sort(byOrder)
-    .slice(0, limit)
+    .slice(offset, offset + limit)
     .map(({ entry }) => entry);
+}
+
+/** Whether the lists of an entry have all of some items. */
+export function hasItems({ value }: KvEntry, items: readonly DbItem[] = []): boolean {
+  return items.every(({ field, item }) => {
+    const list = rowOf(value)?.[field];
+    return Array.isArray(list) && list.some((part) => comparable(part) === item);
+  });
 }
 
 /** Whether a value fulfils a condition. */

@@ -25,6 +25,12 @@ export function isField(name: unknown): name is string {
   return typeof name === "string" && /^\w{1,64}$/.test(name);
 }
 
+/** Returns the field of the index of a list, which is written as `tags[]`, or `undefined` for any other value. */
+export function listOf(index: unknown): string | undefined {
+  const field = typeof index === "string" && index.endsWith("[]") ? index.slice(0, -2) : undefined;
+  return isField(field) ? field : undefined;
+}
+
 /** @throws {TypeError} If the name is invalid. */
 export function checkName(kind: "bucket" | "table" | "lock" | "config", name: string): void {
   if (isName(name)) return;

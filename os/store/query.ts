@@ -8,13 +8,21 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import type { KvEntry } from "./kv.ts";
 import { isField, isKey } from "./names.ts";
-import type { DbCondition, DbQuery, DbValue } from "./db.ts";
+import type { DbCondition, DbItem, DbQuery, DbValue } from "./db.ts";
 import { fieldOf } from "./memory_search.ts";
 
 type Scalar = string | number | boolean | null | undefined;
 
 /** The fields of `T` that can be searched: texts, numbers and booleans. */
 export type Field<T> = keyof { [K in keyof T as T[K] extends Scalar ? K : never]: true } & keyof T & string;
+
+/** The fields of `T` that are lists of texts, numbers or booleans. */
+export type ListField<T> = Exclude<
+  & keyof { [K in keyof T as NonNullable<T[K]> extends readonly Scalar[] ? K : never]: true }
+  & keyof T
+  & string,
+  Field<T>
+>;
 
 /** A value of a field. `null` also matches a missing field. */
 export type FieldValue<V> = V extends undefined ? null : V;
@@ -26,14 +34,20 @@ export type Condition<V> = FieldValue<V> | {
   readonly in?: readonly FieldValue<V>[];
 };
 
+type FieldConditions<T> = { readonly [K in Field<T>]?: Condition<T[K]> };
+type ListConditions<T> = { readonly [K in ListField<T>]?: { readonly has: ItemOf<T[K]> } };
+type ItemOf<List> = List extends readonly (infer Item)[] ? NonNullable<Item> : never;
+
 /** A search in a table. */
 export interface Query<T> {
   /** Conditions, which must all hold. `undefined` is an error: ignoring it would return too many rows. @default {all rows} */
-  readonly where?: { readonly [K in Field<T>]?: Condition<T[K]> };
+  readonly where?: FieldConditions<T> | FieldConditions<T> & ListConditions<T>;
   /** The field to sort by; with `-`, descending. @default {the key} */
   readonly order?: Field<T> | `-${Field<T>}` | undefined;
   /** Maximum number of rows. @default {all} */
   readonly limit?: number | undefined;
+  /** Number of rows to skip. The store reads them, so `after` is faster for a far page. @default {0} */
+  readonly offset?: number | undefined;
   /** The `cursor` of the last row of the previous page, which had the same `order`. @default {the first page} */
   readonly after?: string | undefined;
 }
@@ -50,36 +64,47 @@ const MAX = { fields: 16, values: 1_000 } as const;
  * @throws {MuonError} `invalid_argument`.
  */
 export function compile(table: string, query: AnyQuery): DbQuery {
-  checkOptions("A query", query, ["where", "order", "limit", "after"]);
-  const { where = {}, order, limit = Infinity, after } = query;
+  checkOptions("A query", query, ["where", "order", "limit", "after", "offset"]);
+  const { where = {}, order, limit = Infinity, after, offset = 0 } = query;
   if (!isPlain(where) || Object.keys(where).length > MAX.fields) {
     throw invalid(`where must be an object with up to ${MAX.fields} fields`, where);
   }
   if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= 0)) {
     throw invalid("limit must be a whole number from 0", limit);
   }
+  if (!(Number.isSafeInteger(offset) && offset >= 0)) {
+    throw invalid("offset must be a whole number from 0", offset);
+  }
+  const fields = Object.entries<unknown>(where);
+  const has = fields.flatMap(([field, condition]) =>
+    isHas(condition) ? itemOf(checkedField(field), condition) : []
+  );
   const descending = typeof order === "string" && order.startsWith("-");
   const sorted = order === undefined
     ? undefined
     : { field: checkedField(descending ? order.slice(1) : order), descending };
   return {
     table,
-    where: Object.entries(where).flatMap(([field, condition]) =>
-      conditionsOf(checkedField(field), condition)
+    where: fields.flatMap(([field, condition]) =>
+      isHas(condition) ? [] : conditionsOf(checkedField(field), condition)
     ),
     order: sorted,
     after: after === undefined ? undefined : parseCursor(after, { table, order: sorted }),
     limit,
+    ...(has.length === 0 ? {} : { has }),
+    ...(offset === 0 ? {} : { offset }),
   };
 }
 
 /** The reverse of {@link compile}. */
-export function decompile({ table, where, order, after, limit }: DbQuery): AnyQuery {
+export function decompile({ table, where, has = [], order, after, offset, limit }: DbQuery): AnyQuery {
   const fields = new Map<string, object>();
   for (const { field, ...condition } of where) fields.set(field, { ...fields.get(field), ...condition });
+  for (const { field, item } of has) fields.set(field, { has: item });
   return {
     where: Object.fromEntries(fields),
     limit,
+    ...(offset ? { offset } : {}),
     ...(order === undefined ? {} : { order: orderText(order) }),
     ...(after === undefined ? {} : { after: cursorOf(after, { table, order }) }),
   };
@@ -115,10 +140,25 @@ function orderText(order: DbQuery["order"]): string {
   return order === undefined ? "" : (order.descending ? "-" : "") + order.field;
 }
 
+function isHas(condition: unknown): condition is { readonly has: unknown } {
+  return isPlain(condition) && "has" in condition;
+}
+
+function itemOf(field: string, condition: { readonly has: unknown }): DbItem {
+  const at = `where.${field}.has`;
+  if (Object.keys(condition).length > 1) {
+    throw invalid(`${at} must be the only condition of its field`, condition);
+  }
+  if (typeof condition.has === "object" || condition.has === undefined) {
+    throw invalid(`${at} must be one text, number or boolean`, condition.has);
+  }
+  return { field, item: checkedValue(at, condition.has)! };
+}
+
 function conditionsOf(field: string, condition: unknown): DbCondition[] {
   const at = `where.${field}`;
   if (!isPlain(condition)) return [{ field, in: [checkedValue(at, condition)] }];
-  checkOptions(at, condition, ["from", "to", "in"]);
+  checkOptions(at, condition, ["from", "to", "in", "has"]);
   const conditions: DbCondition[] = [];
   if ("in" in condition) {
     if (!Array.isArray(condition.in) || condition.in.length > MAX.values) {

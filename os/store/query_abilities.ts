@@ -5,7 +5,8 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Db, DbFilter, DbQuery } from "./db.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "./db.ts";
+import { listOf } from "./names.ts";
 
 /**
  * Checks a query against the abilities of a store.
@@ -14,16 +15,17 @@ import type { Db, DbFilter, DbQuery } from "./db.ts";
  * @throws {MuonError} `unimplemented`.
  */
 export function checkQuery(
-  { name, can }: Pick<Db, "name" | "can">,
-  { table, where, order }: DbFilter & Pick<DbQuery, "order">,
+  { name, can, queryOptions }: Pick<Db, "name" | "can" | "queryOptions">,
+  { table, where, has = [], order, offset }: DbFilter & Pick<DbQuery, "order" | "offset">,
   hasIndex: (field: string) => boolean = () => true,
 ): void {
-  const refusal = (what: string, advice = "Choose") =>
-    new MuonError(
-      "unimplemented",
-      `The store ${name} cannot ${what}. ${advice} sqlite, postgres or mysql with --db`,
-      { id: "muon.db" },
-    );
+  const refusal = (what: string, advice?: string) => refusalOf(name, what, advice);
+  if (has.length > 0 && !queryOptions?.includes("has")) {
+    throw refusal(`search the list ${has[0]!.field} of ${table} with has`);
+  }
+  if (offset && !queryOptions?.includes("offset")) {
+    throw refusal(`skip rows of ${table} with offset`, "Use after, or choose");
+  }
   if (order !== undefined && can.order === false) throw refusal(`sort ${table} by ${order.field}`);
   for (const condition of can.textRanges === false ? where : []) {
     if ("from" in condition && typeof condition.from === "string") {
@@ -35,4 +37,32 @@ export function checkQuery(
     if (hasIndex(field)) continue;
     throw refusal(`search ${table} by ${field}, which has no index`, "Add it to the option index, or choose");
   }
+}
+
+/**
+ * As {@link Db.index}.
+ *
+ * @throws {MuonError} `unimplemented`, for the index of a list if the store cannot search lists.
+ */
+export function addIndex(db: Db, { table, field }: DbField): Promise<void> {
+  if (listOf(field) === undefined || db.queryOptions?.includes("has")) return db.index(table, field);
+  return Promise.reject(refusalOf(db.name, `index the list ${listOf(field)} of ${table}`));
+}
+
+/**
+ * As {@link Db.addUnique}.
+ *
+ * @throws {MuonError} `unimplemented`, if the store has no unique fields.
+ */
+export function addUnique(db: Db, unique: DbField): Promise<void> {
+  if (db.addUnique !== undefined) return db.addUnique(unique);
+  return Promise.reject(refusalOf(db.name, `keep ${unique.field} of ${unique.table} unique`));
+}
+
+function refusalOf(store: string, what: string, advice: string = "Choose"): MuonError {
+  return new MuonError(
+    "unimplemented",
+    `The store ${store} cannot ${what}. ${advice} sqlite, postgres or mysql with --db`,
+    { id: "muon.db" },
+  );
 }

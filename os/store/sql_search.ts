@@ -6,7 +6,7 @@
  */
 
 import { isField, isName } from "./names.ts";
-import type { DbFilter, DbQuery, DbValue } from "./db.ts";
+import type { DbFilter, DbItem, DbQuery, DbValue } from "./db.ts";
 
 /** What differs between databases. */
 export interface Dialect {
@@ -14,6 +14,8 @@ export interface Dialect {
   field(name: string): readonly string[];
   /** Returns the parameters that are compared with these expressions. */
   value(value: DbValue): readonly (string | number)[];
+  /** Returns the condition for an item of a list. `bind` returns the placeholder of a new parameter. */
+  has(item: DbItem, bind: (parameter: string | number) => string): string;
   /** Returns the placeholder of a parameter, or its literal. Positions begin at 1. */
   placeholder(position: number, value: string | number): string;
   /** The column of the keys. @default {"key"} */
@@ -30,14 +32,18 @@ export function inTable(table: string, key = "key"): string {
 
 /** Returns the expressions of a field. */
 export function columnsOf(dialect: Dialect, field: string): readonly string[] {
-  if (!isField(field)) throw new TypeError(`Invalid name of a field: ${JSON.stringify(field)}`);
+  checkField(field);
   return dialect.field(field);
+}
+
+function checkField(field: string): void {
+  if (!isField(field)) throw new TypeError(`Invalid name of a field: ${JSON.stringify(field)}`);
 }
 
 /** Returns the part of a `SELECT` after `WHERE`, and its parameters. With a `limit`, it also sorts. */
 export function searchSql(
   dialect: Dialect,
-  { table, where, order, after, limit }: DbFilter & Partial<DbQuery>,
+  { table, where, has = [], order, after, offset, limit }: DbFilter & Partial<DbQuery>,
 ): { readonly sql: string; readonly parameters: (string | number)[] } {
   const { key = "key", comparesRows = true } = dialect;
   const parameters: (string | number)[] = [];
@@ -67,7 +73,12 @@ export function searchSql(
     conditions.push(`${field} >= ${bind(condition.from)}`);
     if (condition.to !== undefined) conditions.push(`${field} <= ${bind(condition.to)}`);
   }
+  for (const item of has) {
+    checkField(item.field);
+    conditions.push(`(${dialect.has(item, (parameter) => row([parameter]))})`);
+  }
+  const skip = offset ? ` OFFSET ${Number(offset)}` : "";
   const by = [...sorted, key].map((column) => order?.descending ? `${column} DESC` : column);
-  const page = limit === undefined ? "" : ` ORDER BY ${by.join()} LIMIT ${Number(limit)}`;
+  const page = limit === undefined ? "" : ` ORDER BY ${by.join()} LIMIT ${Number(limit)}${skip}`;
   return { sql: conditions.join(" AND ") + page, parameters };
 }

@@ -3,12 +3,13 @@
  *
  * `CREATE INDEX` reads the whole file, and no process can write meanwhile, not even to renew a lock. So in a large file,
  * an index is a table of its own, which is filled in many short transactions. Triggers keep it up to date, whichever
- * release of muon writes.
+ * release of muon writes. The index of a list is always such a table, with a row for each item.
  *
  * @module
  */
 
 import type { SqlRunner } from "../../runtime/system/database.ts";
+import { listOf } from "./names.ts";
 import { columnsOf, type Dialect, inTable } from "./sql_search.ts";
 
 /** Number of entries in a file from which an index is a table. */
@@ -17,6 +18,8 @@ const LARGE = 5_000;
 const SLICE = 1_000;
 
 const JSON_TEXT = "CAST(value AS TEXT)";
+/** An item of a list, as stores compare it. */
+const ITEM = "(CASE item.type WHEN 'text' THEN item.atom ELSE item.atom + 0.0 END)";
 
 /** SQLite sorts numbers before texts. `null` becomes minus infinity, and integers become doubles, as in JavaScript. */
 export const DIALECT: Dialect = {
@@ -27,8 +30,22 @@ export const DIALECT: Dialect = {
       ELSE -9e999 END)`,
   ],
   value: (value) => [value ?? -Infinity],
+  has: ({ field, item }, bind) =>
+    `EXISTS (SELECT 1 FROM ${itemsIn("kv", field)} AND ${ITEM} = ${bind(item)})`,
   placeholder: () => "?",
 };
+
+/** Returns the expression of a field in a row that has a name, as in a trigger. */
+export function fieldIn(row: string, field: string): string {
+  return columnsOf(DIALECT, field)[0]!.replaceAll(JSON_TEXT, `CAST(${row}.value AS TEXT)`);
+}
+
+/** Returns what follows `FROM` to read each {@link ITEM} of a list. Only the parts of a list have numbers as keys. */
+function itemsIn(row: string, list: string): string {
+  const json = `CAST(${row}.value AS TEXT)`;
+  return `json_each(CASE WHEN json_valid(${json}) THEN ${json} END, '$.${list}') AS item
+    WHERE typeof(item.key) = 'integer' AND item.atom IS NOT NULL`;
+}
 
 /** How to read an index. */
 export interface Index {
@@ -60,15 +77,17 @@ export function findIndex(database: SqlRunner, table: string, field: string): In
 export function buildIndex(database: SqlRunner, table: string, field: string): boolean {
   if (findIndex(database, table, field) !== undefined) return true;
   const name = nameOf(table, field);
-  const expression = columnsOf(DIALECT, field)[0]!;
+  const list = listOf(field);
+  const expression = list === undefined ? columnsOf(DIALECT, field)[0]! : ITEM;
   database.exec("CREATE TABLE IF NOT EXISTS indexing(name TEXT PRIMARY KEY, next TEXT NOT NULL)");
   const from = progressOf(database, name);
   if (from === undefined) {
-    const small = database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE}`).get() === undefined;
+    const small = list === undefined &&
+      database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE}`).get() === undefined;
     database.exec(
       small
         ? `CREATE INDEX "${name}" ON kv(${expression}, key) WHERE ${inTable(table)}`
-        : asTable(name, table, expression),
+        : asTable(name, table, field),
     );
     return small;
   }
@@ -77,8 +96,9 @@ export function buildIndex(database: SqlRunner, table: string, field: string): b
     `SELECT key FROM kv WHERE key>=? AND key<? ORDER BY key LIMIT 1 OFFSET ${SLICE}`,
   )
     .get(from, end)?.key;
+  const rows = list === undefined ? "kv WHERE" : `kv, ${itemsIn("kv", list)} AND`;
   database.prepare(
-    `INSERT OR IGNORE INTO "${name}/rows" SELECT ${expression}, key FROM kv WHERE key>=? AND key<?`,
+    `INSERT OR IGNORE INTO "${name}/rows" SELECT ${expression}, kv.key FROM ${rows} kv.key>=? AND kv.key<?`,
   )
     .run(from, next ?? end);
   if (next === undefined) database.prepare("DELETE FROM indexing WHERE name=?").run(name);
@@ -96,11 +116,17 @@ export function dropIndexTables(database: SqlRunner): void {
 }
 
 /** Returns the statements that create an empty index as a table. */
-function asTable(name: string, table: string, expression: string): string {
-  const of = (row: "old" | "new") => expression.replaceAll(JSON_TEXT, `CAST(${row}.value AS TEXT)`);
+function asTable(name: string, table: string, field: string): string {
+  const list = listOf(field);
   const when = (row: "old" | "new") => `WHEN ${row}.key >= '${table}/' AND ${row}.key < '${table}0'`;
-  const add = `INSERT INTO "${name}/rows" VALUES(${of("new")}, new.key);`;
-  const remove = `DELETE FROM "${name}/rows" WHERE field = ${of("old")} AND key = old.key;`;
+  const [added, removed] = list === undefined
+    ? [`VALUES(${fieldIn("new", field)}, new.key)`, `= ${fieldIn("old", field)}`]
+    : [
+      `SELECT DISTINCT ${ITEM}, new.key FROM ${itemsIn("new", list)}`,
+      `IN (SELECT ${ITEM} FROM ${itemsIn("old", list)})`,
+    ];
+  const add = `INSERT INTO "${name}/rows" ${added};`;
+  const remove = `DELETE FROM "${name}/rows" WHERE field ${removed} AND key = old.key;`;
   return `CREATE TABLE "${name}/rows"(field NOT NULL, key TEXT NOT NULL, PRIMARY KEY(field, key)) WITHOUT ROWID;
     CREATE TRIGGER "${name}/insert" AFTER INSERT ON kv ${when("new")} BEGIN ${add} END;
     CREATE TRIGGER "${name}/update" AFTER UPDATE OF value ON kv ${when("new")} BEGIN ${remove} ${add} END;
@@ -113,7 +139,7 @@ function progressOf(database: SqlRunner, name: string): string | undefined {
   return database.prepare("SELECT next FROM indexing WHERE name=?").get(name)?.next as string | undefined;
 }
 
-/** SQLite ignores the case of names, and muon does not. */
-function nameOf(table: string, field: string): string {
+/** Returns the name of an index. SQLite ignores the case of names, and muon does not. */
+export function nameOf(table: string, field: string): string {
   return `kv/${table}/${field}`.replace(/[A-Z]/g, "^$&");
 }

@@ -12,7 +12,7 @@ import type { SqlRunner, SqlStatement, SqlValue } from "../../runtime/system/dat
 import { readPage, type SelectPage } from "./drivers/sqlite/pages.ts";
 import { ALIVE } from "./drivers/sqlite/table.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
-import type { DbCondition, DbFilter, DbQuery } from "./db.ts";
+import type { DbCondition, DbFilter, DbItem, DbQuery } from "./db.ts";
 import { compare } from "./memory_search.ts";
 import { bytesIn } from "./ranges.ts";
 import { columnsOf, inTable, searchSql } from "./sql_search.ts";
@@ -24,6 +24,11 @@ const SLICE = { least: 32, most: 2_048 } as const;
 const OVERHEAD = 16;
 /** What an entry of an index costs if its row is not read, in rows. */
 const INDEX_ONLY = 1 / 4;
+/** Number of rows that one search skips for an `offset`. Their positions are in memory. */
+const SKIPPED = 8_192;
+
+/** A query without `offset`. With `positionsOnly`, its rows have empty values. */
+type SearchQuery = DbFilter & Partial<Omit<DbQuery, "offset">> & { readonly positionsOnly?: boolean };
 
 /** A field's value in SQL, where `null` is minus infinity. */
 type Value = string | number;
@@ -41,7 +46,7 @@ interface Path {
   /** `undefined`: the index of the keys. */
   readonly index: Index | undefined;
   /** The condition that all its rows meet. */
-  readonly meets?: DbCondition | undefined;
+  readonly meets?: DbCondition | DbItem | undefined;
   /** Whether it has the rows in the order of the query, so that it can stop at the limit. */
   readonly ordered: boolean;
   /** What is left to read, last first. */
@@ -61,27 +66,35 @@ export class SqliteSearch {
   }
 
   /** Returns a page of entries. */
-  *find(query: DbQuery, now: number): Generator<void, readonly KvEntry[]> {
-    const { rows } = yield* new Search(this.#database, query, now).run();
+  *find({ offset = 0, after, ...query }: DbQuery, now: number): Generator<void, readonly KvEntry[]> {
+    for (let left = offset; left > 0; left -= SKIPPED) {
+      const limit = Math.min(left, SKIPPED);
+      const skipping: SearchQuery = { ...query, after, limit, bytes: undefined, positionsOnly: true };
+      const last = (yield* new Search(this.#database, skipping, now).run()).rows[limit - 1];
+      if (last === undefined) return [];
+      after = { key: last.key, value: last.sorted };
+      yield;
+    }
+    const { rows } = yield* new Search(this.#database, { ...query, after }, now).run();
     return rows.map(({ key, value, revision }) => ({ key, value, revision }));
   }
 
   /** Counts entries. */
-  *count({ table, where }: DbFilter, now: number): Generator<void, number> {
-    return (yield* new Search(this.#database, { table, where }, now).run()).count;
+  *count({ table, where, has }: DbFilter, now: number): Generator<void, number> {
+    return (yield* new Search(this.#database, { table, where, has }, now).run()).count;
   }
 }
 
 /** One query. Without a `limit`, it counts. */
 class Search {
   readonly #database: SqlRunner;
-  readonly #query: DbFilter & Partial<DbQuery>;
+  readonly #query: SearchQuery;
   readonly #now: number;
   /** Whether the result is in the order of keys. */
   readonly #byKey: boolean;
   readonly #statements = new Map<string, SqlStatement>();
 
-  constructor(database: SqlRunner, query: DbFilter & Partial<DbQuery>, now: number) {
+  constructor(database: SqlRunner, query: SearchQuery, now: number) {
     this.#database = database;
     this.#query = query;
     this.#now = now;
@@ -109,7 +122,7 @@ class Search {
   }
 
   #paths(): Path[] {
-    const { table, where, order, after, limit } = this.#query;
+    const { table, where, has = [], order, after, limit } = this.#query;
     const path = (of: Pick<Path, "index" | "meets" | "ordered" | "ranges">): Path => {
       const size = of.ordered ? Math.min(SLICE.most, Math.max(SLICE.least, limit!)) : SLICE.least;
       // If most rows match, an ordered path fills the page before the others begin.
@@ -128,8 +141,8 @@ class Search {
       );
       paths.push(path({ index: sorting, meets, ordered: true, ranges }));
     }
-    for (const meets of where.filter((condition) => condition !== paths[0]?.meets)) {
-      const index = findIndex(this.#database, table, meets.field);
+    for (const meets of [...where, ...has].filter((condition) => condition !== paths[0]?.meets)) {
+      const index = findIndex(this.#database, table, "item" in meets ? `${meets.field}[]` : meets.field);
       if (index === undefined) continue;
       const ranges = rangesOf(meets, false).map((range) =>
         "is" in range && byKey ? { ...range, after: after?.key } : range
@@ -146,7 +159,7 @@ class Search {
 
   /** Reads the next slice of a path. Returns the number of its rows. */
   #slice(path: Path): number {
-    const { table, where, order, limit, bytes } = this.#query;
+    const { table, where, has, order, limit, bytes, positionsOnly } = this.#query;
     const { index, size } = path;
     const descending = path.ordered && order?.descending === true;
     const range = path.ranges.pop()!;
@@ -167,15 +180,16 @@ class Search {
       if (row !== undefined) path.ranges.push(...left.reverse());
       path.size = Math.min(SLICE.most, 2 * size);
     }
-    const unmet = where.filter((one) => one !== path.meets);
+    const isUnmet = (one: DbCondition | DbItem): boolean => one !== path.meets;
+    const unmet = { where: where.filter(isUnmet), has: has?.filter(isUnmet) };
     const rows = index === undefined
-      ? `(SELECT * ${alone} LIMIT ?)`
+      ? `(SELECT * ${alone} LIMIT ?) AS kv`
       : `(SELECT key ${alone} LIMIT ?) CROSS JOIN kv USING(key)`;
     // In the order of keys, the index alone rules out most rows once the page is full.
     const worst = order === undefined && path.rows.length === limit ? path.rows.at(-1)!.key : `${table}0`;
     const sorted = order === undefined ? "0" : columnsOf(DIALECT, order.field)[0];
     const select = (columns: string, most?: number) => {
-      const filter = searchSql(DIALECT, { ...this.#query, where: unmet, limit: most });
+      const filter = searchSql(DIALECT, { ...this.#query, ...unmet, limit: most });
       return this.#all(`SELECT ${columns} FROM ${rows} WHERE key < ? AND ${ALIVE} AND ${filter.sql}`, [
         ...[...values, size, worst, this.#now],
         ...filter.parameters,
@@ -190,7 +204,7 @@ class Search {
     // A path that is not ordered reads all its rows again for each page, so its pages stay as long as they may be.
     const found = path.ordered && bytes !== undefined
       ? readPage<Row>(page, limit, bytes)
-      : page("value", limit) as Row[];
+      : page(positionsOnly ? "''" : "value", limit) as Row[];
     if (found.length > 0) path.rows = this.#merged(path.rows, found);
     return read;
   }
@@ -211,7 +225,8 @@ class Search {
 }
 
 /** Returns the ranges that meet a condition, in the order of reading. Without one, that is the whole index. */
-function rangesOf(condition: DbCondition | undefined, descending: boolean): Range[] {
+function rangesOf(condition: DbCondition | DbItem | undefined, descending: boolean): Range[] {
+  if (condition !== undefined && "item" in condition) return [{ is: condition.item }];
   if (condition !== undefined && "in" in condition) {
     const values = [...new Set(condition.in)].sort(compare).map((value) => ({ is: value ?? -Infinity }));
     return descending ? values.reverse() : values;

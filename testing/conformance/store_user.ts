@@ -61,6 +61,7 @@ export class StoreUser {
       ...Object.fromEntries(
         DB_METHODS.filter((name) => name in store).map((name) => [name, (store as Db)[name].bind(store)]),
       ),
+      ...{ queryOptions: (store as Db).queryOptions, addUnique: (store as Db).addUnique?.bind(store) },
       name: store.name,
       // The outbox of a durable store is polled, which only slows the tests down.
       can: { ...store.can, durable: false },

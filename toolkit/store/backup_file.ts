@@ -6,6 +6,8 @@
 
 import { createHash } from "node:crypto";
 import { type FileHandle, open, realpath, rename, rm, stat } from "node:fs/promises";
+import type { DbField } from "../../os/store/db.ts";
+import { isField, isName } from "../../os/store/names.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { fileReason } from "../process/file_error.ts";
@@ -55,6 +57,9 @@ export async function streamBackup(
     about.progress(++entries);
     if (lines.length >= CHUNK) await flush();
   }
+  const unique = await source.unique?.() ?? [];
+  // An earlier release skips this line, and restores the rows.
+  if (unique.length > 0) lines += `${JSON.stringify({ unique })}\n`;
   lines += `${JSON.stringify({ entries, revision: await source.revision() })}\n`;
   await flush();
   await write(`${JSON.stringify({ sha256: toHex(hash.digest()) })}\n`);
@@ -104,11 +109,13 @@ export async function writeBackup(
 export function backupSource(path: string, name: string = path): Source {
   let selection = EVERYTHING;
   let revision = 0;
+  let unique: readonly DbField[] = [];
   const unreadable = (error: NodeJS.ErrnoException): never => {
     throw refusal(`Cannot read ${name}: ${fileReason(error)}`);
   };
   return {
     revision: () => Promise.resolve(revision),
+    unique: () => Promise.resolve(unique),
     covers: (key) => isChosen(selection, key),
     async *entries() {
       if (await startOf(path).catch(unreadable) !== START) {
@@ -126,6 +133,7 @@ export function backupSource(path: string, name: string = path): Source {
           hash.update(bytes);
           checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL);
           selection = line.selection ?? selection;
+          unique = line.unique ?? unique;
           if (line.entry !== undefined) yield line.entry;
           else revision = line.revision ?? revision;
         }
@@ -155,6 +163,7 @@ function lineOf({ key, value, revision, expires }: Copied): string {
 interface Line {
   readonly muon_backup?: number;
   readonly selection?: Selection;
+  readonly unique?: readonly DbField[];
   readonly entry?: Copied;
   readonly revision?: number;
   readonly sha256?: string;
@@ -163,6 +172,7 @@ interface Line {
 function parseLine(bytes: Uint8Array): Line | undefined {
   try {
     const line = JSON.parse(text(bytes));
+    if (line.unique?.some(({ table, field }: DbField) => !isName(table) || !isField(field))) return undefined;
     if (line.key === undefined) return line;
     const { key, revision, expires } = line;
     const value = typeof line.text === "string" ? utf8(line.text) : fromBase64(line.base64);

@@ -28,6 +28,8 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
   let isChecked = false;
   return {
     revision: () => source.revision(),
+    unique: async () =>
+      (await source.unique?.() ?? []).filter(({ table }) => isChosen(selection, `${table}/`)),
     covers: (key) => isChosen(selection, key) && (source.covers?.(key) ?? true),
     async *entries() {
       const groups = new Set<string>();

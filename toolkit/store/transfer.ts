@@ -5,6 +5,7 @@
  */
 
 import { keeps, weaknessOf } from "../../os/store/abilities.ts";
+import type { DbField } from "../../os/store/db.ts";
 import { LOCKS } from "../../os/store/fence.ts";
 import type { Kv, KvDumped, KvStep } from "../../os/store/kv.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
@@ -15,6 +16,7 @@ import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { onInterruption } from "./interruption.ts";
 import { groupOf } from "./selection.ts";
+import { checkUniqueFields, uniqueFieldsOf } from "./unique_fields.ts";
 
 /** The keys with which a store's revision is learned. */
 const PROBES = "muon.probe/";
@@ -45,6 +47,8 @@ export interface Source {
   entries(): AsyncIterable<Copied>;
   /** Returns a revision above all fencing tokens that it has granted. */
   revision(): Promise<number>;
+  /** Returns the unique fields of its tables. Known after its entries were read. @default {none} */
+  unique?(): Promise<readonly DbField[]>;
   /**
    * Whether it stands for the bucket of a key, so that a transfer may refuse or delete that key in the target. Known after
    * its entries were read. @default {it stands for all buckets}
@@ -95,6 +99,7 @@ export function storeSource(
         if (isData(key)) yield { key, value, revision, expires: ttl && Math.ceil(clock.wall() + ttl) };
       }
     },
+    unique: () => uniqueFieldsOf(kv),
     revision: () =>
       probe(store, context).catch((error) => {
         signal.throwIfAborted();
@@ -129,7 +134,8 @@ export interface Transferred {
 }
 
 /**
- * Writes all entries of a source to a store. It reads the source twice, and makes all checks before the first write.
+ * Writes all entries of a source to a store. It reads the source twice, and once more for each unique field, and makes
+ * all checks before the first write.
  *
  * @throws {MuonError} `failed_precondition`, if a check fails.
  */
@@ -161,6 +167,7 @@ export async function transfer(
   if (total === 0 && existing === "replace") {
     throw refusal(`The source has no entries: --replace would only empty ${target.url}`);
   }
+  const inTheWay = await checkUniqueFields(source, target, options);
   // Such a store grants no tokens, and one revision says nothing about those of other keys.
   if (target.kv.can.revisions !== "key") await checkTokens(await source.revision(), target, options);
 
@@ -179,6 +186,8 @@ export async function transfer(
   signal.throwIfAborted();
   using _warning = onInterruption(signal, () => options.note(advice));
   try {
+    for (const key of inTheWay) await writer.add({ key, value: null });
+    await writer.flush();
     for await (const entry of source.entries()) {
       if (entry.key.startsWith(EVENTS)) events.push(entry);
       else await write(entry);
@@ -189,6 +198,7 @@ export async function transfer(
     }
     await writer.flush();
     if (existing !== "replace") return result;
+    result.deleted = [...inTheWay].filter((key) => !kept.has(key)).length;
     for await (const { key } of target.kv.list("", { signal })) {
       if (!covers(key) || kept.has(key)) continue;
       await writer.add({ key, value: null });

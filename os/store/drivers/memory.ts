@@ -11,8 +11,9 @@ import type { System } from "../../../runtime/system/platform.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
 import { PushIterator } from "../../../runtime/util/push_iterator.ts";
 import { sharedBy } from "../../../runtime/util/shared.ts";
-import type { Db, DbFilter, DbQuery } from "../db.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../db.ts";
 import { search } from "../memory_search.ts";
+import { MemoryUnique } from "../memory_unique.ts";
 import {
   byUtf8,
   type KvChange,
@@ -39,6 +40,8 @@ const LONGEST = 2 ** 31 - 1;
 
 /** The entries that several stores share. */
 export class KvMemory {
+  /** The unique fields, by `table/field`. */
+  readonly unique = new Map<string, MemoryUnique>();
   readonly #system: Pick<System, "clock">;
   readonly #kept = new Map<string, Kept>();
   readonly #watches = new Set<(changes: readonly KvChange[]) => void>();
@@ -67,6 +70,7 @@ export class KvMemory {
     for (const { key, revision } of steps) {
       if (revision !== undefined && (this.get(key)?.revision ?? 0) !== revision) return undefined;
     }
+    for (const unique of this.unique.values()) unique.check(steps, (key) => this.get(key) !== undefined);
     const revision = this.#next();
     const changes: KvChange[] = [];
     for (const { key, value, ttl, keepTtl } of steps) {
@@ -106,7 +110,8 @@ export class KvMemory {
   }
 
   #keep(entry: KvEntry, ttl: number | undefined): void {
-    this.#kept.get(entry.key)?.timer?.cancel();
+    this.#release(entry.key);
+    for (const unique of this.unique.values()) unique.add(entry);
     this.#sorted?.add(entry.key);
     const until = ttl === undefined ? Infinity : this.#system.clock.now() + ttl;
     this.#kept.set(entry.key, { entry, until, timer: this.#expireAt(entry.key, until) });
@@ -129,9 +134,17 @@ export class KvMemory {
   }
 
   #remove(key: string): void {
-    this.#kept.get(key)?.timer?.cancel();
+    this.#release(key);
     this.#kept.delete(key);
     this.#sorted?.delete(key);
+  }
+
+  /** Ends the timer of an entry, and frees its unique values. */
+  #release(key: string): void {
+    const kept = this.#kept.get(key);
+    if (kept === undefined) return;
+    kept.timer?.cancel();
+    for (const unique of this.unique.values()) unique.remove(kept.entry);
   }
 
   #next(): number {
@@ -154,6 +167,7 @@ export class MemoryKv implements Db {
     keepTtl: true,
     ranges: true,
   };
+  readonly queryOptions = ["has", "offset"] as const;
   readonly #memory: KvMemory;
   readonly #loop: FairLoop;
   readonly #ending = new AbortController();
@@ -209,8 +223,25 @@ export class MemoryKv implements Db {
     return search(this.#memory.list(`${query.table}/`), query);
   }
 
-  async count({ table, where }: DbFilter): Promise<number> {
-    return (await this.find({ table, where, limit: Infinity })).length;
+  async count({ table, where, has }: DbFilter): Promise<number> {
+    return (await this.find({ table, where, has, limit: Infinity })).length;
+  }
+
+  async addUnique({ table, field }: DbField): Promise<void> {
+    await this.#loop.next();
+    const { unique } = this.#memory;
+    const id = `${table}/${field}`;
+    if (!unique.has(id)) unique.set(id, new MemoryUnique({ table, field }, this.#memory.list(`${table}/`)));
+  }
+
+  listUnique(): Promise<DbField[]> {
+    return Promise.resolve(
+      Array.from(this.#memory.unique.values(), ({ table, field }) => ({ table, field })),
+    );
+  }
+
+  dropUnique({ table, field }: DbField): Promise<boolean> {
+    return Promise.resolve(this.#memory.unique.delete(`${table}/${field}`));
   }
 
   /** A search in memory reads all entries. */

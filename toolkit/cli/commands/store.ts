@@ -1,6 +1,7 @@
 /** `muon store` */
 import { stores } from "../../../os/kv/stores.ts";
 import { parseUrls } from "../../../os/kv/urls.ts";
+import type { Db, DbField } from "../../../os/store/db.ts";
 import { isName } from "../../../os/store/names.ts";
 import type { Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
@@ -20,6 +21,7 @@ import {
   storeSource,
   type TransferContext,
 } from "../../store/transfer.ts";
+import { addUniqueFields, uniqueFieldsOf } from "../../store/unique_fields.ts";
 import { transferWithWorkflows } from "../../store/workflows.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
@@ -34,6 +36,7 @@ const WORDS: Readonly<Record<string, readonly number[]>> = {
   restore: [1, 2],
   copy: [2],
   migrate: [0, 1],
+  drop_unique: [2, 3],
 };
 
 /** The URLs of the stores that `--kv` and `--db` choose. */
@@ -59,7 +62,8 @@ export default defineCommand({
   details: "ACTION is backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE].\n" +
     "A store is a URL, as for --kv, which is the default. Entries keep their expiries; locks are left out.\n" +
     "FILE may be - for stdout or stdin. backup is safe while services run. Stop them before restore and copy.\n" +
-    "migrate converts a store to the newest format. Processes of earlier releases fail afterwards.",
+    "migrate converts a store to the newest format. Processes of earlier releases fail afterwards.\n" +
+    "The action drop_unique TABLE FIELD [STORE] allows duplicates in a field that no program declares unique any more.",
   flags: {
     force: { type: "boolean", help: "Write over entries with the same keys; read an empty store" },
     replace: { type: "boolean", help: "The same, and delete its other entries" },
@@ -79,7 +83,9 @@ export default defineCommand({
     const [action = "", ...words] = line.words;
     if (!Object.hasOwn(WORDS, action) || !WORDS[action]!.includes(words.length)) {
       throw wrongUse(
-        "Write backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE]",
+        action === "drop_unique"
+          ? "Write drop_unique TABLE FIELD [STORE]"
+          : "Write backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE]",
         HELP,
       );
     }
@@ -108,7 +114,7 @@ export default defineCommand({
       if (url !== undefined || urls.length === 1) return url ?? urls[0]!;
       throw wrongUse(
         "--kv and --db choose several stores: name one at a time",
-        `muon store ${action} FILE STORE`,
+        `muon store ${action} ${action === "drop_unique" ? "TABLE FIELD" : "FILE"} STORE`,
       );
     };
     const context = { system, signal: io.signal, note: (text: string) => writeNote(io, text) };
@@ -142,6 +148,9 @@ export default defineCommand({
       }
       return 0;
     }
+    if (action === "drop_unique") {
+      return await dropUnique(io, await openSource(urlOf(words[2])), { table: words[0]!, field: words[1]! });
+    }
     if (action === "backup") {
       const store = await openSource(urlOf(words[1]));
       const about = { store: store.url, time: Math.round(system.clock.wall()), selection, progress };
@@ -156,8 +165,9 @@ export default defineCommand({
       ? await spool(words[0]!, io)
       : undefined;
     const all = from === undefined ? backupSource(piped?.path ?? words[0]!, words[0]!) : await sourceOf(from);
+    const part = choose(all, to);
     const result = await transferWithWorkflows(
-      choose(all, to),
+      part,
       to,
       {
         ...context,
@@ -166,6 +176,7 @@ export default defineCommand({
         progress,
       },
     );
+    await addUniqueFields(part, to, context);
     if (from !== undefined && await heldLocks(from, context) > 0) context.note(IN_USE);
     return print(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
   },
@@ -175,7 +186,9 @@ export default defineCommand({
 function selectionOf(action: string, flags: Partial<Record<keyof Selection, string>>): Selection {
   const namesOf = (flag: keyof Selection): readonly string[] => {
     const names = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
-    if (names.length > 0 && action === "migrate") throw wrongUse(`migrate has no --${flag}`, HELP);
+    if (names.length > 0 && ["migrate", "drop_unique"].includes(action)) {
+      throw wrongUse(`${action} has no --${flag}`, HELP);
+    }
     if (names.every((name) => isName(name.replace(/\*$/, "")))) return names;
     throw wrongUse(
       `--${flag} takes names with commas between them, which may end in *`,
@@ -216,6 +229,24 @@ async function migrate(
   if (io.json) io.out(`${jsonLine({ store: url, from, to, migrated: from !== to && !dryRun })}\n`);
   else if (from === to) io.out(`${url} needs no migration\n`);
   else io.out(`${url} ${dryRun ? "would be" : "is"} migrated from format ${from} to ${to}\n`);
+}
+
+async function dropUnique(io: Io, { kv, url }: OpenStore, { table, field }: DbField): Promise<0> {
+  const db: Partial<Db> = kv;
+  if (db.dropUnique === undefined) {
+    throw refusal(`${url} keeps no unique fields itself. Name the database of the table`);
+  }
+  if (!await db.dropUnique({ table, field })) {
+    const known = (await uniqueFieldsOf(kv)).map((one) => `${one.table} ${one.field}`).sort().join(", ") ||
+      "none";
+    throw refusal(`${table} has no unique field ${field} in ${url}. The unique fields are: ${known}`);
+  }
+  io.out(
+    `${
+      io.json ? jsonLine({ store: url, table, field }) : `${field} of ${table} is no longer unique in ${url}`
+    }\n`,
+  );
+  return 0;
 }
 
 function progressTo(io: Io, clock: Clock): (done: number, total?: number) => void {

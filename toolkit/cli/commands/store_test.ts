@@ -155,3 +155,25 @@ test("a store that is named wrongly is not created, and migrate passes over a ca
   assert.deepEqual([code, out.match(/needs no migration/g).length], [0, 2]);
   assert.deepEqual(readdirSync(world.folder).filter((name) => !/^(FROM|TO)/.test(name)), []);
 });
+
+test("copy takes the unique fields of the chosen tables, and does not check other tables", async () => {
+  await using world = await setUp();
+  await using from = new SqliteKv(join(world.folder, "FROM"), await system());
+  await using to = new SqliteKv(join(world.folder, "TO"), await system());
+  for (const table of ["orders", "users"]) await from.addUnique({ table, field: "id" });
+  await from.commit(["orders/2", "orders.old/2"].map((key) => ({ key, value: utf8('{"id":1}') })));
+  await from.commit([{ key: "orders/3", value: utf8("{}") }]);
+  await to.commit(["users/2", "users/3"].map((key) => ({ key, value: utf8('{"id":1}') })));
+  assert.equal((await world.store("copy FROM TO --buckets orders*")).code, 0);
+  assert.deepEqual(await to.listUnique(), [{ table: "orders", field: "id" }]);
+});
+
+test("a copy to a store without unique fields says what is lost", async () => {
+  await using world = await setUp();
+  await using from = new SqliteKv(join(world.folder, "FROM"), await system());
+  await from.addUnique({ table: "users", field: "id" });
+  const { err, code } = await world.store("copy FROM deno:~/deno.db --buckets users --allow_lower_tokens");
+  assert.match(err, /does not keep id of the table users unique/);
+  assert.equal(code, 0);
+  assert.match((await world.store("drop_unique users id deno:~/deno.db")).err, /keeps no unique fields/);
+});

@@ -15,7 +15,7 @@ import type { Workload } from "../../../../runtime/engine/mysql_pool.ts";
 import { type Clock, sleep } from "../../../../runtime/system/clock.ts";
 
 /** How long a change may take, in ms. */
-const ALTERING = 3_600_000;
+export const ALTERING = 3_600_000;
 /** Time between two looks at a change, in ms. Each attempt may wait for one more look, so that a busy table gets its turn. */
 const LOOK = 25;
 /** The most looks for which a change may wait for its lock. */
@@ -28,7 +28,7 @@ const QUIET_ATTEMPTS = 3;
 /** Only MariaDB applies its limit for statements to `ALTER TABLE`. */
 const SETTINGS = "SET lock_wait_timeout = 1 /*M! , max_statement_time = 0 */";
 /** The errors if another process has made the change. */
-const EXISTS: readonly string[] = ["1060", "1061"];
+const EXISTS: readonly string[] = ["1060", "1061", "1091", "1359"];
 /** The errors if the change did not get its lock: a timeout, a deadlock, and `KILL QUERY`. */
 const NO_LOCK: readonly string[] = ["1205", "1213", "1317"];
 
@@ -55,7 +55,7 @@ export class Alterations {
     this.#observer = options.link({ connections: 1 });
   }
 
-  /** Adds a column or an index, unless it exists. Waits for as long as other transactions keep the table. */
+  /** Changes the table, unless the change is made. Waits for as long as other transactions keep the table. */
   run(statement: string): Promise<void> {
     const running = this.#last.then(() => this.#repeat(statement));
     this.#last = running.catch(() => {});
@@ -92,7 +92,8 @@ export class Alterations {
     { id, looks, signal }: { readonly id: number; readonly looks: number; readonly signal: AbortSignal },
   ): Promise<void> {
     const waits = `SELECT 1 FROM information_schema.processlist
-      WHERE id = ${id} AND state = 'Waiting for table metadata lock' AND info LIKE '%ALTER TABLE muon%'`;
+      WHERE id = ${id} AND state = 'Waiting for table metadata lock'
+      AND (info LIKE '%ALTER TABLE muon%' OR info LIKE '%CREATE TRIGGER IF NOT EXISTS muon%')`;
     for (let waited = 0; waited <= looks;) {
       await sleep(this.#options.clock, LOOK, { signal });
       await this.#observer.run(async (query) => {

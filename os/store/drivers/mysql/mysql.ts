@@ -13,7 +13,7 @@ import { MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
-import type { Db, DbFilter, DbQuery } from "../../db.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../../db.ts";
 import {
   type KvAbilities,
   type KvChange,
@@ -23,9 +23,13 @@ import {
   type KvOptions,
   type KvStep,
 } from "../../kv.ts";
+import { countAmong, findAmong } from "../../list_scan.ts";
+import { listOf } from "../../names.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
+import { SqlUnique } from "../../sql_unique.ts";
 import { Watches } from "../../watches.ts";
 import { Alterations } from "./alterations.ts";
+import { MysqlConstraints } from "./constraints.ts";
 import { type ExpiringEntry, readEntries, readPage, type Select } from "./pages.ts";
 import { MysqlSearch } from "./search.ts";
 import {
@@ -65,12 +69,15 @@ export interface MysqlKvOptions {
 /** A store in MySQL or MariaDB. */
 export class MysqlKv implements Db, WithOrigin {
   readonly name = "mysql";
+  readonly queryOptions = ["has", "offset"] as const;
   readonly #options: MysqlKvOptions;
   readonly #pool: MysqlPool;
   readonly #closing = new AbortController();
   readonly #reader: MysqlLink<Limits>;
   readonly #writer: MysqlWriter;
   readonly #search: MysqlSearch;
+  readonly #constraints: MysqlConstraints;
+  readonly #unique: SqlUnique;
   readonly #watches: Watches;
   readonly #changes: MysqlWatches;
   readonly #indexing = new Map<string, Promise<void>>();
@@ -111,6 +118,12 @@ export class MysqlKv implements Db, WithOrigin {
     });
     this.#writer = new MysqlWriter(table, writer, { clock, warn });
     this.#search = new MysqlSearch(table, reader, alterations);
+    this.#constraints = new MysqlConstraints(table, { reader, search: this.#search, alterations });
+    this.#unique = new SqlUnique(this.#constraints, {
+      get: (key) => this.get(key),
+      find: (query) => this.find(query),
+      commit: (steps, options) => this.#writer.commit(steps, options),
+    });
     this.#watches = new Watches(clock, { keepsAlive: true });
     this.#changes = new MysqlWatches(table, { reader, poller, clock });
   }
@@ -128,7 +141,7 @@ export class MysqlKv implements Db, WithOrigin {
   }
 
   async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    const revision = await this.#writer.commit(steps, options);
+    const revision = await this.#unique.commit(steps, options);
     this.#changes.wake();
     return revision;
   }
@@ -166,14 +179,21 @@ export class MysqlKv implements Db, WithOrigin {
     return this.#reader.run((query) => readOrigin(query, this.#options.table, create));
   }
 
-  async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+  find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+    return query.has?.length
+      ? findAmong((page) => this.#find(page, options), query)
+      : this.#find(query, options);
+  }
+
+  async #find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     const { limit, bytes } = query;
     const select: Select = (columns, limit) => this.#search.select(columns, { ...query, limit }, options);
     const rows = await (bytes === undefined ? select<Row>(COLUMNS, limit) : readPage(select, limit, bytes));
     return rows.map(entryOf);
   }
 
-  async count({ table, where }: DbFilter, options?: KvOptions): Promise<number> {
+  async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
+    if (has?.length) return await countAmong((page) => this.#find(page, options), { table, where, has });
     const [row] = await this.#search.select<{ count: number }>(
       "COUNT(*) AS count",
       { table, where },
@@ -182,7 +202,22 @@ export class MysqlKv implements Db, WithOrigin {
     return row!.count;
   }
 
+  async addUnique(unique: DbField): Promise<void> {
+    await this.#unique.add(unique);
+    await this.#constraints.restoreTriggers();
+  }
+
+  listUnique(): Promise<DbField[]> {
+    return this.#unique.list();
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    return this.#unique.drop(unique);
+  }
+
   index(table: string, field: string): Promise<void> {
+    // MariaDB has no index for lists, and that of MySQL refuses rows with long items or items of another type.
+    if (listOf(field) !== undefined) return Promise.resolve();
     const id = `${table}/${field}`;
     const indexing = this.#indexing.get(id) ??
       this.#search.index(table, field).finally(() => this.#indexing.delete(id));

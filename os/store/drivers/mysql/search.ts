@@ -15,6 +15,7 @@ import { looseText, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
 import type { DbFilter, DbQuery, DbValue } from "../../db.ts";
 import { type Dialect, inTable, searchSql } from "../../sql_search.ts";
 import type { KvOptions } from "../../kv.ts";
+import { tracesOf } from "../../list_scan.ts";
 import { isField } from "../../names.ts";
 import type { Alterations } from "./alterations.ts";
 import { ALIVE, KEY } from "./table.ts";
@@ -50,10 +51,19 @@ export function fieldsOf(value: Uint8Array): string | null {
   return fields;
 }
 
-/** If the field is missing, the inner function returns all fields, and the outer one what is before their first NUL. */
-function expressionOf(field: string): string {
+/**
+ * Returns the expression of a field. If the field is missing, the inner function returns all fields, and the outer one what
+ * is before their first NUL.
+ */
+export function expressionOf(field: string): string {
   const from = `SUBSTRING_INDEX(COALESCE(fields, X''), ${literal(`\0${field}=`)}, -1)`;
   return `SUBSTRING_INDEX(${from}, X'00', 1)`;
+}
+
+/** A filter or a query. */
+export interface Search extends DbFilter, Partial<Omit<DbQuery, keyof DbFilter>> {
+  /** The condition for the state of the entries. @default {those that are alive} */
+  readonly state?: string;
 }
 
 /** The searches and indexes of one store. */
@@ -70,10 +80,10 @@ export class MysqlSearch {
     this.#alterations = alterations;
   }
 
-  /** Returns some columns of the entries that match. */
+  /** Returns some columns of the entries that match. For `has`, these are only candidates. */
   async select<Row>(
     columns: string,
-    search: DbFilter & Partial<DbQuery>,
+    search: Search,
     options?: KvOptions,
   ): Promise<Row[]> {
     const run = () =>
@@ -127,11 +137,12 @@ export class MysqlSearch {
       : this.#table;
   }
 
-  #where({ table, where, order, after, limit }: DbFilter & Partial<DbQuery>): string {
+  #where({ table, where, has, order, after, offset, limit, state = ALIVE }: Search): string {
     const column = (field: string) => this.#columns.get(`${table}/${field}`);
     const dialect = (field: (name: string) => string, most = Infinity): Dialect => ({
       field: (name) => [field(name)],
       value: (value) => [sortable(value)],
+      has: ({ item }) => tracesOf(item).map((trace) => `LOCATE(${literal(trace)}, value)`).join(" OR "),
       // No key is so long that it is cut.
       placeholder: (_, value) => literal(utf8(String(value)).subarray(0, most)),
       key: KEY,
@@ -146,9 +157,10 @@ export class MysqlSearch {
     // The column is NULL in the rows of other tables, so this skips their part of the index.
     if (order !== undefined && column(order.field)) filters.push(`${column(order.field)} >= X''`);
     const sorted = dialect((name) => column(name) ?? `LEFT(${expressionOf(name)}, ${PREFIX})`, PREFIX);
-    return [ALIVE, ...filters, searchSql(sorted, { table, where: [], order, after, limit }).sql].join(
-      " AND ",
-    );
+    return [state, ...filters, searchSql(sorted, { table, where: [], has, order, after, offset, limit }).sql]
+      .join(
+        " AND ",
+      );
   }
 
   async #alter(statements: readonly string[]): Promise<void> {

@@ -7,11 +7,14 @@
 import { failureOf } from "../../../../runtime/engine/errors.ts";
 import type { MysqlLink } from "../../../../runtime/engine/mysql.ts";
 import type { Query } from "../../../../runtime/engine/mysql_connection.ts";
+import { codeOf } from "../../../../runtime/engine/mysql_errors.ts";
 import { literal, NOW } from "../../../../runtime/engine/mysql_literal.ts";
+import { messageOf } from "../../../../runtime/model/errors.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import { byUtf8, type KvOptions, type KvStep } from "../../kv.ts";
 import { bytesIn } from "../../ranges.ts";
 import { isTransient } from "../../transient_keys.ts";
+import { DUPLICATE } from "./constraints.ts";
 import { fieldsOf } from "./search.ts";
 import { ALIVE, KEY, type Limits, positionsIn, REMEMBERED } from "./table.ts";
 
@@ -19,6 +22,8 @@ import { ALIVE, KEY, type Limits, positionsIn, REMEMBERED } from "./table.ts";
 const STRIDE = 64;
 /** How often a process that writes removes old rows, in ms, and how many at a time. */
 const SWEEP = { every: 10_000, rows: 1_000 } as const;
+/** The errors of a simple write that meets another row in a unique index: NULL as `writer`, or that of a trigger. */
+const OTHER_ROW: readonly string[] = ["1048", DUPLICATE];
 
 /** A connection that writes. */
 export interface Writer extends Limits {
@@ -79,14 +84,12 @@ export class MysqlWriter {
     { signal, progressed }: KvOptions = {},
   ): Promise<number | undefined> {
     const sends = bytesIn(steps);
-    const revision = await this.#link.run(async (query, { number, floor, packet }) => {
+    const result = await this.#link.run(async (query, { number, floor, packet }) => {
       const last = this.#last = Math.max(this.#last, floor);
       if (steps.length === 0) return last;
       const [{ value, revision, keepTtl }] = steps as [KvStep];
       const isSimple = steps.length === 1 && value && revision !== 0 && !keepTtl && value.length < packet / 8;
-      let written: number | undefined;
-      if (isSimple) written = await this.#one(query, steps[0]!, { number, last });
-      else {
+      const inTransaction = async (): Promise<number | undefined> => {
         const sql = this.#many(steps, { number, last });
         if (sql.length >= packet) {
           throw this.#link.error(
@@ -95,13 +98,26 @@ export class MysqlWriter {
           );
         }
         const [{ revision }] = (await query<[{ revision: number | string | null }][]>(sql)).at(-1)!;
-        written = revision === null ? undefined : Number(revision);
+        return revision === null ? undefined : Number(revision);
+      };
+      // Only the error of the transaction names the unique index.
+      const explain = (error: unknown): Promise<number | undefined> =>
+        OTHER_ROW.includes(codeOf(error)) ? inTransaction() : Promise.reject(error);
+      try {
+        const written =
+          await (isSimple ? this.#one(query, steps[0]!, { number, last }).catch(explain) : inTransaction());
+        this.#last = Math.max(this.#last, written ?? 0);
+        return written;
+      } catch (error) {
+        if (codeOf(error) !== DUPLICATE) throw error;
+        // A duplicate is an ordinary result, and throwing here would close the connection.
+        await query("ROLLBACK");
+        return this.#link.error(undefined, messageOf(error), error);
       }
-      this.#last = Math.max(this.#last, written ?? 0);
-      return written;
     }, { signal, progressed, sends, writes: true });
     if (this.#clock.now() >= this.#sweepAt) void this.#sweep();
-    return revision;
+    if (typeof result === "object") throw result;
+    return result;
   }
 
   /** Writes one value with a prepared statement. */
@@ -195,8 +211,10 @@ function nextSql(others: string, writer: number): string {
 
 /** Both take the last revision, the ttl in µs, the value, its fields and the key. */
 function statementsOf(table: string, writer: number): Statements {
-  const stamp = (others: string) =>
-    `writer = ${writer}, revision = LAST_INSERT_ID(${nextSql(others, writer)})`;
+  // A unique index can lead an upsert to the row of another key. NULL makes that update fail.
+  const ifSameKey = `IF(${KEY} = VALUES(${KEY}), ${writer}, NULL)`;
+  const stamp = (others: string, by: string | number = writer) =>
+    `writer = ${by}, revision = LAST_INSERT_ID(${nextSql(others, writer)})`;
   const [integer, content] = [
     "CAST(? AS SIGNED)",
     `expires = ${NOW} + CAST(? AS SIGNED), value = ?, fields = ?`,
@@ -205,7 +223,7 @@ function statementsOf(table: string, writer: number): Statements {
     update: `UPDATE ${table} SET ${stamp(`${integer}, revision`)}, ${content}
       WHERE ${KEY} = ? AND revision = ${integer} AND ${ALIVE}`,
     upsert: `INSERT INTO ${table} SET ${stamp(integer)}, ${content}, ${KEY} = ?
-      ON DUPLICATE KEY UPDATE ${stamp(`${integer}, revision`)},
+      ON DUPLICATE KEY UPDATE ${stamp(`${integer}, revision`, ifSameKey)},
         expires = VALUES(expires), value = VALUES(value), fields = VALUES(fields)`,
   };
 }

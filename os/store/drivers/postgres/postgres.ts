@@ -15,8 +15,10 @@ import { schemaOf } from "../../../../runtime/engine/postgres_place.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
-import type { Db, DbFilter, DbQuery } from "../../db.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../../db.ts";
+import { countAmong, findAmong, type FindCandidates } from "../../list_scan.ts";
 import { searchSql } from "../../sql_search.ts";
+import { SqlUnique } from "../../sql_unique.ts";
 import {
   type KvChange,
   type KvDumped,
@@ -29,10 +31,11 @@ import {
 } from "../../kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches } from "../../watches.ts";
+import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
 import { indexField, type Link, migrate, missingIndex, prepareTables, readOrigin } from "./schema.ts";
-import { findRows } from "./search.ts";
-import { ALIVE, DIALECT, withinBytes } from "./sql.ts";
+import { findRows, selectRows } from "./search.ts";
+import { ALIVE, CANDIDATES, DIALECT, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { PostgresWriter } from "./writer.ts";
 import { endOfRange, inPages, PAGE_BYTES } from "../../ranges.ts";
@@ -69,12 +72,14 @@ export class PostgresKv implements Db, WithOrigin {
     keepTtl: true,
     ranges: true,
   };
+  readonly queryOptions = ["has", "offset"] as const;
   readonly #options: PostgresKvOptions;
   readonly #reader: Link;
   /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
   readonly #writer: PostgresWriter;
   /** Builds indexes, which may take minutes. Its connection closes soon afterwards. */
   readonly #builder: Link;
+  readonly #unique: SqlUnique;
   readonly #watches: Watches;
   readonly #changes: PostgresWatches;
   readonly #indexing = new Map<string, Promise<void>>();
@@ -88,6 +93,15 @@ export class PostgresKv implements Db, WithOrigin {
     this.#reader = this.#link(options.address.max, { dropped: () => this.#changes.wake() });
     this.#writer = new PostgresWriter(this.#link(1), clock);
     this.#builder = this.#link(1, { settings: { idle_timeout: 1 } });
+    const constraints = new PostgresConstraints(this.#reader, {
+      link: this.#builder,
+      system: options.system,
+    });
+    this.#unique = new SqlUnique(constraints, {
+      get: (key) => this.get(key),
+      find: (query) => this.find(query),
+      commit: (steps, options) => this.#writer.commit(steps, options),
+    });
     this.#watches = new Watches(clock, { keepsAlive: true });
     // Each commit deletes expired entries.
     this.#changes = new PostgresWatches(this.#reader, clock, (watch) => this.commit([], watch));
@@ -102,7 +116,7 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return this.#writer.commit(steps, options);
+    return this.#unique.commit(steps, options);
   }
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
@@ -149,18 +163,34 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+    if (this.#scansLists(query)) return await findAmong(this.#candidates(options), query);
     const hasIndex = (field: string) => this.#indexed.has(`${query.table}/${field}`);
     return (await this.#reader.run((session) => findRows(session, query, hasIndex), options)).map(entryOf);
   }
 
-  async count({ table, where }: DbFilter, options?: KvOptions): Promise<number> {
-    const { sql, parameters } = searchSql(DIALECT, { table, where });
+  async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
+    const filter = { table, where, has };
+    if (this.#scansLists(filter)) return await countAmong(this.#candidates(options), filter);
+    const { sql, parameters } = searchSql(DIALECT, filter);
     const query = `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${sql}`;
     const [row] = await this.#reader.run(
       (session) => session.query<{ count: string }>(query, parameters),
       options,
     );
     return Number(row!.count);
+  }
+
+  addUnique(unique: DbField): Promise<void> {
+    this.#writer.uniqueTables.add(unique.table);
+    return this.#unique.add(unique);
+  }
+
+  listUnique(): Promise<DbField[]> {
+    return this.#unique.list();
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    return this.#unique.drop(unique);
   }
 
   index(table: string, field: string): Promise<void> {
@@ -174,6 +204,16 @@ export class PostgresKv implements Db, WithOrigin {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
     await Promise.all([this.#reader, this.#writer, this.#builder].map((part) => part[Symbol.asyncDispose]()));
+  }
+
+  /** Whether a query searches lists, of which none is known to have an index. */
+  #scansLists({ table, has = [] }: DbFilter): boolean {
+    return has.length > 0 && !has.some(({ field }) => this.#indexed.has(`${table}/${field}[]`));
+  }
+
+  #candidates(options?: KvOptions): FindCandidates {
+    return async (query) =>
+      (await this.#reader.run((session) => selectRows(session, query, CANDIDATES), options)).map(entryOf);
   }
 
   async #index(table: string, field: string): Promise<void> {

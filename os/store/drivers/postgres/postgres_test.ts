@@ -54,6 +54,26 @@ describe("the store postgres", { skip }, () => {
     }
   });
 
+  for (const [when, deadlocks] of [["at once", 0], ["after a deadlock", 1]]) {
+    test(`batches that may share unique values take turns ${when}`, async () => {
+      const database = newDatabase();
+      await using store = await openStore(database.url);
+      await (deadlocks === 0
+        ? store.kv.addUnique({ table: "users", field: "email" })
+        : store.kv.get("users/a"));
+      psql(
+        database,
+        `CREATE SEQUENCE deadlocks; CREATE FUNCTION clash() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+          IF EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objid = 3) THEN RETURN NEW; END IF;
+          PERFORM nextval('deadlocks'); RAISE deadlock_detected USING MESSAGE = 'clash';
+        END $$`,
+        "CREATE TRIGGER clash BEFORE INSERT ON muon_kv FOR EACH ROW WHEN (NEW.key = 'users/c') EXECUTE FUNCTION clash()",
+      );
+      await Promise.all([..."abc"].map((key) => store.kv.commit(put(`users/${key}`))));
+      assert.equal(psql(database, "SELECT nextval('deadlocks') - 1"), `${deadlocks}`);
+    });
+  }
+
   test("commits that share keys in opposite orders do not deadlock, and no revision comes twice", async () => {
     const { url } = newDatabase();
     await using one = await openStore(url);

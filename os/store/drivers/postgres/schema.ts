@@ -14,12 +14,22 @@ import {
 import { checkFormat } from "../../../../runtime/model/stored_format.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
+import { listOf } from "../../names.ts";
 import { columnsOf, inTable } from "../../sql_search.ts";
 import type { KvMigrateOptions, KvMigration } from "../../kv.ts";
-import { ADD_HEAD, dialectIn, END_OF_FORMAT_1, storeSql, VERSION, writingSql, WRITTEN } from "./sql.ts";
+import {
+  ADD_HEAD,
+  dialectIn,
+  END_OF_FORMAT_1,
+  listFunctionSql,
+  storeSql,
+  VERSION,
+  writingSql,
+  WRITTEN,
+} from "./sql.ts";
 
 /** How long the creation of an index may take, in ms. */
-const INDEXING = 3_600_000;
+export const INDEXING = 3_600_000;
 /** Size of `muon_kv` up to which an index is built at once, while writes wait, in bytes. */
 const SMALL = 2 ** 19;
 /** Longest pause between two looks at an index that another process builds, in ms. */
@@ -149,9 +159,27 @@ export async function indexField(
   maintenance: Maintenance,
   { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
 ): Promise<void> {
+  const list = listOf(field);
+  if (list !== undefined) return await indexList(maintenance, { name, table, field: list });
   const definition = (schema: string): string =>
     `(${columnsOf(dialectIn(schema), field).join()}, key) WHERE ${inTable(table)}`;
   await buildIndex(maintenance, { name, definition });
+}
+
+/** `jsonb_path_ops` keeps hashes, so an item may have any length. With `fastupdate`, each search would read a backlog. */
+async function indexList(
+  maintenance: Maintenance,
+  { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
+): Promise<void> {
+  const definition = (schema: string): string =>
+    ` USING gin (${schema}.muon_kv_list(value, '${field}') jsonb_path_ops) WITH (fastupdate = off) WHERE ${
+      inTable(table)
+    }`;
+  const needs = await maintenance.link.run(async (session, { schema }) => {
+    const found = await session.query("SELECT WHERE to_regproc($1) IS NOT NULL", [`${schema}.muon_kv_list`]);
+    return found.length === 0 ? listFunctionSql(schema) : undefined;
+  });
+  await buildIndex(maintenance, { name, definition, needs });
 }
 
 /** Returns a query: whether an index is complete; no row if it does not exist. */
@@ -178,10 +206,13 @@ interface IndexState
 }
 
 /** Builds an index while writes go on. Two such builds in one table would deadlock, so it waits for any other. */
-async function buildIndex(
+export async function buildIndex(
   { link, system: { clock, random } }: Maintenance,
-  { name, definition, signal }: {
+  { name, kind = "INDEX", needs, definition, signal }: {
     readonly name: string;
+    readonly kind?: "INDEX" | "UNIQUE INDEX";
+    /** A statement that must run first. */
+    readonly needs?: string | undefined;
     /** Returns what follows the name of the table in `CREATE INDEX`. */
     readonly definition: (schema: string) => string;
     readonly signal?: AbortSignal | undefined;
@@ -190,23 +221,27 @@ async function buildIndex(
   const step = async (session: PostgresSession, { schema }: Tables): Promise<boolean> => {
     // Errors show this statement to an operator, whose search path may lack the schema.
     const index = `IF NOT EXISTS ${name} ON ${schema}.muon_kv${definition(schema)}`;
-    const create = `CREATE INDEX CONCURRENTLY ${index}`;
-    const atOnce = `${SCHEMA_LOCK}; SET LOCAL lock_timeout = '50ms'; CREATE INDEX ${index}`;
+    const create = `CREATE ${kind} CONCURRENTLY ${index}`;
+    const atOnce = `${SCHEMA_LOCK}; SET LOCAL lock_timeout = '50ms'; CREATE ${kind} ${index}`;
     const [state] = await session.query<IndexState>(INDEX_STATE, [name]);
     const { valid, owns, creates, owner, ownerCreates, small, busy } = state!;
     if (valid) return true;
     if (!owns || !creates) {
       const grant = ownerCreates ? "" : `, and first needs: GRANT CREATE ON SCHEMA ${schema} TO ${owner}`;
+      const statements = needs === undefined ? create : `${needs}; ${create}`;
       throw link.error(
         "denied",
-        `only the owner of muon_kv can create an index${grant}. Run as the owner: ${create}`,
+        `only the owner of muon_kv can create an index${grant}. Run as the owner: ${statements}`,
       );
     }
+    if (needs !== undefined && !busy) await session.query(`${SCHEMA_LOCK}; ${needs}`);
     if (small && valid === null && !busy && await finishes(session, atOnce)) return false;
     if (busy) {
       await sleep(clock, BUILDING * random.next(), { signal });
       return false;
     }
+    // `busy` is newer than `valid`. If another process has finished in between, it relies on the index already.
+    if (valid === false && (await session.query<IndexState>(INDEX_STATE, [name]))[0]!.valid) return true;
     // Behind a pooler, the settings would stay in a session that other programs get.
     if (!session.pooled) await session.query(NO_TIMEOUTS);
     // A build that was interrupted leaves an index that is not used.

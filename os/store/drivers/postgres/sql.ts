@@ -8,6 +8,8 @@
  * @module
  */
 
+import { toHex, utf8 } from "../../../../runtime/util/bytes.ts";
+import { tracesOf } from "../../list_scan.ts";
 import { rankOf } from "../../memory_search.ts";
 import type { Dialect } from "../../sql_search.ts";
 
@@ -228,11 +230,31 @@ function fieldSql(name: string, prefix: string = ""): string[] {
   return [`${prefix}muon_kv_rank(value, '${name}')`, `${prefix}muon_kv_text(value, '${name}') COLLATE "C"`];
 }
 
+/** Returns the statement that creates the function for the indexes of lists. `schema` is quoted. */
+export function listFunctionSql(schema: string): string {
+  return `CREATE OR REPLACE FUNCTION ${schema}.muon_kv_list(value bytea, field text) RETURNS jsonb LANGUAGE plpgsql ` +
+    "IMMUTABLE AS $$ BEGIN RETURN convert_from(value, 'UTF8')::jsonb -> field; " +
+    "EXCEPTION WHEN data_exception THEN RETURN NULL; END $$";
+}
+
 /** The SQL of searches, for a session whose search path has the store's schema. */
 export const DIALECT: Dialect = {
   field: fieldSql,
   value: (value) => [rankOf(value), typeof value === "string" ? value : ""],
+  has: ({ field, item }, bind) =>
+    (item === 0 || item === 1 ? [item, item === 1] : [item])
+      .map((form) => `muon_kv_list(value, '${field}') @> ${bind(JSON.stringify([form]))}::text::jsonb`).join(
+        " OR ",
+      ),
   placeholder: (position) => `$${position}`,
+};
+
+/** As {@link DIALECT}, but `has` finds only candidates. `muon_kv_list` exists only once a list has an index. */
+export const CANDIDATES: Dialect = {
+  ...DIALECT,
+  has: ({ item }, bind) =>
+    tracesOf(item).map((trace) => `position(decode(${bind(toHex(utf8(trace)))}::text, 'hex') IN value) > 0`)
+      .join(" OR "),
 };
 
 /** As {@link DIALECT}, for a session with any search path. `schema` is quoted. */

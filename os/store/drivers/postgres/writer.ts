@@ -30,6 +30,12 @@ const NOTIFY =
 /** It waits for no lock, so it cannot deadlock with a commit. Its plan is not kept, as the table may be small at first. */
 const REMOVE_DELETED = `DELETE FROM muon_kv WHERE key = ANY(ARRAY(SELECT key FROM muon_kv
   WHERE key = ANY(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb))) AND value IS NULL FOR UPDATE SKIP LOCKED))`;
+/**
+ * A batch locks its keys in order, but not its unique values, so two batches with the same values would deadlock. They
+ * take turns instead. The lock comes before those of the rows.
+ */
+const IN_TURN = " FROM pg_advisory_xact_lock(1836412782, 3)";
+const DEADLOCK = "40P01";
 
 interface Commit {
   readonly steps: readonly KvStep[];
@@ -40,6 +46,8 @@ interface Commit {
 
 /** Sends one transaction at a time. Commits that arrive meanwhile share the next one, and its fsync. */
 export class PostgresWriter implements AsyncDisposable {
+  /** The tables that are known to have unique fields, or that a deadlock has made suspects. */
+  readonly uniqueTables = new Set<string>();
   readonly #link: Link;
   readonly #clock: Clock;
   readonly #waiting = new Set<Commit>();
@@ -109,7 +117,13 @@ export class PostgresWriter implements AsyncDisposable {
         }
         const writing = this.#write(wanted, { session, version });
         if (version > 1) this.#note(wanted, session);
-        const rows = await writing;
+        const rows = await writing.catch((error) => {
+          // Another process may have declared the unique fields. The link tries again.
+          if (error?.code === DEADLOCK) {
+            for (const table of tablesOf(wanted)) this.uniqueTables.add(table);
+          }
+          throw error;
+        });
         wanted.forEach((commit, n) => {
           // A caller that has reported a timeout must not go on as if it had succeeded.
           if (!rejectIfAborted(commit)) {
@@ -149,7 +163,9 @@ export class PostgresWriter implements AsyncDisposable {
         ))
       ),
     );
-    return session.prepared(FORMATS[version]!.write, [json]);
+    const takesTurn = commits.length > 1 && this.uniqueTables.size > 0 &&
+      tablesOf(commits).some((table) => this.uniqueTables.has(table));
+    return session.prepared(FORMATS[version]!.write + (takesTurn ? IN_TURN : ""), [json]);
   }
 
   /** The announcement follows its write at once, so that it is made even if this process exits after the response. */
@@ -177,6 +193,13 @@ function rejectIfAborted({ options, reject }: Commit): boolean {
   if (!isAborted(options)) return false;
   reject(options.signal?.reason);
   return true;
+}
+
+/** Returns the buckets of some commits, except muon's own. */
+function tablesOf(commits: readonly Commit[]): string[] {
+  return commits.flatMap(({ steps }) => steps.map(({ key }) => bucketOf(key))).filter((name) =>
+    !name.startsWith("muon.")
+  );
 }
 
 function deletesTransient({ key, value }: KvStep): boolean {

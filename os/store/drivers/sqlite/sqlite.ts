@@ -9,9 +9,15 @@ import { fileError, type FileKind, replacedError, Writer } from "../../../../run
 import { MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
-import { missingTables, type SqlDatabase, sqlFailure } from "../../../../runtime/system/database.ts";
+import {
+  missingTables,
+  type SqlDatabase,
+  sqlFailure,
+  writeAtomically,
+} from "../../../../runtime/system/database.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
-import type { Db, DbFilter, DbQuery } from "../../db.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../../db.ts";
+import { SqlUnique } from "../../sql_unique.ts";
 import { buildIndex, findIndex } from "../../sqlite_index.ts";
 import { SqliteSearch } from "../../sqlite_search.ts";
 import {
@@ -24,6 +30,7 @@ import {
   type KvStep,
   NO_STORE_HERE,
 } from "../../kv.ts";
+import { isViolation, SqliteConstraints } from "./constraints.ts";
 import { ALIVE, KvTable, prepareTables, TABLES } from "./table.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
 import { Watches, type WatchSession } from "../../watches.ts";
@@ -84,6 +91,8 @@ export class SqliteKv implements Db, WithOrigin {
     keepTtl: true,
     ranges: true,
   };
+  readonly queryOptions = ["has", "offset"] as const;
+  readonly #unique: SqlUnique;
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
@@ -107,6 +116,23 @@ export class SqliteKv implements Db, WithOrigin {
     this.#system = system;
     this.#watches = new Watches(system.clock);
     this.#loop = new FairLoop(system.platform);
+    const constraints = new SqliteConstraints({
+      read: async (work) => {
+        const { database } = this.#current() ?? await this.#open();
+        return this.#read(() => work(database));
+      },
+      write: async (work) => {
+        const { database, writer } = this.#current() ?? await this.#open();
+        return await writer.write(() => work(database));
+      },
+      index: (table, field) => this.index(table, field),
+      now: () => system.clock.wall(),
+    });
+    this.#unique = new SqlUnique(constraints, {
+      get: (key) => this.get(key),
+      find: (query) => this.find(query),
+      commit: (steps, options) => this.#commit(steps, options),
+    });
   }
 
   async get(key: string): Promise<KvEntry | undefined> {
@@ -115,11 +141,20 @@ export class SqliteKv implements Db, WithOrigin {
     return this.#read(() => table.get(key, this.#system.clock.wall()));
   }
 
-  async commit(steps: readonly KvStep[], options: KvOptions = {}): Promise<number | undefined> {
-    const { writer, table } = this.#current() ?? await this.#open();
+  commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
+    return this.#unique.commit(steps, options);
+  }
+
+  async #commit(steps: readonly KvStep[], options: KvOptions = {}): Promise<number | undefined> {
+    const file = this.#current() ?? await this.#open();
     for (const { value } of steps) this.#logged += (value?.length ?? 0) / 4_096;
     const signal = new AbortState(options);
-    return await writer.write(() => table.commit(steps, this.#system.clock.wall()), { signal, notify: true });
+    const result = await file.writer.write(() => tryCommit(file, steps, this.#system.clock.wall()), {
+      signal,
+      notify: true,
+    });
+    if (typeof result === "object") throw result.violation;
+    return result;
   }
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
@@ -183,6 +218,18 @@ export class SqliteKv implements Db, WithOrigin {
     // Writes between two slices could move a row, so that it is counted twice or not at all.
     using snapshot = await this.#snapshot();
     return await this.#inSlices(new SqliteSearch(snapshot.database).count(filter, now), options);
+  }
+
+  addUnique(unique: DbField): Promise<void> {
+    return this.#unique.add(unique);
+  }
+
+  listUnique(): Promise<DbField[]> {
+    return this.#unique.list();
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    return this.#unique.drop(unique);
   }
 
   index(table: string, field: string): Promise<void> {
@@ -356,6 +403,24 @@ export class SqliteKv implements Db, WithOrigin {
 
   #wake(): void {
     for (const done of [...this.#waiting]) done();
+  }
+}
+
+/** Returns the error for a duplicate, because throwing it would fail all commits that share the transaction. */
+function tryCommit(
+  { database, table }: OpenFile,
+  steps: readonly KvStep[],
+  now: number,
+): number | undefined | { readonly violation: unknown } {
+  try {
+    // SQLite undoes the statement that fails. Only a value after the first step needs a savepoint.
+    if (steps.every(({ value }, at) => at === 0 || !value)) return table.commit(steps, now);
+    let revision: number | undefined;
+    writeAtomically(database, () => revision = table.commit(steps, now));
+    return revision;
+  } catch (error) {
+    if (isViolation(error)) return { violation: error };
+    throw error;
   }
 }
 

@@ -1,0 +1,106 @@
+/**
+ * The unique fields of the store `sqlite`. `CREATE UNIQUE INDEX` would stop all writers while it reads the whole file. So
+ * two triggers look into the field's ordinary index, which is built in slices. SQLite has one writer at a time, so that
+ * is just as safe.
+ *
+ * @module
+ */
+
+import { messageOf } from "../../../../runtime/model/errors.ts";
+import type { SqlRunner } from "../../../../runtime/system/database.ts";
+import type { DbField, DbFilter } from "../../db.ts";
+import { inTable, searchSql } from "../../sql_search.ts";
+import type { Constraint, Constraints } from "../../sql_unique.ts";
+import { DIALECT, fieldIn, findIndex, nameOf } from "../../sqlite_index.ts";
+
+/** How the error of a trigger begins. */
+const VIOLATION = "another row has the same value in the unique field";
+/** The events of the triggers, by the last part of their names. */
+const EVENTS = { unique_insert: "INSERT", unique_update: "UPDATE OF value" } as const;
+
+/** What {@link SqliteConstraints} needs of its store. */
+export interface SqliteFile {
+  /** Runs statements that read. */
+  read<T>(work: (database: SqlRunner) => T): Promise<T>;
+  /** Runs statements in a transaction. */
+  write<T>(work: (database: SqlRunner) => T): Promise<T>;
+  /** As `Db.index`. */
+  index(table: string, field: string): Promise<void>;
+  /** Returns the time, in ms since the epoch. */
+  now(): number;
+}
+
+/** Whether a trigger has refused a duplicate. */
+export function isViolation(error: unknown): boolean {
+  return messageOf(error).includes(VIOLATION);
+}
+
+/** The constraints of one file. */
+export class SqliteConstraints implements Constraints {
+  readonly isViolation = isViolation;
+  readonly #file: SqliteFile;
+
+  constructor(file: SqliteFile) {
+    this.#file = file;
+  }
+
+  async list(): Promise<Constraint[]> {
+    const sql = "SELECT name FROM sqlite_master WHERE type='trigger' AND name GLOB 'kv/*/*/unique_insert'";
+    return (await this.#file.read((database) => database.prepare(sql).all())).map(({ name }) => {
+      const [, table = "", field = ""] = String(name).replaceAll("^", "").split("/");
+      return { table, field, name: labelOf({ table, field }), complete: true };
+    });
+  }
+
+  async create(unique: DbField): Promise<boolean> {
+    const { table, field } = unique;
+    await this.#file.index(table, field);
+    return await this.#file.write((database) => {
+      if (repeatedIn(database, unique, 1).length > 0) return false;
+      const index = findIndex(database, table, field)!;
+      const value = fieldIn("new", field);
+      for (const [name, event] of Object.entries(EVENTS)) {
+        database.exec(`CREATE TRIGGER IF NOT EXISTS "${nameOf(table, field)}/${name}" AFTER ${event} ON kv
+          WHEN ${inTable(table, "new.key")} AND ${value} > -9e999 BEGIN
+            SELECT RAISE(ABORT, '${VIOLATION} ${labelOf(unique)}') FROM ${index.from}
+            WHERE ${index.field} = ${value} AND ${inTable(table)} AND key <> new.key;
+          END`);
+      }
+      return true;
+    });
+  }
+
+  drop({ table, field }: DbField): Promise<void> {
+    return this.#file.write((database) => {
+      for (const name of Object.keys(EVENTS)) {
+        database.exec(`DROP TRIGGER IF EXISTS "${nameOf(table, field)}/${name}"`);
+      }
+    });
+  }
+
+  async repeated(unique: DbField, limit: number): Promise<string[]> {
+    await this.#file.index(unique.table, unique.field);
+    return await this.#file.read((database) => repeatedIn(database, unique, limit));
+  }
+
+  expired(filter: DbFilter, limit: number): Promise<string[]> {
+    const { sql, parameters } = searchSql(DIALECT, filter);
+    return this.#file.read((database) =>
+      database.prepare(`SELECT key FROM kv INDEXED BY kv_expires WHERE expires<=? AND ${sql} LIMIT ?`)
+        .all(this.#file.now(), ...parameters, limit).map(({ key }) => String(key))
+    );
+  }
+}
+
+/** With the quotes, no label is a part of another. */
+function labelOf({ table, field }: DbField): string {
+  return `"${table}/${field}"`;
+}
+
+function repeatedIn(database: SqlRunner, { table, field }: DbField, limit: number): string[] {
+  const index = findIndex(database, table, field)!;
+  return database.prepare(
+    `SELECT min(key) AS key FROM ${index.from} WHERE ${index.field} > -9e999 AND ${inTable(table)}
+    GROUP BY ${index.field} HAVING count(*) > 1 LIMIT ?`,
+  ).all(limit).map(({ key }) => String(key));
+}
