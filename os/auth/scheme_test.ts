@@ -30,7 +30,9 @@ test("a guard reads the chosen scheme and Bearer, also after forwarding, and ref
   }
   assert.equal(await w.shop.run(true), "nobody");
   await assert.rejects(w.shop.run(false, sent(token, "JWT")), /send it as authorization: Token TOKEN/);
-  await assert.rejects(w.shop.run(false, sent("a.b.c")), { status: "unauthenticated" });
+  for (const wrong of [sent("a.b.c"), sent(token, "My Token"), sent(`${token} more`)]) {
+    await assert.rejects(w.shop.run(false, wrong), { status: "unauthenticated" });
+  }
 });
 
 test("tokenOf reads another scheme only with the setting", async () => {

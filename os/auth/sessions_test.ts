@@ -94,6 +94,13 @@ test("revoke ends only one token of a session, which can still log the session o
   assert.deepEqual(await w.statuses(second), [REFUSED]);
 });
 
+test("the token of a session is verified only once", async () => {
+  await using w = await start();
+  const token = await w.logins.start(ADA);
+  await elapse(w.clock, 1);
+  assert.equal(await w.tokens.verify(token), await w.tokens.verify(token));
+});
+
 test("a further token keeps what the options do not change", async () => {
   await using w = await start();
   const describe = async (token) => {

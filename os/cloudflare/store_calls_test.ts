@@ -7,7 +7,7 @@ import { Method, Service } from "../../edge.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/played_cloudflare.ts";
 import { track } from "../../tests/support/stepped_time.ts";
-import { allow, auth, config, configStore, Every, kv, lock } from "../mod.ts";
+import { allow, auth, config, configStore, Every, kv, lock, sessions } from "../mod.ts";
 
 const MINUTE = 60_000;
 const DAY = 86_400_000;
@@ -343,4 +343,15 @@ test("a request needs no ctx, and is checked against the operator's token of its
   assert.equal(await statusOf(OPERATOR_TOKEN, shop.environment), 200);
   assert.equal(await statusOf(OPERATOR_TOKEN, rotated), 403);
   assert.equal(await statusOf(rotated.MUON_OPERATOR_TOKEN, rotated), 200);
+});
+
+test("a later request extends and ends a session", async () => {
+  await using shop = worker();
+  let token;
+  await shop.run(async (ctx) => token = await ctx.use(sessions).start({ id: "ada" }));
+  await shop.run(async (ctx) => token = await ctx.use(sessions).extend(token));
+  const verify = (ctx) => ctx.use(auth).verify(token).then(({ id }) => id, ({ status }) => status);
+  assert.equal(await shop.run(verify), "ada");
+  await shop.run((ctx) => ctx.use(sessions).endAll("ada"));
+  assert.equal(await shop.run(verify), "unauthenticated");
 });
