@@ -81,6 +81,9 @@ const TLS: Readonly<Record<keyof ServiceTls, true>> = { ca: true, cert: true, ke
 /** Former names of options, with the current ones. */
 const RENAMED: Readonly<Record<string, string>> = { origins: "cors" };
 
+/** Largest `checkTimeout`, in ms. */
+const LONGEST_CHECK = 3_600_000;
+
 const HOOKS = ["beforeStart", "afterStart", "beforeStop", "afterStop"] as const;
 
 /**
@@ -254,6 +257,12 @@ export function checkServiceOptions({ stopTimeout: given, ...options }: ServiceO
   if (!(stopTimeout >= 0 && stopTimeout <= MAX_DURATION)) {
     throw new RangeError(
       `stopTimeout must be from 0 to ${MAX_DURATION} ms: current value is ${stopTimeout}`,
+    );
+  }
+  const checkTimeout = options.checkTimeout ?? 1;
+  if (!(checkTimeout > 0 && checkTimeout <= LONGEST_CHECK)) {
+    throw new RangeError(
+      `checkTimeout must be more than 0 and at most ${LONGEST_CHECK} ms: current value is ${checkTimeout}`,
     );
   }
   if (options.cors !== undefined && !Array.isArray(options.cors)) {

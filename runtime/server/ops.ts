@@ -13,7 +13,7 @@ import { METRICS_CONTENT_TYPE } from "../util/metrics_text.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import { type DebugInfo, subscriptionHealth } from "./debug.ts";
 
-/** Timeout of a readiness check, in ms. */
+/** Default timeout of a readiness check, in ms. */
 export const CHECK_TIMEOUT = 1_000;
 
 /** Options of {@link createOps}. */
@@ -26,6 +26,8 @@ export interface OpsOptions {
   readonly debug: DebugInfo;
   /** Readiness checks by name. */
   readonly checks: Readonly<Record<string, () => unknown>>;
+  /** How long each check may take, in ms. @default {1000} */
+  readonly checkTimeout?: number | undefined;
 }
 
 /** The paths that are served. */
@@ -82,26 +84,32 @@ export async function scrape(options: OpsOptions): Promise<string> {
 }
 
 /** Returns the failed checks, with the reasons. */
-export async function unready({ clock, debug, checks }: OpsOptions): Promise<Record<string, string>> {
+export async function unready(
+  { clock, debug, checks, checkTimeout }: OpsOptions,
+): Promise<Record<string, string>> {
   const health = debug.health();
-  return health === "ok" ? await runChecks(checks, clock) : { service: health };
+  return health === "ok" ? await runChecks(checks, clock, checkTimeout) : { service: health };
 }
 
 /** Runs checks at the same time. Returns the reasons of those that fail, by their names. */
-export async function runChecks(checks: OpsOptions["checks"], clock: Clock): Promise<Record<string, string>> {
+export async function runChecks(
+  checks: OpsOptions["checks"],
+  clock: Clock,
+  timeout: number = CHECK_TIMEOUT,
+): Promise<Record<string, string>> {
   const failing: Record<string, string> = {};
   await Promise.all(
     Object.entries(checks).map(async ([name, check]) => {
-      const complaint = await complaintOf(check, clock);
+      const complaint = await complaintOf(check, clock, timeout);
       if (complaint !== undefined) failing[name] = complaint;
     }),
   );
   return failing;
 }
 
-function complaintOf(check: () => unknown, clock: Clock): Promise<string | undefined> {
+function complaintOf(check: () => unknown, clock: Clock, timeout: number): Promise<string | undefined> {
   return new Promise((resolve) => {
-    const timer = clock.after(CHECK_TIMEOUT, () => resolve(`not done after ${CHECK_TIMEOUT} ms`));
+    const timer = clock.after(timeout, () => resolve(`not done after ${timeout} ms`));
     const asked = async () => await check();
     asked().then(
       (result) => result === false ? RETURNED_FALSE : undefined,

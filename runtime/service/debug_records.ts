@@ -38,6 +38,8 @@ export interface RecordsOptions {
   readonly backlog: () => Promise<NodeBacklog>;
   /** Resources that the options of the process list, for all of its services. */
   readonly uses: readonly AnyResource[];
+  /** How long the check of a resource may take, in ms. @default {1000} */
+  readonly checkTimeout?: number | undefined;
 }
 
 /** The records of a service's process. */
@@ -132,8 +134,12 @@ export class Records implements DebugRecords {
   }
 
   async resources(service: ServiceDefinition): Promise<readonly ResourceReport[]> {
-    const { mesh, uses, system: { clock } } = this.#options;
+    const { mesh, uses, checkTimeout: timeout, system: { clock } } = this.#options;
     const { reportResources } = await outsideOfTime(clock, import("./resource_reports.ts"));
-    return await reportResources(mesh.resources, { listed: [...service.uses ?? [], ...uses], clock });
+    return await reportResources(mesh.resources, {
+      listed: [...service.uses ?? [], ...uses],
+      clock,
+      timeout,
+    });
   }
 }

@@ -28,6 +28,8 @@ const HIDDEN = { check: "see the log of the node" };
 export interface ReadinessOptions {
   /** The checks by name. */
   readonly checks: OpsOptions["checks"];
+  /** How long each check may take, in ms. @default {1000} */
+  readonly timeout?: number | undefined;
   /** Whether only the log may name the checks and their errors. */
   readonly hidden: boolean;
   /** Whether all work of the node is reported to {@link Readiness.noteWork}. If not, the node never counts as idle. */
@@ -90,7 +92,9 @@ export class Readiness {
     const round = this.check();
     const late = Promise.withResolvers<void>();
     // Unlike the timeout of a check, this timer keeps the process alive.
-    const timer = clock.after(2 * CHECK_TIMEOUT, late.resolve, { background: false });
+    const timer = clock.after(2 * (this.#options.timeout ?? CHECK_TIMEOUT), late.resolve, {
+      background: false,
+    });
     // A virtual clock stands still while a test awaits the start, so a check that hangs would never time out.
     if (clock.virtual) platform.endOfTurn(late.resolve);
     await until(signal, Promise.race([round, late.promise])).finally(() => timer.cancel());
@@ -123,7 +127,7 @@ export class Readiness {
 
   async #runRound(): Promise<void> {
     const { system: { clock }, checked } = this.#options;
-    const checking = runChecks(this.#checks, clock);
+    const checking = runChecks(this.#checks, clock, this.#options.timeout);
     clock.track?.(checking);
     const failing = await checking;
     this.#round = undefined;

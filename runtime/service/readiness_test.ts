@@ -211,3 +211,17 @@ test("a ready node keeps its calls after timeouts, but not once it cannot be rea
   await Promise.all([a.service.stop(), nodes.pass(1_000)]);
   assert.equal(await nodes.called(caller), "b");
 });
+
+test("checkTimeout gives a slow check more time, for callers and for /readyz", async () => {
+  await using nodes = new BillingNodes();
+  const { clock, platform } = nodes.world.system;
+  const a = await nodes.start("a", working);
+  const b = await nodes.start("b", working, { checkTimeout: 2_000 });
+  a.check = b.check = () => new Promise<void>((done) => clock.after(1_300, done));
+  await nodes.pass(8_000);
+  assert.equal(await nodes.called(await nodes.caller()), "b");
+  const asked = [a, b].map(({ service }) => platform.network.fetch(`http://${service.address}/readyz`));
+  await nodes.pass(2_000);
+  assert.deepEqual((await Promise.all(asked)).map(({ status }) => status), [503, 200]);
+  await assert.rejects(nodes.start("c", working, { checkTimeout: 0 }), /checkTimeout must be more than 0/);
+});

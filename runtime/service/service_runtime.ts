@@ -108,6 +108,7 @@ export class ServiceRuntime {
     this.#storedQueues = new StoredQueues((work) => this.#leftToOthers(work), log);
     this.readiness = new Readiness({
       checks: { ...this.mesh.resources.checks(this.#uses), ...options.checks },
+      timeout: options.checkTimeout,
       hidden: options.ops === false,
       seesAllWork: how.routes.length === 0,
       checked: () => {
@@ -156,6 +157,7 @@ export class ServiceRuntime {
             address: () => this.#ports.recordAddress,
             backlog: () => this.#backlog.own(),
             uses: options.uses ?? [],
+            checkTimeout: options.checkTimeout,
           }),
         }),
       },
@@ -298,7 +300,10 @@ export class ServiceRuntime {
     const phases = new Phases({ clock, log });
     const errors: unknown[] = [];
     // Before the node leaves the registry: the last requests may call other services of this process.
-    if (this.#how.open?.reusePort) await this.#ports.handOverPublic(signal);
+    if (this.#how.open?.reusePort) {
+      using share = deadlineIn(clock, (this.#how.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) / 4);
+      await this.#ports.handOverPublic(AbortSignal.any([signal, share.signal]));
+    }
     const left = this.#own.registration?.stop(signal);
     try {
       // The order matters. The node leaves the registry first, so that no new caller finds it. It accepts calls until
@@ -420,6 +425,7 @@ export class ServiceRuntime {
         ...mesh.resources.checks(this.#uses),
         ...options.checks,
       },
+      checkTimeout: options.checkTimeout,
       metrics: this.#metrics,
     };
   }
