@@ -23,7 +23,7 @@ const asText: Reading = ({ text }) => text;
 export const READINGS: readonly Reading[] = [
   asText,
   // As for flags.
-  ({ text }) => text === "1" ? true : text === "0" ? false : undefined,
+  ({ text = "" }) => /^(?:true|1)$/i.test(text) ? true : /^(?:false|0)$/i.test(text) ? false : undefined,
   ({ value }) =>
     /^-?\d{1,155}$/.test(String(value)) && typeof value !== "object" ? BigInt(String(value)) : undefined,
   // Only if no digit is lost.

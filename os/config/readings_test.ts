@@ -6,6 +6,7 @@ import * as v from "valibot";
 import { z } from "zod";
 import { parseConfig } from "../../runtime/config/config_formats.ts";
 import { checkConfig, readConfig } from "../../runtime/config/config_file.ts";
+import { parseValue } from "../../runtime/config/flag_values.ts";
 import { AuthWorld } from "../../tests/support/auth_world.ts";
 import { config } from "../mod.ts";
 
@@ -143,4 +144,14 @@ test("a date is ISO text in JSON, YAML and variables", async () => {
     ) assert.deepEqual(await settings(schema, source), { at: new Date(at) });
     await assert.rejects(settings(schema, { env: { SHOP_AT: "2026-02-30" } }), /at: .*variable SHOP_AT/);
   }
+});
+
+test("a boolean may have capital letters, and a text keeps them", async () => {
+  const schema = z.object({ open: z.boolean(), full: z.boolean(), word: z.string() });
+  const env = { SHOP_OPEN: "TRUE", SHOP_FULL: "False", SHOP_WORD: "TRUE" };
+  assert.deepEqual(await settings(schema, { env }), { open: true, full: false, word: "TRUE" });
+  assert.deepEqual(["TRUE", "False"].map((text) => parseValue("boolean", [text], "MUON_INSECURE")), [
+    true,
+    false,
+  ]);
 });

@@ -98,8 +98,8 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
       }
       return value;
     case "boolean":
-      if (value === "true" || value === "1") return true;
-      if (value === "false" || value === "0") return false;
+      if (/^(?:true|1)$/i.test(value)) return true;
+      if (/^(?:false|0)$/i.test(value)) return false;
       throw wrong(from, "true or false", value);
     case "number":
       // Number("") and Number(" ") are 0, but an empty value is a mistake.
