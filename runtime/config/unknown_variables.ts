@@ -6,6 +6,7 @@
  * @module
  */
 
+import { TRACE_PAYLOADS } from "../model/span.ts";
 import { PARENT_TERMINAL } from "../system/parent_terminal.ts";
 import type { Platform } from "../system/platform.ts";
 import { distance } from "../util/suggest.ts";
@@ -34,7 +35,7 @@ const environments = new WeakMap<Variables, TrackedVariables>();
 /** An environment that remembers which variables were asked for. Each unknown variable is reported once. */
 export class TrackedVariables implements Variables {
   readonly #source: Variables;
-  readonly #known = new Set<string>([...Object.keys(FLAGS).map(variableOf), PARENT_TERMINAL]);
+  readonly #known = new Set<string>([...Object.keys(FLAGS).map(variableOf), PARENT_TERMINAL, TRACE_PAYLOADS]);
   readonly #reported = new Set<string>();
 
   private constructor(source: Variables) {

@@ -146,6 +146,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       // A publisher that sends no trace has not decided.
       const isRecorded = recorder.samples(published === undefined ? undefined : isSampled(published));
       if (isRecorded) joinSpan(call, span = recorder.open(what, traceparent, metadata));
+      if (span !== undefined) recorder.payloads?.add(span, "input", call.input);
     }
     try {
       const output = span?.within === undefined ? handle(call) : span.within(() => handle(call));

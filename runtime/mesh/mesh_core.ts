@@ -28,7 +28,7 @@ import {
   type ServiceDefinition,
   serviceNameOf,
 } from "../model/definition.ts";
-import type { CallStats } from "../model/call_stats.ts";
+import { type CallStats, mistakesOf } from "../model/call_stats.ts";
 import { MuonError } from "../model/errors.ts";
 import type { ReadOptions, StoredEvent } from "../model/event.ts";
 import type { Candidate, Decision, Filter } from "../model/selection.ts";
@@ -293,7 +293,7 @@ export class MeshCore implements Mesh, Outgoing {
     return {
       calls: Array.from(this.#client.stats, (stats) => {
         const { service, endpoint } = stats;
-        return { service, endpoint, ...counts(stats) };
+        return { service, endpoint, ...counts(stats), ...mistakesOf(stats) };
       }),
       published: Array.from(
         this.#publisher.stats,

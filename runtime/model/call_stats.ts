@@ -37,3 +37,31 @@ export class CallStats {
     if (ms !== undefined) this.latency.observe(ms);
   }
 }
+
+/** The statuses that a caller causes. `failed_precondition` is none of them: it depends on the state of the service. */
+const MISTAKES: readonly Status[] = [
+  "invalid_argument",
+  "out_of_range",
+  "unauthenticated",
+  "permission_denied",
+  "not_found",
+  "already_exists",
+  "canceled",
+];
+
+/** The part of some counts that says how many errors the callers have caused. */
+export interface Mistakes {
+  /** Such errors, as a wrong input or a missing token. They are included in `errors`. @default {0} */
+  readonly mistakes?: number;
+}
+
+/** Whether a status means that the caller has made a mistake, or has given up. */
+export function isCallersMistake(status: string): boolean {
+  return MISTAKES.includes(status as Status);
+}
+
+/** Counts the errors that callers have caused. */
+export function mistakesOf({ failed }: CallStats): Mistakes {
+  const mistakes = MISTAKES.reduce((sum, status) => sum + (failed.get(status) ?? 0), 0);
+  return mistakes === 0 ? {} : { mistakes };
+}

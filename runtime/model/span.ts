@@ -12,7 +12,7 @@ import { TRACEPARENT } from "./trace.ts";
 /** Whether a span is a call that was made or handled, or an event that was published or handled; as in OpenTelemetry. */
 export type SpanKind = "client" | "server" | "producer" | "consumer";
 
-/** A call or an event, as one process saw it. Neither inputs and outputs nor metadata are recorded. */
+/** A call or an event, as one process saw it. Metadata is never recorded. */
 export interface Span {
   /** Its side. A call has two spans: `client` where it was made, and `server` where it was handled. */
   readonly kind: SpanKind;
@@ -46,6 +46,41 @@ export interface Span {
   readonly attempts?: readonly Attempt[];
   /** How the node was picked. */
   readonly decision?: Decision;
+  /** Input and output of a handler, if the process records them and the reader asks for them. */
+  readonly payload?: Readonly<Record<"input" | "output", RecordedValues>>;
+}
+
+/** The variable with which `muon dev` makes its processes record inputs and outputs. */
+export const TRACE_PAYLOADS = "MUON_TRACE_PAYLOADS";
+
+/** An input or output, with its credentials redacted. */
+export interface RecordedValues {
+  /** JSON; a line for each item of a stream. Empty if there was no value. */
+  readonly text: string;
+  /** Whether a part is missing, because it was too large or was bytes. */
+  readonly isCut: boolean;
+}
+
+/** Decodes the inputs of a call, and encodes its outputs. */
+export interface ValueCodec {
+  /** Decodes an input. */
+  decode(bytes: Uint8Array): unknown;
+  /** Encodes an output. */
+  encode(value: unknown): Uint8Array;
+}
+
+/** A codec that notes the values of one call. */
+export interface PayloadTap extends ValueCodec {
+  /** Keeps the values, also later ones, as the payload of a span. */
+  keepFor(span: OpenSpan): void;
+}
+
+/** Records inputs and outputs. */
+export interface PayloadRecorder {
+  /** Wraps the codec of a call. */
+  tap(codec: ValueCodec, endpoint: string): PayloadTap;
+  /** Adds a value that passes no such codec to the payload of a span. */
+  add(span: OpenSpan, side: "input" | "output", value: unknown): void;
 }
 
 /** What is known of a span when it begins. */
@@ -93,6 +128,8 @@ function withoutOldB3(metadata: Metadata, propagated: Readonly<Record<string, st
 export interface SpanRecorder {
   /** Calls that take longer are kept even if their trace is not sampled, in ms. */
   readonly slow: number;
+  /** Records inputs and outputs. @default {they are not recorded} */
+  readonly payloads?: PayloadRecorder | undefined;
   /**
    * Whether a call or event gets a span. With OpenTelemetry each does, as its sampler is asked when the span opens.
    *
@@ -134,6 +171,8 @@ export interface RecentRequest {
   readonly follow?: boolean;
   /** How long a stream that continues collects before each item, in ms. @default {100} */
   readonly interval?: number;
+  /** Whether `spans` have their {@link Span.payload}. @default {false} */
+  readonly payloads?: boolean;
 }
 
 /** Input of `Debug.Explain`: a call that the node could make. */

@@ -1,7 +1,7 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
  * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog`,
- * `Debug.Reassign`, `Debug.Later`, `Debug.DeliverNow`, `Debug.Work` and `Debug.Workflows`.
+ * `Debug.Reassign`, `Debug.Later`, `Debug.DeliverNow`, `Debug.Routes`, `Debug.Work` and `Debug.Workflows`.
  *
  * @module
  */
@@ -15,6 +15,7 @@ import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/even
 import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema.ts";
 import { storedSchema } from "../model/stored_schema.ts";
+import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { WorkflowDescription } from "../model/workflow.ts";
@@ -52,6 +53,8 @@ export interface DebugInfo {
   registryAway(): number;
   /** Counts the calls and events of the process. @default {there are none} */
   traffic?(): Traffic;
+  /** Returns the routes of `service.app`, as `GET /path`. @default {there are none} */
+  routes?(): readonly string[];
   /** What only some callers may see. @default {nothing is recorded} */
   readonly records?: DebugRecords;
 }
@@ -95,6 +98,7 @@ export interface Traffic {
     readonly endpoint: string;
     readonly requests: number;
     readonly errors: number;
+    readonly mistakes?: Mistakes["mistakes"];
   }[];
   /** Published events. All services of the process share them. */
   readonly published: readonly {
@@ -166,6 +170,8 @@ export interface Stats {
   readonly inflight: number;
   /** The same by endpoint, with how long its calls took. */
   readonly endpoints: Readonly<Record<string, Counts & { readonly latency: LatencyCounts }>>;
+  /** How many errors of each endpoint its callers have caused, as by a wrong input. @default {none} */
+  readonly mistakes?: Readonly<Record<string, number>>;
   /** Upper bounds of the buckets in which latencies are counted, in s. */
   readonly buckets: readonly number[];
   /** What the process called and published, and the events that the service handled: up to {@link MOST_ROWS} of each. */
@@ -259,6 +265,11 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       const records = await recordsFor(context, { service, info });
       return { resources: await records.resources(service.definition) };
     },
+    Routes: async (_, context) => {
+      // The path of a webhook may be its secret.
+      await recordsFor(context, { service, info });
+      return { routes: info.routes?.() ?? [] };
+    },
     Workflows: async (input, context) => {
       await recordsFor(context, { service, info });
       const { name, jobs } = service.definition;
@@ -310,7 +321,7 @@ function explainRequest(input: unknown): ExplainRequest {
 
 /** @throws {MuonError} `invalid_argument`, if it is no {@link RecentRequest}. */
 function recentRequest(input: unknown): RecentRequest {
-  const { what, trace, latest, follow, interval } = (input ?? {}) as RecentRequest;
+  const { what, trace, latest, follow, interval, payloads } = (input ?? {}) as RecentRequest;
   const isKind = (kind: unknown) => kind === "calls" || kind === "spans" || kind === "lines";
   if (what !== undefined && !(Array.isArray(what) && what.every(isKind))) {
     throw new MuonError("invalid_argument", 'what must be a list of "calls", "spans" and "lines"');
@@ -324,16 +335,19 @@ function recentRequest(input: unknown): RecentRequest {
   if (interval !== undefined && !(interval >= 10 && interval <= 60_000)) {
     throw new MuonError("invalid_argument", "interval must be 10 to 60000 ms");
   }
-  return { what, trace, latest, follow: follow === true, interval };
+  return { what, trace, latest, follow: follow === true, interval, payloads: payloads === true };
 }
 
 function stats(service: ServiceEntry, info: DebugInfo): Stats {
   const endpoints: Record<string, Stats["endpoints"][string]> = {};
+  const mistakes: Record<string, number> = {};
   const total: Counts = { requests: 0, errors: 0, canceled: 0, inflight: 0 };
   for (const [name, entry] of service.endpoints) {
     if (isDebug(name)) continue;
     const { requests, errors, canceled, inflight, latency: { counts, sum } } = entry.stats;
     endpoints[name] = { requests, errors, canceled, inflight, latency: { counts: [...counts], sum } };
+    const { mistakes: count } = mistakesOf(entry.stats);
+    if (count !== undefined) mistakes[name] = count;
     total.requests += requests;
     total.errors += errors;
     total.canceled += canceled;
@@ -353,6 +367,7 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats {
     ...unready && { unready },
     ...total,
     endpoints,
+    ...Object.keys(mistakes).length > 0 && { mistakes },
     buckets: LATENCY_BUCKETS,
     traffic: trafficOf(service.definition.name, info),
   };

@@ -171,13 +171,15 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   function run(
     call: IncomingCall,
     entry: TableEntry,
-    { marshal, started, body }: {
+    { marshal: plain, started, body }: {
       readonly marshal: Marshal;
       readonly started: number;
       readonly body: Uint8Array | undefined;
     },
   ): void {
     const { head } = call;
+    const tap = entry.internal ? undefined : recorder?.payloads?.tap(plain, head.endpoint);
+    const marshal: Marshal = tap ?? plain;
     let context: ServerCall | undefined;
     let output: unknown;
     try {
@@ -195,6 +197,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       call.watcher = context;
       if (recorder !== undefined && !entry.internal) joinSpan(context, spanOf(call, { recorder, entry }));
       const { span } = context;
+      if (span !== undefined) tap?.keepFor(span);
       output = span?.within === undefined ? entry.handle(context) : span.within(() => entry.handle(context!));
     } catch (error) {
       return fail(call, entry, { error, started, context });
@@ -314,6 +317,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     let failure = asReply(error, { entry, over });
     const declared = declaredOf(failure)?.type;
     if (declared !== undefined && context !== undefined) {
+      if (context.span !== undefined) recorder?.payloads?.add(context.span, "output", declaredOf(failure));
       beforeAnswer(call, context);
       context.sendHeader(call);
       call.fail(failure, context.trailer);

@@ -77,7 +77,9 @@ export class Records implements DebugRecords {
   }
 
   recent(request: RecentRequest, signal: AbortSignal): AsyncIterable<Recent> {
-    return this.#options.recorder.recent(request, signal);
+    const { recorder } = this.#options;
+    const recent = recorder.recent(request, signal);
+    return request.payloads && recorder.payloads ? recorder.payloads.addedTo(recent) : recent;
   }
 
   explain(request: ExplainRequest): Promise<Decision> {

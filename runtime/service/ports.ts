@@ -36,6 +36,8 @@ export interface PortsOptions {
 
 /** Listens for calls, events and HTTP requests. */
 export class Ports {
+  /** The routes of `service.app`, for the dashboard. */
+  appRoutes: readonly string[] = [];
   readonly #options: PortsOptions;
   readonly #listeners: Listener[] = [];
   readonly #protocols: ServedProtocol[] = [];
@@ -130,6 +132,7 @@ export class Ports {
         before: [mounted, this.#rest ?? []].flat(),
         inScope: this.#options.how.components.inScope,
       });
+      this.appRoutes = app?.listed ?? [];
       if (app !== undefined) mounted.push(app);
       if (open !== undefined) {
         const protocols = this.#rest === undefined

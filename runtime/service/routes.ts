@@ -41,6 +41,8 @@ const GRPC_BUILT_IN = /^\/grpc\.(?:health|reflection)\.[\w.]+\/\w+$/;
 
 /** Serves the user's routes. */
 export interface RoutesProtocol extends Protocol {
+  /** The routes that are known, as `GET /path`, without middleware. */
+  readonly listed: readonly string[];
   /** Whether a route takes the place of the built-in method that this request calls. */
   replaces(head: RequestHead): boolean;
   /** Whether a route is known to match a request. Middleware for all methods and paths below a prefix does not count. */
@@ -102,6 +104,9 @@ export async function createRoutes(
   const logNotFound = notFoundLogger(log);
   return {
     name: "routes",
+    listed: all.filter(({ method, path }) => method !== "ALL" || !path.endsWith("*")).map((
+      { method, path },
+    ) => `${method} ${path}`),
     matches: (head) => !asksForSocket(head),
     replaces: (head) =>
       replacing.some(({ method, path }) =>

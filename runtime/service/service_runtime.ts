@@ -139,6 +139,7 @@ export class ServiceRuntime {
         failing: () => unready(options.ops === false ? { ...this.#ops, checks: {} } : this.#ops),
         unready: () => this.readiness.failing,
         work: (service) => this.#workOf(service),
+        routes: () => this.#ports.appRoutes,
         deaf: () => this.#subscriptions.deaf,
         warnings: () => this.#subscriptions.warnings,
         memory: () => system.platform.memory?.(),

@@ -23,6 +23,7 @@ import { untilAborted } from "../util/async.ts";
 import { toHex } from "../util/bytes.ts";
 import { Ring } from "../util/ring.ts";
 import type { OpenTelemetry, TelemetryOptions, TelemetrySpan } from "./open_telemetry.ts";
+import type { Payloads } from "./payloads.ts";
 
 /** How many of each are kept. */
 const KEPT = { calls: 256, spans: 10_000, lines: 1_000 } as const;
@@ -56,6 +57,7 @@ export type RecorderSystem = Pick<System, "clock" | "random" | "entropy" | "plat
 /** Records spans and log lines. Each service and each mesh has one. */
 export class Recorder implements SpanRecorder {
   readonly slow = SLOW;
+  readonly payloads: Payloads | undefined;
   readonly #system: RecorderSystem;
   readonly #rings = {
     calls: new Ring<Span>(KEPT.calls),
@@ -74,9 +76,10 @@ export class Recorder implements SpanRecorder {
   #changed: PromiseWithResolvers<void> | undefined;
   #telemetry: OpenTelemetry | undefined;
 
-  constructor(system: RecorderSystem) {
+  constructor(system: RecorderSystem, payloads?: Payloads) {
+    this.payloads = payloads;
     this.#system = system;
-    this.#share = sampledShare(system.platform);
+    this.#share = sampledShare(system.platform, payloads !== undefined);
     this.#left = this.#share === 1 ? 1 : -1;
   }
 
@@ -88,7 +91,8 @@ export class Recorder implements SpanRecorder {
   samples(sampled?: boolean): boolean {
     // OpenTelemetry has a sampler of its own.
     if (this.#telemetry !== undefined) return true;
-    if (sampled !== undefined) return sampled;
+    // A developer wants to see each call, also that of a caller who samples nothing.
+    if (sampled !== undefined) return sampled || this.payloads !== undefined && this.#share === 1;
     if (this.#left < 0) this.#left = this.#distance();
     if (--this.#left > 0) return false;
     this.#left = this.#distance();
@@ -264,16 +268,16 @@ export class Recorder implements SpanRecorder {
 }
 
 /**
- * Share of new traces that is sampled: as OpenTelemetry's variables say, else all if stderr is a terminal, and none
- * elsewhere. Spans of 1 trace in 100 already cost 10 % of the CPU of small calls.
+ * Share of new traces that is sampled: as OpenTelemetry's variables say, else all if stderr is a terminal or
+ * payloads are recorded, and none elsewhere. Spans of 1 trace in 100 already cost 10 % of the CPU of small calls.
  */
-function sampledShare(platform: RecorderSystem["platform"]): number {
+function sampledShare(platform: RecorderSystem["platform"], hasPayloads: boolean): number {
   const sampler = platform.env("OTEL_TRACES_SAMPLER")?.trim().toLowerCase().replace(/^parentbased_/, "");
   if (sampler === "always_on" || sampler === "always_off") return sampler === "always_on" ? 1 : 0;
   const given = platform.env("OTEL_TRACES_SAMPLER_ARG");
   const share = given === undefined || given.trim() === "" ? NaN : Number(given);
   if (share >= 0 && share <= 1) return share;
-  return sampler === "traceidratio" || platform.isTerminal ? 1 : 0;
+  return sampler === "traceidratio" || platform.isTerminal || hasPayloads ? 1 : 0;
 }
 
 function clean<T extends SpanEnd>(how: T): T {

@@ -8,6 +8,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import process from "node:process";
 import { isatty } from "node:tty";
+import { TRACE_PAYLOADS } from "../../../runtime/model/span.ts";
 import { PARENT_TERMINAL } from "../../../runtime/system/parent_terminal.ts";
 import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
@@ -51,7 +52,7 @@ export class ServiceProcess {
     const own = { MUON_SERVER_ID: this.id, ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) } };
     const child = this.#child = stoppable((variables) =>
       spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file], {
-        env: { ...process.env, ...env, ...RUNTIME_VARIABLES, ...variables, ...own },
+        env: { [TRACE_PAYLOADS]: "true", ...process.env, ...env, ...RUNTIME_VARIABLES, ...variables, ...own },
         stdio: ["ignore", output, "pipe"],
       })
     );
