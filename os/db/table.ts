@@ -5,6 +5,7 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
+import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { declareBucket } from "../../runtime/model/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
@@ -139,8 +140,10 @@ export interface SharedTable extends BucketOptions {
   readonly unique?: readonly string[];
   /** Until when the store is taken to keep these fields unique, in ms on the steady clock. */
   uniqueUntil?: number;
-  /** Log and clock. @default {queries do not create the indexes} */
-  readonly context?: Pick<ResourceContext, "log" | "system">;
+  /** The last report of existing duplicates that was logged. */
+  duplicates?: string;
+  /** Has the log and the clock. @default {queries do not create the indexes} */
+  readonly context?: ResourceContext;
   /** Whether queries no longer wait for the indexes. */
   indexed?: boolean;
   /** Until when readiness checks take the indexes for complete, in ms on the steady clock. */
@@ -166,9 +169,14 @@ export class TableCore extends BucketCore {
 
   /** Creates the indexes, also if the store has lost them. */
   override async ready(): Promise<void> {
-    const { store } = this.#shared;
+    const { store, context } = this.#shared;
     await (store.defersChecks ? store.ready() : this.#createIndexes({ probes: true }));
-    if (!this.#isUnique) await this.#makeUnique();
+    if (this.#isUnique) return;
+    await this.#makeUnique().catch((error) => {
+      // On the edge, the start is a part of a request.
+      const isForOperator = context!.isolate === undefined && partsOf(context!).isStarting?.();
+      throw isForOperator ? error : this.#withoutKeys(error);
+    });
   }
 
   override set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
@@ -187,15 +195,22 @@ export class TableCore extends BucketCore {
   #whenUnique<T>(write: () => Promise<T>): Promise<T> {
     if (!this.#shared.unique?.length) return write();
     return (this.#isUnique ? write() : this.#makeUnique().then(write)).catch((error) => {
-      const { name, context } = this.#shared;
-      const field = notUniqueField(error);
-      if (field === undefined || this.#call === undefined) throw error;
-      // A handler passes the error on, and its caller must not learn the keys of other rows.
-      context?.log.error("a table takes no writes", { table: name, reason: error.detail });
-      const message =
-        `The table ${name} has duplicates in its unique field ${field}. The service's log has their keys`;
-      throw new MuonError("failed_precondition", message, { id: "muon.db" });
+      throw this.#call === undefined ? error : this.#withoutKeys(error);
     });
+  }
+
+  /** Moves the keys of existing duplicates from an error to the log. Callers of a handler or of `/readyz` must not learn them. */
+  #withoutKeys(error: MuonError): MuonError {
+    const { name, context } = this.#shared;
+    const field = notUniqueField(error);
+    if (field === undefined) return error;
+    if (this.#shared.duplicates !== error.detail) {
+      context?.log.error("a table takes no writes", { table: name, reason: error.detail });
+    }
+    this.#shared.duplicates = error.detail;
+    const message =
+      `The table ${name} has duplicates in its unique field ${field}. The service's log has their keys`;
+    return new MuonError("failed_precondition", message, { id: "muon.db" });
   }
 
   /** Whether the store has lately confirmed all unique fields. */

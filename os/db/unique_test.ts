@@ -86,6 +86,15 @@ test("a caller learns the field, and only the log has the keys of existing dupli
   assert.equal(duplicateField(await join()), "email");
 });
 
+test("a readiness check after the start, which anyone can read, has no keys", async () => {
+  await using mesh = await connect(options());
+  for (const key of ["secret1", "secret2"]) await mesh.use(plain).set(key, ann);
+  await assert.rejects(async () => await users.ready!(mesh.use(users)), {
+    detail: "The table users has duplicates in its unique field email. The service's log has their keys",
+    details: undefined,
+  });
+});
+
 test("the error for many duplicates is bounded", async () => {
   await using mesh = await connect(options());
   for (let n = 0; n < 72; n++) await mesh.use(plain).set(`${n}`, { email: `${n % 12}` });

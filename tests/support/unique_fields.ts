@@ -20,6 +20,7 @@ import type { Io } from "../../toolkit/cli/command.ts";
 import { main } from "../../toolkit/cli/main.ts";
 import { without } from "../../tools/programs.ts";
 import { psql } from "../../tools/servers/postgres.ts";
+import { until } from "./engines.ts";
 import type { Unpacked } from "./releases.ts";
 import { sharedServers, withStore } from "./stores.ts";
 
@@ -191,6 +192,16 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
       await assert.rejects(node.plain.set("twin", { email: "7" }), DUPLICATE);
     });
 
+    test("two tables get the same unique field at once, in spite of many expired duplicates", async () => {
+      await using node = await nodeOf(await newDatabase());
+      await node.db.commit(Array.from({ length: 1_000 }, (_, n) => ({ ...put(`${n}`, "same"), ttl: 1 })));
+      await until(async () => await node.plain.count() === 0);
+      const other = { ...EMAIL, table: "guests" };
+      await Promise.all([node.db.addUnique!(EMAIL), node.db.addUnique!(other)]);
+      assert.equal(await node.db.dropUnique!(EMAIL), true);
+      assert.deepEqual(await node.db.listUnique!(), [other]);
+    });
+
     if (engine === "sqlite") return;
 
     test("an account that may not create the index writes nothing, until the printed SQL has run", async () => {
@@ -220,7 +231,22 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
       assert.deepEqual(await app.db.listUnique!(), []);
     });
 
-    if (engine === "postgres") return;
+    if (engine === "postgres") {
+      test("an index whose build was interrupted does not count, and is built again", async () => {
+        const url = await newDatabase();
+        await using node = await nodeOf(url);
+        await node.db.addUnique!(EMAIL);
+        administer(
+          url,
+          `UPDATE pg_index SET indisvalid = false, indisready = false
+          WHERE indrelid = 'muon_kv'::regclass AND indisunique AND NOT indisprimary`,
+        );
+        assert.deepEqual(await node.db.listUnique!(), []);
+        await node.users.set("ann", { email: "a" });
+        await assert.rejects(node.plain.set("twin", { email: "a" }), DUPLICATE);
+      });
+      return;
+    }
 
     if (engine === "mysql") {
       test("with a binary log, the owner of the database gets the SQL for an administrator, and no index", async () => {
