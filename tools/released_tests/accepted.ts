@@ -59,4 +59,10 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     reason:
       "The test expects no nodes when the process has too many open files. The lookup now rejects with that cause.",
   },
+  {
+    file: "toolkit/cli/golden_test.ts",
+    test: "the commands in golden/store.txt print what it shows",
+    kind: "text of a message",
+    reason: "The help of muon store has a further line, for the action drop_unique.",
+  },
 ];
