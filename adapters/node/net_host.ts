@@ -14,7 +14,7 @@ import { asOwnRequest, captureContext as captureOnNode } from "./async_context.t
 import { loadOnce } from "../../runtime/util/async.ts";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
+import { type Clock, sleep, type Timer } from "../../runtime/system/clock.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
 import {
   type AnswerProtocol,
@@ -74,6 +74,8 @@ export const FIRST_REQUEST = 60_000;
 export const SWEEP = 30_000;
 /** During shutdown, maximum wait for the first request of a new connection, in ms. */
 const NEWCOMER = 250;
+/** How long the clients of a shared port have for a last request, and how often to look whether all have left, in ms. */
+const HANDOVER = { longest: 1_000, step: 10 } as const;
 
 interface Connection extends FastPathConnection {
   /** Number of sweeps since the last request began. Not counted while a request is served. */
@@ -108,7 +110,8 @@ export async function serveNet(
     clock: machineClock,
   },
 ): Promise<Host> {
-  const { hostname = "127.0.0.1", port = 0, tls } = options;
+  const { hostname = "127.0.0.1", port = 0, reusePort = false, tls } = options;
+  if (reusePort) await (await import("./shared_port.ts")).checkPortSharing();
   // Node 22 never repeats a failed import. If the first caller took the last free file, no caller would get through.
   if (process.versions.node.startsWith("22.")) importWs().catch(() => {});
   const host = new NetHost(options, clock, captureContext);
@@ -130,7 +133,7 @@ export async function serveNet(
   await new Promise<void>((resolve, reject) => {
     server.once("error", (error) => reject(listenError(hostPort(hostname, port), error)));
     // Exclusive: workers of a cluster would otherwise share the port and receive each other's calls.
-    server.listen({ host: hostname, port, backlog: BACKLOG, exclusive: true }, resolve);
+    server.listen({ host: hostname, port, backlog: BACKLOG, exclusive: true, reusePort }, resolve);
   });
   host.listensOn(server);
   return host;
@@ -164,6 +167,8 @@ class NetHost implements Host {
   readonly #sockets = loadOnce(() => webSocketServer(this.#options.maxMessage ?? LIMITS.maxMessage));
   #accepted = 0;
   #draining = false;
+  /** Whether requests are still served, but each response closes its connection. */
+  #leaving = false;
   /**
    * Whether new connections are closed at once. While draining, the host still accepts some, to refuse their requests.
    */
@@ -176,6 +181,7 @@ class NetHost implements Host {
     this.#report = reporter(options);
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved, raw: true });
     const draining = () => this.#draining;
+    const leaving = () => this.#leaving;
     const { limits, tls } = options;
     this.#http2 = new NetHttp2({
       clock,
@@ -188,6 +194,9 @@ class NetHost implements Host {
     this.#fastPath = {
       get draining() {
         return draining();
+      },
+      get leaving() {
+        return leaving();
       },
       keeps: `connection: keep-alive\r\nkeep-alive: timeout=${KEEP_ALIVE / 1_000}\r\n`,
       find: (head) => {
@@ -273,7 +282,13 @@ class NetHost implements Host {
     // These versions read the certificate only when they begin to listen. Open connections stay.
     const { address, port } = server.address() as AddressInfo;
     server.close();
-    server.listen({ host: address, port, backlog: BACKLOG, exclusive: true });
+    server.listen({
+      host: address,
+      port,
+      backlog: BACKLOG,
+      exclusive: true,
+      reusePort: this.#options.reusePort === true,
+    });
   }
 
   accept(socket: Socket): void {
@@ -354,8 +369,8 @@ class NetHost implements Host {
     });
     dropEqualRepeats(message);
     const head = headOf(message);
-    // The server closes connections only while draining. Otherwise that is up to the client.
-    if (this.#draining) response.shouldKeepAlive = false;
+    // The server closes connections only while it stops. Otherwise that is up to the client.
+    if (this.#draining || this.#leaving) response.shouldKeepAlive = false;
     if (this.#draining) return sendRefusal(draining(head), response);
     const protocol = this.#mounts.http(head);
     if (protocol === undefined) return sendRefusal(this.#mounts.notFound(head), response);
@@ -364,14 +379,14 @@ class NetHost implements Host {
         const request = new NodeRequest(message);
         gone = () => request.abort();
         const answer = await protocol.answer(request, connection.peer);
-        if (this.#draining) response.shouldKeepAlive = false;
+        if (this.#draining || this.#leaving) response.shouldKeepAlive = false;
         return await sendAnswer(answer, response);
       }
       const abort = new AbortController();
       gone = () => abort.abort(new DOMException("The client has disconnected", "AbortError"));
       const request = toRequest(message, { secure: this.#options.tls !== undefined, signal: abort.signal });
       const answer = await protocol.fetch(request, connection.peer);
-      if (this.#draining) response.shouldKeepAlive = false;
+      if (this.#draining || this.#leaving) response.shouldKeepAlive = false;
       await sendResponse(answer, response);
     } catch (error) {
       if (response.destroyed) return;
@@ -434,7 +449,7 @@ class NetHost implements Host {
   }
 
   /**
-   * Accepts waiting connections, one per turn of the event loop, and reads their requests. The host refuses these
+   * Accepts waiting connections, one per turn of the event loop, and reads their requests. A drain refuses these
    * requests, so that the callers try another node. If the connections were closed instead, the requests would fail.
    */
   async #takeWaiting(signal: AbortSignal): Promise<void> {
@@ -456,6 +471,20 @@ class NetHost implements Host {
 
   goAway(): Promise<void> {
     return this.#http2.goAway();
+  }
+
+  async handOver(signal: AbortSignal): Promise<void> {
+    // Linux resets the connections that still wait when the listener closes.
+    await this.#takeWaiting(signal);
+    this.#server?.close();
+    // Only now: the clients that are sent away must not reconnect to this listener.
+    this.#leaving = true;
+    void this.goAway();
+    // Closing an idle connection at once could cross a request on the network.
+    const end = this.#clock.now() + HANDOVER.longest;
+    while (this.#raw.size > 0 && this.#clock.now() < end && !signal.aborted) {
+      await sleep(this.#clock, HANDOVER.step);
+    }
   }
 
   async drain(signal: AbortSignal): Promise<void> {

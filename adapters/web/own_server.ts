@@ -8,9 +8,11 @@ import type { HostOptions } from "../../runtime/system/host.ts";
 
 /**
  * Whether `Deno.serve` and `Bun.serve` can do what a host needs. They cannot send trailers, hand over a connection, renew
- * their certificate, report a client's, or limit connections. Deno's silently ignores client certificates.
+ * their certificate, report a client's, limit connections, or leave a shared port.
+ * Deno's silently ignores client certificates.
  */
-export function fitsOwnServer({ http2, upgrades, exposed, tls }: HostOptions): boolean {
-  return http2 !== true && upgrades !== true && exposed !== true && tls?.clientCa === undefined &&
+export function fitsOwnServer({ http2, upgrades, exposed, reusePort, tls }: HostOptions): boolean {
+  return http2 !== true && upgrades !== true && exposed !== true && reusePort !== true &&
+    tls?.clientCa === undefined &&
     tls?.renewable !== true;
 }

@@ -30,6 +30,8 @@ const NO_VALUE = /[^\t\x20-\x7e\x80-\xff]/;
 export interface FastPathHost {
   /** Whether the host is draining, so that each response is the last one on its connection. */
   readonly draining: boolean;
+  /** Whether the host leaves a shared port, so that each response that begins now is the last one. @default {false} */
+  readonly leaving?: boolean;
   /** Headers of responses that keep the connection open. They say for how long. */
   readonly keeps: string;
   /** Returns the protocol that answers a request. `undefined`: `node:http` must handle the request. */
@@ -148,13 +150,13 @@ class ShortRequestReader implements FastPath {
     let head = `HTTP/1.1 ${status} ${REASONS[status] ?? ""}\r\n`;
     for (const name in headers) head += headerLine(name, headers[name]!);
     if (cookies !== undefined) { for (const cookie of cookies) head += headerLine("set-cookie", cookie); }
-    const last = this.#host.draining;
+    const last = this.#host.draining || this.#host.leaving === true;
     head += date();
     head += last ? "connection: close\r\n" : this.#host.keeps;
     if (body instanceof ReadableStream) {
       const chunked = headers["content-length"] === undefined;
       head += chunked ? "transfer-encoding: chunked\r\n\r\n" : "\r\n";
-      return void this.#stream(body.getReader(), { head, chunked }, protocol);
+      return void this.#stream(body.getReader(), { head, chunked, last }, protocol);
     }
     // The client disconnected, so nobody can receive the response.
     if (!socket.writable) return;
@@ -188,7 +190,7 @@ class ShortRequestReader implements FastPath {
   /** Streams a body. Waits while the client reads slowly. */
   async #stream(
     reader: ReadableStreamDefaultReader<Uint8Array>,
-    { head, chunked }: { readonly head: string; readonly chunked: boolean },
+    { head, chunked, last }: { readonly head: string; readonly chunked: boolean; readonly last: boolean },
     protocol: AnswerProtocol,
   ): Promise<void> {
     const socket = this.#socket;
@@ -212,9 +214,8 @@ class ShortRequestReader implements FastPath {
         const takesMore = chunked ? this.#writeChunk(value) : socket.write(value);
         if (!takesMore) await new Promise<void>((resolve) => room = resolve);
       }
-      const last = this.#host.draining;
       if (chunked) this.#write("0\r\n\r\n");
-      this.#sent(last);
+      this.#sent(last || this.#host.draining);
     } catch (error) {
       if (socket.writable) this.#host.failed(error, { head: request, protocol });
       // The response ends without its last chunk, so the client notices that it is incomplete.

@@ -1,0 +1,37 @@
+/**
+ * Checks that processes can share a port.
+ *
+ * @module
+ */
+
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import process from "node:process";
+import { StartError } from "../../runtime/system/start_error.ts";
+
+/**
+ * A runtime may ignore `reusePort`, which would show only at the next upgrade. So this shares a free port with itself.
+ *
+ * @throws {StartError} If this system or runtime cannot share a port.
+ */
+export async function checkPortSharing(): Promise<void> {
+  const refusal = (reason: string, cause?: unknown): StartError =>
+    new StartError(
+      `Cannot share the public port: ${reason}; leave out publicReusePort (--public_reuse_port), and upgrade behind a proxy`,
+      { cause },
+    );
+  // macOS accepts the option, but gives all connections to one process.
+  if (process.platform !== "linux") throw refusal(`that needs Linux, and this system is ${process.platform}`);
+  const servers = [createServer(), createServer()];
+  try {
+    let port = 0;
+    for (const server of servers) {
+      await once(server.listen({ host: "127.0.0.1", port, exclusive: true, reusePort: true }), "listening");
+      ({ port } = server.address() as AddressInfo);
+    }
+  } catch (cause) {
+    throw refusal(`SO_REUSEPORT does not work here (${(cause as Error).message})`, cause);
+  } finally {
+    for (const server of servers) server.close();
+  }
+}
