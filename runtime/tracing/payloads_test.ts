@@ -49,7 +49,7 @@ test("what is too long, endless, bytes or unreadable is cut", () => {
   assert.deepEqual(written(["abc", "def", "ghi"], 8), { text: '"abc"\n"d', isCut: true });
   assert.deepEqual(written(["abc"], 5), { text: '"abc"', isCut: false });
   assert.deepEqual(written([new Uint8Array(3)]), { text: '"[3 bytes]"', isCut: true });
-  assert.deepEqual(written([`eyJ${"a".repeat(999)} end`]), { text: '"[redacted]"', isCut: true });
+  assert.deepEqual(written([`eyJhbGciOiJI.${"a".repeat(999)} end`]), { text: '"[redacted]"', isCut: true });
   assert.ok(written([ring], 8_000).text.length < 300);
   assert.equal(written([{ toJSON: assert.fail }]).isCut, true);
 });

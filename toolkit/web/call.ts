@@ -35,12 +35,12 @@ export type CallEvent =
  * Calls an endpoint, and responds with a {@link CallEvent} a line, as they come.
  *
  * @param asked `service`, `endpoint`, `input`; `inputs` for a stream; `node`: the beginning of its id; `token`: replaces
- * that of this process.
+ * that of this process; `asJson`: sends JSON, from which the node restores dates and bytes.
  * @param signal Cancels the call.
  * @throws {MuonError} `invalid_argument`, if something is missing.
  */
 export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSignal): Promise<Response> {
-  const { service, endpoint, input, inputs, node, token = "" } = fields(asked);
+  const { service, endpoint, input, inputs, node, asJson, token = "" } = fields(asked);
   if (typeof service !== "string" || typeof endpoint !== "string") {
     throw new MuonError("invalid_argument", "service and endpoint must be texts");
   }
@@ -69,6 +69,7 @@ export async function tryCall(line: CommandLine, asked: unknown, signal: AbortSi
       const sent = Array.isArray(inputs) ? eachOf(inputs) : input;
       const call = mesh.call(service as string, endpoint as string, sent, {
         ...chosen,
+        ...asJson === true && { contentType: "application/json" },
         ...bearer === ""
           ? tokenFor(mesh, service as string)
           : { credentials: () => ({ authorization: `Bearer ${bearer}` }) },

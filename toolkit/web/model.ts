@@ -67,6 +67,8 @@ export interface MethodView {
   readonly member: string;
   /** Whether it changes nothing, so that it is called without asking. */
   readonly reads: boolean;
+  /** `POST /orders`. @default {it has no route} */
+  readonly route?: string;
 }
 
 /** A node of a service. */
@@ -157,7 +159,16 @@ export interface SpanView {
   readonly detail?: string;
   readonly node?: string;
   readonly decision?: Decision;
+  /** Whether the call failed because of its caller. */
+  readonly isMistake?: true;
+  /** Whether its input and output were recorded. */
+  readonly hasPayload?: true;
 }
+
+/** The input and output of a call, as JSON for people. A stream has several values. */
+export type PayloadView = Readonly<
+  Record<"input" | "output", { readonly values: readonly string[]; readonly isCut: boolean }>
+>;
 
 /** A log line. */
 export interface Line {

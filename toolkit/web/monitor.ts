@@ -19,6 +19,7 @@ import { isAlive, reasonOf } from "../cli/nodes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
 import { Descriptions } from "./descriptions.ts";
 import type { Line, Point, ServiceView, Update } from "./model.ts";
+import { KeptPayloads } from "./payloads.ts";
 import { KEPT, Series } from "./rates.ts";
 import { Recordings } from "./recordings.ts";
 import { type Counts, readStats } from "./stats.ts";
@@ -57,6 +58,8 @@ export type MonitorLine = Pick<CommandLine, "system" | "registry" | "mesh" | "br
 export class Monitor implements AsyncDisposable {
   /** What the services take and return. */
   readonly descriptions: Descriptions;
+  /** The inputs and outputs of the latest calls. */
+  readonly payloads: KeptPayloads = new KeptPayloads();
   readonly #line: MonitorLine;
   readonly #listeners = new Set<(update: string) => void>();
   /** The parts that pages have. */
@@ -142,6 +145,7 @@ export class Monitor implements AsyncDisposable {
           this.#traces.add(trace, span);
           this.#traffic.trace(span);
         },
+        payload: (span, payload) => this.payloads.add(span, payload),
         line: (line) => void this.#lines.push(line),
       },
     });

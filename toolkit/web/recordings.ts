@@ -7,6 +7,8 @@
 import type { CommandLine } from "../process/command_line.ts";
 import { recordingOf } from "../../os/nodes/recordings.ts";
 import { MuonError, type ServiceRecord } from "../../plugin.ts";
+import { isCallersMistake } from "../../runtime/model/call_stats.ts";
+import type { Span } from "../../runtime/model/span.ts";
 import { fieldsText } from "./log_fields.ts";
 import type { Line, SpanView } from "./model.ts";
 import { type Place, processOf } from "./targets.ts";
@@ -22,6 +24,8 @@ const PLACED = new Set(["time", "level", "message", "service", "trace"]);
 export interface Recorded {
   /** Called for each call or event, with the id of its trace. */
   span(trace: string, span: SpanView): void;
+  /** Called for each input and output, with the id of their span. */
+  payload(span: string, payload: unknown): void;
   /** Called for each log line. */
   line(line: Line): void;
 }
@@ -70,11 +74,18 @@ export class Recordings {
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<void> {
     const access = { caller: await this.#line.mesh(), system: this.#line.system };
-    const request = { latest: LATEST, follow: true, interval: INTERVAL };
+    const request = { latest: LATEST, follow: true, interval: INTERVAL, payloads: true };
     for await (const { calls, spans, lines } of recordingOf(access, { record, node }, { request, signal })) {
-      for (const each of [...calls, ...spans]) if (!isOwn(each.endpoint)) this.#to.span(each.trace, each);
+      for (const each of [...calls, ...spans]) if (!isOwn(each.endpoint)) this.#add(each);
       for (const each of lines) if (!isOwn(each.method)) this.#to.line(lineOf(each, { record, name }));
     }
+  }
+
+  #add({ payload, ...span }: Span): void {
+    const hasPayload = payload !== undefined && span.id !== undefined;
+    if (hasPayload) this.#to.payload(span.id!, payload);
+    const isMistake = (span.kind === "client" || span.kind === "server") && isCallersMistake(span.status);
+    this.#to.span(span.trace, { ...span, ...hasPayload && { hasPayload }, ...isMistake && { isMistake } });
   }
 }
 

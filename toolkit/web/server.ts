@@ -18,6 +18,7 @@ import { deliverEventNow, readLater } from "../inspect/later_events.ts";
 import { redactedError } from "../serving/outside_error.ts";
 import { readUsage } from "../inspect/resources.ts";
 import { WorkflowNodes } from "../inspect/workflows.ts";
+import { appRoutesOf } from "./app_routes.ts";
 import { tokenFor, tryCall } from "./call.ts";
 import { runInConsole } from "./console.ts";
 import type { Monitor } from "./monitor.ts";
@@ -45,6 +46,8 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | `GET /-/live` | an event stream of {@link Update}s |
  * | `GET /-/service?name=` | what the service takes and returns |
  * | `GET /-/resources?name=` | the state of its resources, for each version |
+ * | `GET /-/routes?name=` | the routes of its `service.app` |
+ * | `GET /-/payload?span=` | the input and output of a recorded call |
  * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
@@ -65,6 +68,9 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
       });
       return json(await Promise.all(records.map((record) => readUsage(line, record, signal))));
     },
+    "GET /-/routes": async ({ signal }, url) =>
+      json(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
+    "GET /-/payload": (_, url) => json(monitor.payloads.of(url.searchParams.get("span") ?? "")),
     "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
     "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
     "POST /-/redrive": async (request) => {

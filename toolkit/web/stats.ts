@@ -13,6 +13,7 @@ const MOST = 500;
 /** Counts of one endpoint since the node started. */
 export interface Counts {
   readonly requests: number;
+  /** Without the mistakes of callers, which say nothing about the service. */
   readonly errors: number;
   /** Calls by how long they took; empty: the node does not count that. */
   readonly latency: readonly number[];
@@ -42,7 +43,7 @@ export function readStats(value: unknown): Counted {
       const { requests, errors, latency } = fields(given);
       return [name, {
         requests: count(requests),
-        errors: count(errors),
+        errors: count(count(errors) - count(fields(stats.mistakes)[name])),
         latency: list(fields(latency).counts).map(count),
       }];
     },
@@ -52,7 +53,11 @@ export function readStats(value: unknown): Counted {
       const texts = names.map((name): [K, unknown] => [name, row[name]]);
       if (texts.some(([, text]) => typeof text !== "string")) return [];
       const named = Object.fromEntries(texts) as Record<K, string>;
-      return [{ ...named, requests: count(row.requests), errors: count(row.errors) }];
+      return [{
+        ...named,
+        requests: count(row.requests),
+        errors: count(count(row.errors) - count(row.mistakes)),
+      }];
     });
   const unready = failingText(stats.unready);
   return {

@@ -36,12 +36,14 @@ export class Traces {
       if (span.start <= this.#forgotten) return;
       this.#all.set(id, spans = []);
     }
-    const isKnown = spans.some((other) =>
+    const known = spans.findIndex((other) =>
       other.kind === span.kind && other.start === span.start && other.endpoint === span.endpoint &&
       other.id === span.id
     );
-    if (isKnown || spans.length >= MOST_SPANS) return;
-    spans.push(span);
+    if (known < 0 && spans.length < MOST_SPANS) spans.push(span);
+    // A failed call arrives twice, and only one copy has the payload.
+    else if (known >= 0 && span.hasPayload) spans[known] = span;
+    else return;
     this.#changed.add(id);
     if (this.#all.size > KEPT * 1.25) this.#forget();
   }

@@ -49,6 +49,7 @@ export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceV
       endpoint: method.name,
       member: memberOf(method),
       reads: reads(method),
+      ...method.metadata.http && { route: method.metadata.http },
     })),
     topics: [
       ...new Set(

@@ -7,11 +7,12 @@
 import { Field, Fields, initial, JsonField, plain } from "./form.js";
 import { duration } from "./format.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./preact.js";
+import { exactJson, RecordedInput } from "./recorded_input.js";
 import { nodesOf } from "./state.js";
 import { Why } from "./why.js";
 
 /** @import { Decision } from "../../../plugin.ts" */
-/** @import { MethodDetails } from "../model.ts" */
+/** @import { MethodDetails, PayloadView } from "../model.ts" */
 /** @import { State } from "./state.js" */
 
 /** Values of a stream that stay on the page. */
@@ -27,13 +28,16 @@ const agreed = new Set();
  * }} Result
  */
 
-/** @param {{ state: State, service: string, method: MethodDetails }} props */
-export function CallPanel({ state, service, method }) {
+/** @param {{ state: State, service: string, method: MethodDetails, recorded?: PayloadView["input"] }} props */
+export function CallPanel({ state, service, method, recorded }) {
   const { endpoint, member, input, kind } = method;
   const takesStream = kind === "client" || kind === "bidi";
   const [value, setValue] = useState(() =>
     takesStream ? [] : input === null ? undefined : initial(input, input)
   );
+  const items = recorded?.values.join(",\n") ?? "";
+  const original = takesStream ? `[${items}]` : items;
+  const [text, setText] = useState(original);
   const [node, setNode] = useState("");
   const [token, setToken] = useState("");
   const [result, setResult] = useState(/** @type {Result | undefined} */ (undefined));
@@ -49,8 +53,9 @@ export function CallPanel({ state, service, method }) {
     /** @type {Result} */
     let now = { values: [], count: 0 };
     setResult(now);
-    const sent = takesStream ? { inputs: value } : { input: value };
     try {
+      const given = recorded === undefined ? value : exactJson(text);
+      const sent = { [takesStream ? "inputs" : "input"]: given, asJson: recorded !== undefined };
       for await (const event of post("/-/call", { service, endpoint, node, token, ...sent }, stop.signal)) {
         now = event.value === undefined
           ? { ...now, ...event }
@@ -76,7 +81,11 @@ export function CallPanel({ state, service, method }) {
     <section class="panel call" aria-label=${`Call ${member}`}>
       <header><h2>Call ${member}</h2></header>
       <form onSubmit=${submit}>
-        ${takesStream
+        ${recorded !== undefined
+          ? html`<${RecordedInput} text=${text} isCut=${
+            recorded.isCut && text === original
+          } onChange=${setText} />`
+          : takesStream
           ? html`
             <div class="field">
               <label for="field-inputs">Values</label>
@@ -122,10 +131,12 @@ export function CallPanel({ state, service, method }) {
               ${running === undefined
                 ? html`<button class="main">Call</button>`
                 : html`<button type="button" onClick=${() => running.abort()}>Stop</button>`}
-              <${Copy} text=${commandOf(
-                { service, member, node },
-                takesStream ? undefined : value,
-              )}>Copy as command<//>
+              ${recorded === undefined && html`<${Copy} text=${
+                commandOf(
+                  { service, member, node },
+                  takesStream ? undefined : value,
+                )
+              }>Copy as command<//>`}
             </div>
           `}
       </form>

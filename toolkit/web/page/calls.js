@@ -7,6 +7,7 @@
 import { clock, duration } from "./format.js";
 import { originOf } from "./insights.js";
 import { LogTable } from "./logs.js";
+import { Payload } from "./payload.js";
 import { html, useRef, useState } from "./preact.js";
 import { latestTraces, memberOf, withoutPrefix } from "./state.js";
 import { handlerPart, rowsOf } from "./waterfall.js";
@@ -123,7 +124,7 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
               `}
               <td class="number">${duration(ms)}</td>
               <td>
-                <${Status} status=${status} detail=${detail} />
+                <${Status} status=${status} detail=${detail} isMistake=${span.isMistake} />
               </td>
             </tr>
           `;
@@ -133,9 +134,16 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
   `;
 }
 
-/** The detail of a call that is ok names a declared error. @param {{ status: string, detail?: string }} props */
-function Status({ status, detail }) {
-  return status === "ok" ? detail || "ok" : html`<span class="tag broken">${status}</span>`;
+/** The detail of a call that is ok names a declared error. @param {{ status: string, detail?: string, isMistake?: boolean }} props */
+function Status({ status, detail, isMistake }) {
+  return status === "ok"
+    ? detail || "ok"
+    : html`<span class=${isMistake ? "tag mistake" : "tag broken"}>${status}</span>`;
+}
+
+/** Red is for the failures of a service. @param {Row["span"]} span */
+function colourOf({ status, isMistake }) {
+  return status === "ok" || isMistake ? "" : "broken";
 }
 
 /** The end of the last row, in ms. @param {readonly Row[]} rows */
@@ -148,11 +156,9 @@ function Strip({ rows }) {
   const end = endOf(rows);
   return html`
     <svg viewBox="0 0 200 16" preserveAspectRatio="none" aria-hidden="true">
-      ${rows.slice(0, 40).map(({ start, ms, status, depth }, at) =>
+      ${rows.slice(0, 40).map(({ start, ms, span, depth }, at) =>
         html`
-          <rect key=${at} class=${`${status === "ok" ? "" : "broken"} ${
-            depth === 0 ? "whole" : ""
-          }`} x=${start / end * 200}
+          <rect key=${at} class=${`${colourOf(span)} ${depth === 0 ? "whole" : ""}`} x=${start / end * 200}
             width=${Math.max(1, ms / end * 200)} y=${Math.min(depth, 2) * 5.5} height="4" />
         `
       )}
@@ -168,7 +174,8 @@ function Details({ state, trace }) {
   const failed = rows.find(({ span, handler }) => span === origin || handler === origin);
   const slowest = rows.filter(({ span }) => span.decision).toSorted((a, b) => b.ms - a.ms)[0];
   const [openAt, setOpen] = useState(/** @type {number | undefined} */ (undefined));
-  const open = openAt === undefined ? failed?.span.decision ? failed : slowest : rows[openAt];
+  const recorded = [origin && failed, ...rows].find((row) => row?.handler?.hasPayload);
+  const open = openAt === undefined ? recorded ?? (failed?.span.decision ? failed : slowest) : rows[openAt];
   const lines = state.lines.filter((line) => line.trace === trace.id);
   const [{ span: first, ms }] = rows;
   const short = (/** @type {string} */ name) => withoutPrefix(state, name);
@@ -181,7 +188,7 @@ function Details({ state, trace }) {
       </header>
       ${origin !== undefined && html`
         <p class="origin">
-          <b class="broken">It failed in ${short(origin.service)} ${memberOf(
+          <b class=${colourOf(origin)}>It failed in ${short(origin.service)} ${memberOf(
             state,
             origin,
           )}:</b> ${origin.detail ?? origin.status}
@@ -204,7 +211,7 @@ function Details({ state, trace }) {
                     ? memberOf(state, span)
                     : span.endpoint}
                 </span>
-                <span class=${`bar ${status === "ok" ? "" : "broken"}`}>
+                <span class=${`bar ${colourOf(span)}`}>
                   <i style=${{ left: `${start / end * 100}%`, width: `${took / end * 100}%` }}>
                     <i style=${{ left: `${part.start * 100}%`, width: `${part.width * 100}%` }}></i>
                   </i>
@@ -221,13 +228,15 @@ function Details({ state, trace }) {
         <div class="chosen-span">
           <h3>${short(open.span.service)} ${memberOf(state, open.span)}</h3>
           <p>
-            <span class=${open.status === "ok" ? "" : "broken"}>${open.status === "ok" && open.detail ||
+            <span class=${colourOf(open.span)}>${open.status === "ok" && open.detail ||
               open.status}</span>
             ${open.span.node &&
               html`${" "}on node <code>${shortId(open.span.service, open.span.node)}</code>`}
             ${open.span.from && `, called by ${short(open.span.from)}`}
           </p>
         </div>
+        ${open.handler?.hasPayload &&
+          html`<${Payload} key=${open.handler.id} state=${state} span=${open.handler} />`}
         ${open.span.decision &&
           html`<${Why} decision=${open.span.decision} by=${short(open.span.from ?? "") || "The caller"} />`}
       `}

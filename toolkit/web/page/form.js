@@ -212,5 +212,6 @@ function rangeOf({ minimum, maximum, minLength, maxLength, format }) {
       ? `at most ${most}${unit}`
       : "";
   };
-  return range(minimum, maximum) || range(minLength, maxLength, " characters") || format || "";
+  const unit = (inRange(maxLength) ?? minLength) === 1 ? " character" : " characters";
+  return range(minimum, maximum) || range(minLength, maxLength, unit) || format || "";
 }

@@ -157,7 +157,7 @@ function lastFailure({ traces }, service, { ofEvent }) {
         each.kind === "consumer" && each.service === service && each.status !== "ok"
       )
       : originOf(trace);
-    if (span?.service === service) return { trace, span };
+    if (span?.service === service && !span.isMistake) return { trace, span };
   }
   return undefined;
 }

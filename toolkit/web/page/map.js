@@ -27,6 +27,8 @@ const NORMAL = { width: 168, height: 56, gap: 88, widest: 190, heights: { node: 
 const SMALL = { width: 146, height: 30, gap: 34, widest: 90, heights: { node: 40, lane: 12 } };
 /** The width of "outside", and the margin, in px. */
 const OUTSIDE = 52, MARGIN = 16;
+/** The share of the window's height that the map may take, and the smallest zoom for that. The width always fits. */
+const WINDOW_SHARE = 0.8, READABLE = 0.7;
 
 /**
  * Squares for nodes: filled if they respond.
@@ -100,11 +102,12 @@ export function ServiceMap({ state }) {
   });
   const labels = isSmall ? [] : labelsOf(wires, boxes);
   const tall = Math.max(height, ...labels.map(({ y }) => y + MARGIN));
+  const zoom = Math.min(1, space / width, Math.max(READABLE, innerHeight * WINDOW_SHARE / tall));
 
   return html`
     <div class=${`map ${isSmall ? "small" : ""}`} ref=${box}>
       ${places.size > 0 && html`
-        <div class="plan" style=${{ height: `${tall}px`, width: `${width}px` }}>
+        <div class="plan" style=${{ height: `${tall}px`, width: `${width}px`, zoom: String(zoom) }}>
           <svg width=${width} height=${tall} aria-hidden="true">
             ${wires.map((wire) => html`<${Line} key=${wire.key} ...${wire} />`)}
             ${labels.map((wire) => html`<${Label} key=${wire.key} ...${wire} />`)}

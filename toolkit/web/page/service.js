@@ -9,6 +9,7 @@ import { Spark, Traffic } from "./charts.js";
 import { age, duration, number, percent } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
 import { Resources } from "./resources.js";
+import { Routes } from "./routes.js";
 import { nodesOf, pointsOf, summary, workOf } from "./state.js";
 
 /** @import { MethodDetails, VersionDetails } from "../model.ts" */
@@ -53,6 +54,7 @@ export function Service({ state, name, member }) {
             html`<p class="empty">Calls to a program behind a sidecar are not counted here.</p>`}
         </section>
         <${Methods} state=${state} name=${name} methods=${methods} chosen=${chosen} />
+        <${Routes} key=${`routes ${name}`} state=${state} service=${service} />
         <${Nodes} state=${state} name=${name} />
         <${Uses} state=${state} name=${name} />
         <${Resources} key=${name} name=${name} listed=${[

@@ -1,0 +1,66 @@
+/**
+ * The input and output of a recorded call, and the form that sends the call again.
+ *
+ * @module
+ */
+
+import { CallPanel, Json } from "./call_panel.js";
+import { html, useEffect, useState } from "./preact.js";
+
+/** @import { PayloadView, SpanView, VersionDetails } from "../model.ts" */
+/** @import { State } from "./state.js" */
+
+/**
+ * Fetches JSON once. The result is `undefined` until it arrives, and `null` after a failure.
+ *
+ * @param {string} path
+ * @returns {any}
+ */
+function useJson(path) {
+  const [value, setValue] = useState(/** @type {unknown} */ (undefined));
+  useEffect(() => {
+    fetch(path).then((response) => response.ok ? response.json() : null).then(setValue, () => setValue(null));
+  }, []);
+  return value;
+}
+
+/** @param {{ state: State, span: SpanView }} props */
+export function Payload({ state, span }) {
+  /** @type {PayloadView | null | undefined} */
+  const payload = useJson(`/-/payload?span=${encodeURIComponent(span.id ?? "")}`);
+  const [isSending, setSending] = useState(false);
+  if (payload === undefined) return null;
+  if (payload === null) {
+    return html`<p class="empty">The input and output of this call are no longer known.</p>`;
+  }
+  const isCall = span.kind === "server";
+  return html`
+    <div class="payload">
+      <${Values} title=${isCall ? "Input" : "Event"} ...${payload.input} />
+      ${isCall && html`<${Values} title="Output" ...${payload.output} />`}
+      ${isCall && !isSending &&
+        html`<button type="button" onClick=${() => setSending(true)}>Send again…</button>`}
+      ${isSending && html`<${Again} state=${state} span=${span} input=${payload.input} />`}
+    </div>
+  `;
+}
+
+/** @param {{ title: string } & PayloadView["input"]} props */
+function Values({ title, values, isCut }) {
+  return html`
+    <h3>${title}${isCut && html`<small>${" "}not recorded in full</small>`}</h3>
+    <div class="values" tabindex="0" role="region" aria-label=${title}>
+      ${values.length === 0 ? "none" : values.map((text, at) => html`<${Json} key=${at} text=${text} />`)}
+    </div>
+  `;
+}
+
+/** @param {{ state: State, span: SpanView, input: PayloadView["input"] }} props */
+function Again({ state, span: { service, endpoint }, input }) {
+  /** @type {readonly VersionDetails[] | null | undefined} */
+  const versions = useJson(`/-/service?name=${encodeURIComponent(service)}`);
+  if (versions === undefined) return null;
+  const method = versions?.flatMap(({ methods }) => methods).findLast((each) => each.endpoint === endpoint);
+  if (method === undefined) return html`<p>No running node of ${service} has this method.</p>`;
+  return html`<${CallPanel} state=${state} service=${service} method=${method} recorded=${input} />`;
+}

@@ -1,0 +1,57 @@
+/**
+ * The field for a recorded input. It holds JSON as text: a form could not repeat a wrong input.
+ *
+ * @module
+ */
+
+import { html } from "./preact.js";
+
+/** What the recorder writes in place of a credential or of bytes. */
+const PLACEHOLDER = /\[(?:redacted|\d+ bytes)\]/;
+
+/**
+ * Says why a text must not be sent; empty if it may be.
+ *
+ * @param {string} text
+ * @param {boolean} isCut Whether the text is still the unedited part of a larger input.
+ */
+function problemOf(text, isCut) {
+  const [placeholder] = PLACEHOLDER.exec(text) ?? [];
+  if (placeholder !== undefined) return `Replace ${placeholder} with the value, which was not recorded.`;
+  if (isCut) return "Complete the input, which was not recorded in full.";
+  try {
+    exactJson(text);
+    return "";
+  } catch (error) {
+    return `This is not JSON: ${error.message}`;
+  }
+}
+
+/**
+ * Parses JSON so that `JSON.stringify` writes large integers with all their digits. An empty text is no value.
+ *
+ * @param {string} text
+ */
+export function exactJson(text) {
+  const { parse, rawJSON } = /** @type {any} */ (JSON);
+  /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
+  const exact = (_, value, context) =>
+    Number.isInteger(value) && !Number.isSafeInteger(value) ? rawJSON(context.source) : value;
+  return text.trim() === "" ? undefined : parse(text, exact);
+}
+
+/** @param {{ text: string, isCut: boolean, onChange: (text: string) => void }} props */
+export function RecordedInput({ text, isCut, onChange }) {
+  const problem = problemOf(text, isCut);
+  const validate = (/** @type {HTMLTextAreaElement | null} */ field) => field?.setCustomValidity(problem);
+  return html`
+    <div class="field">
+      <label for="field-recorded">input</label>
+      <textarea id="field-recorded" aria-describedby="field-recorded-hint" ref=${validate} spellcheck=${false}
+        rows=${Math.min(12, text.split("\n").length + 1)} value=${text}
+        onInput=${(/** @type {any} */ { target }) => onChange(target.value)} />
+      <small id="field-recorded-hint">${problem ||
+        "The call's token and other metadata were not recorded."}</small>
+    </div>
+  `;
+}

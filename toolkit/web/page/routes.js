@@ -1,0 +1,56 @@
+/**
+ * The HTTP routes of a service: those of its methods, and those of `service.app`.
+ *
+ * @module
+ */
+
+import { html, useEffect, useState } from "./preact.js";
+import { nodesOf } from "./state.js";
+
+/** @import { ServiceView } from "../model.ts" */
+/** @import { State } from "./state.js" */
+
+/** @param {{ state: State, service: ServiceView }} props */
+export function Routes({ state, service: { name, methods } }) {
+  const [ofApp, setOfApp] = useState(/** @type {readonly string[]} */ ([]));
+  useEffect(() => {
+    let isOpen = true;
+    fetch(`/-/routes?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
+      if (isOpen && Array.isArray(found)) setOfApp(found);
+    }, () => {});
+    return () => isOpen = false;
+  }, [nodesOf(state, name).map(({ id }) => id).join()]);
+  const rows = [...methods, ...ofApp.map((route) => ({ route, member: "" }))].flatMap(({ route, member }) => {
+    if (route === undefined) return [];
+    const [verb, ...path] = route.split(" ");
+    return [{ verb, path: path.join(" "), member }];
+  }).sort((a, b) => a.path.localeCompare(b.path));
+  if (rows.length === 0) return null;
+  return html`
+    <section class="panel routes">
+      <header>
+        <h2>Routes</h2>
+      </header>
+      <table>
+        <thead>
+          <tr>
+            <th>Route</th>
+            <th>Served by</th>
+          </tr>
+        </thead>
+        <tbody>
+          ${rows.map(({ verb, path, member }, at) =>
+            html`
+              <tr key=${at}>
+                <td><code><b>${verb}</b> ${path}</code></td>
+                <td>${member === ""
+                  ? "service.app"
+                  : html`<a href=${`#/services/${name}/${member}`}>${member}</a>`}</td>
+              </tr>
+            `
+          )}
+        </tbody>
+      </table>
+    </section>
+  `;
+}
