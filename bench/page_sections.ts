@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { LIST_STORES, SIZES } from "./lists/question.ts";
 import type { Row, Section } from "./page.ts";
 import type { Who } from "./question.ts";
 import { GO, LIMITS, MUON } from "./unary/question.ts";
@@ -227,6 +228,29 @@ same consistency, and the ring with calls of a service that has a \`Map\`. A \`f
   }],
 };
 
+function bySize(measure: string): Row[] {
+  return LIST_STORES.flatMap((store) =>
+    SIZES.flatMap((size) => rows(`lists_${store}`, measure, { [`${store}, ${size}`]: [size] }))
+  );
+}
+
+const lists: Section = {
+  title: "Lists in tables",
+  tables: [{
+    text:
+      `Queries with \`has\` in a table of articles with 300 bytes and three tags. A page is the newest 20 rows. A rare tag is
+in 20 rows, and a common tag in a tenth of all rows. Only SQLite and PostgreSQL have an index of the list.`,
+    head: "page of a rare tag, ms",
+    rows: bySize("rare"),
+  }, {
+    head: "page of a common tag, ms",
+    rows: bySize("common"),
+  }, {
+    head: "count of a common tag, ms",
+    rows: bySize("count"),
+  }],
+};
+
 const workflows: Section = {
   title: "Workflows",
   tables: [{
@@ -332,6 +356,7 @@ export const SECTIONS: readonly Section[] = [
   edge,
   events,
   stores,
+  lists,
   workflows,
   discovery,
   growth,
