@@ -61,6 +61,7 @@ export function Method(options: MethodOptions = {}, ...rest: unknown[]): unknown
     body,
     download,
     httpStatus: options.httpStatus,
+    crossSite: options.crossSite,
     kind,
     timeout,
     description,

@@ -82,6 +82,7 @@ const METHOD_OPTIONS: readonly (keyof ProtoMethodOptions)[] = [
   "body",
   "download",
   "httpStatus",
+  "crossSite",
   "description",
   "metadata",
 ];
@@ -153,7 +154,7 @@ function endpointOf(
   if (problem !== undefined) throw new TypeError(`${name}: ${problem}`);
   const readOnly = method.idempotency === Idempotency.NO_SIDE_EFFECTS ||
     own.http?.startsWith("GET ") === true;
-  const { body: _body, download: _download, httpStatus: _httpStatus, ...rest } = own;
+  const { body: _body, download: _download, httpStatus: _httpStatus, crossSite: _crossSite, ...rest } = own;
   const [input, output] = [message(method.input, options), message(method.output, options)];
   const metadata = withHttpOptions({ ...own, input, output });
   return {

@@ -13,7 +13,7 @@ export const EDGE_FOLDER = "workerd";
 
 /** The exports that it has. They share its chunks, so that a bundle has their code once. */
 export const EDGE_EXPORTS =
-  /^\.(\/(edge|cloudflare|plugin|os|protobuf|registry\/muon|broker\/(jetstream|nats)|transport\/ws))?$/;
+  /^\.(\/(edge|web|cloudflare|plugin|os|protobuf|registry\/muon|broker\/(jetstream|nats)|transport\/ws))?$/;
 
 /** Modules that get chunks of their own, so that a bundler can leave out what a program does not import. */
 export const EDGE_CHUNKS: readonly string[] = [

@@ -50,7 +50,7 @@ import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
 import { watchSlowClients } from "./slow_clients.ts";
 import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
-import { ignoringH2c, serveUpgrade, writeRefusal } from "./upgrade.ts";
+import { type Handshake, ignoringH2c, serveUpgrade, writeRefusal } from "./upgrade.ts";
 import { WsSocket } from "./ws_socket.ts";
 import { isBunBefore } from "./old_bun.ts";
 import { createOldBunServer } from "./old_bun_http.ts";
@@ -407,23 +407,38 @@ class NetHost implements Host {
       const protocol = this.#mounts.http(request);
       if (protocol?.upgrade === undefined) return writeRefusal(found.refusal, socket);
       connection.detached = true;
-      const upgrade = { socket: connection.socket, head, protocol, peer: connection.peer };
+      const accept = (handshake: Handshake): void => this.#openSocket(message, socket, handshake);
+      const upgrade = { socket: connection.socket, head, protocol, peer: connection.peer, accept };
       return void serveUpgrade(message, upgrade).catch((error) =>
         writeRefusal(broken(error, { report: this.#report, protocol, request }), socket)
       ).finally(() => connection.detached = false);
     }
     connection.detached = true;
     const { protocol } = found;
+    const { subprotocol, text } = protocol;
+    this.#openSocket(message, socket, {
+      head,
+      subprotocol,
+      text,
+      opened: (one) => protocol.socket(one, connection.peer),
+    });
+  }
+
+  #openSocket(
+    message: IncomingMessage,
+    socket: Duplex,
+    { head, subprotocol, text, headers, opened }: Handshake,
+  ): void {
     const maxMessage = this.#options.maxMessage ?? LIMITS.maxMessage;
     this.#sockets().then((sockets) => {
-      if (this.#draining) return writeRefusal(draining(request), socket);
-      // Without `verifyClient`, `handleUpgrade` is synchronous, so no other upgrade can change this option in between.
-      sockets.options.handleProtocols = () => protocol.subprotocol;
+      if (this.#draining) return writeRefusal(draining(headOf(message)), socket);
+      // Without `verifyClient`, `handleUpgrade` is synchronous, so no other upgrade can change these options in between.
+      sockets.options.handleProtocols = () => subprotocol;
+      sockets.removeAllListeners("headers")
+        .on("headers", (lines) => headers?.forEach((value, name) => lines.push(`${name}: ${value}`)));
       sockets.handleUpgrade(message, socket, head as Buffer, (accepted) => {
-        protocol.socket(
-          new WsSocket(accepted, { copies: false, maxMessage, text: protocol.text }),
-          connection.peer,
-        );
+        opened(new WsSocket(accepted, { copies: false, maxMessage, text }));
+        socket.resume();
       });
     }, (error) => {
       this.#report("cannot load the package ws", error);

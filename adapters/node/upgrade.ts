@@ -8,12 +8,24 @@ import type { IncomingMessage, ServerOptions } from "node:http";
 import type { Socket } from "node:net";
 import process from "node:process";
 import type { Duplex } from "node:stream";
-import type { Peer, Protocol } from "../../runtime/system/host.ts";
+import type { MessageSocket, Peer, Protocol } from "../../runtime/system/host.ts";
 import type { Refusal } from "../../runtime/system/protocol_router.ts";
 import { NodeRequest } from "./bare_request.ts";
 
 /** Silence after which TCP checks that the client of a tunnel is still there, in ms. */
 const PROBE_AFTER = 60_000;
+
+/** How to open a WebSocket, and who gets it. */
+export interface Handshake {
+  /** Bytes that have arrived after the request. */
+  readonly head: Uint8Array;
+  readonly subprotocol: string;
+  /** Whether its messages are text. */
+  readonly text: boolean | undefined;
+  /** Further headers of the response. @default {none} */
+  readonly headers?: Headers;
+  opened(socket: MessageSocket): void;
+}
 
 /** Returns the options with which a server ignores an offer of h2c. Java's client and `curl --http2` add that to any request. */
 export function ignoringH2c(): ServerOptions {
@@ -45,13 +57,14 @@ export function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
  * Passes a request to {@link Protocol.upgrade}, and sends the response. Rejects only if nothing was sent.
  * The client closes the connection: closing it while the client sends would reset it, and lose the last bytes.
  *
- * @param connection `head`: bytes that arrived together with the request.
+ * @param connection `head`: bytes that arrived together with the request. `accept`: opens a WebSocket.
  */
-export async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, peer }: {
+export async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, peer, accept }: {
   readonly socket: Socket;
   readonly head: Uint8Array;
   readonly protocol: Protocol;
   readonly peer: Peer;
+  readonly accept: (handshake: Handshake) => void;
 }): Promise<void> {
   const { PassThrough, promises: { pipeline } } = process.getBuiltinModule("node:stream");
   const input = new PassThrough();
@@ -66,9 +79,17 @@ export async function serveUpgrade(message: IncomingMessage, { socket, head, pro
   input.write(head);
   // Read at once, to notice a client that leaves. The two pipes need more listeners than the default of 10.
   socket.setMaxListeners(20).once("end", leave).pipe(input);
-  const { status, headers, body, cookies = [], tunnel } = await protocol.upgrade!(request, peer);
+  const { status, headers, body, cookies = [], tunnel, opened } = await protocol.upgrade!(request, peer);
   const all = new Headers(headers);
   for (const cookie of cookies) all.append("set-cookie", cookie);
+  if (opened !== undefined) {
+    if (socket.destroyed) return;
+    socket.off("end", leave).unpipe(input);
+    const subprotocol = all.get("sec-websocket-protocol") ?? "";
+    all.delete("sec-websocket-protocol");
+    accept({ head: input.read() ?? Buffer.alloc(0), subprotocol, text: true, headers: all, opened });
+    return await new Promise((resolve) => socket.once("close", () => resolve()));
+  }
   writeHead(socket, { status, headers: all });
   if (tunnel === undefined) input.resume();
   else socket.off("end", leave).setKeepAlive(true, PROBE_AFTER);

@@ -13,6 +13,7 @@ import { webClock } from "./clock.ts";
 interface Acceptance {
   readonly subprotocol: string;
   readonly maxMessage: number;
+  readonly text?: boolean;
   readonly open: (socket: MessageSocket) => void;
 }
 
@@ -36,13 +37,13 @@ export function upgradeOf(request: Request): ((how: Acceptance) => Response) | u
       const { 0: client, 1: server } = new WebSocketPair();
       server.accept();
       how.open(wrap(server, how));
-      const headers = { "sec-websocket-protocol": how.subprotocol };
+      const headers = how.subprotocol === "" ? {} : { "sec-websocket-protocol": how.subprotocol };
       return new Response(null, { status: 101, webSocket: client, headers } as ResponseInit);
     };
   }
   return deno && ((how) => {
     const { socket, response } = deno.upgradeWebSocket(request, { idleTimeout: 0 });
-    response.headers.set("sec-websocket-protocol", how.subprotocol);
+    if (how.subprotocol !== "") response.headers.set("sec-websocket-protocol", how.subprotocol);
     const wrapped = wrap(socket, how);
     socket.addEventListener("open", () => how.open(wrapped));
     return response;
@@ -69,11 +70,12 @@ export function dialWebSocket(
 
 function wrap(
   socket: WebSocket,
-  { subprotocol: protocol, maxMessage }: Omit<Acceptance, "open">,
+  { subprotocol: protocol, maxMessage, text }: Omit<Acceptance, "open">,
 ): MessageSocket {
   return new WebMessageSocket(socket, {
     protocol,
     maxMessage,
+    text,
     clock: webClock,
     endOfTurn: (callback) => void setTimeout(callback),
     terminate: () => void (socket.readyState <= WebSocket.OPEN && socket.close(1011, "terminated")),

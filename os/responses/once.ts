@@ -110,7 +110,9 @@ export function once(options: OnceOptions = {}): Interceptor {
         key: `${call.service}/${digest(owner, key)}`,
         input,
         request: proof === undefined ? input : digest(name, call.input, proof),
-        caller: chosen === undefined ? new RepeatingCaller(context, { key, mounted: site.edge }) : undefined,
+        caller: chosen === undefined
+          ? new RepeatingCaller(context, { key, mounted: site.edge || site.web === true })
+          : undefined,
         compared: compared === undefined ? undefined : digest(key, compared),
         timeout: Math.min(limit, ONCE.longest),
         again: idempotent,

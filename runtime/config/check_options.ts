@@ -60,6 +60,7 @@ const TYPES: Readonly<
   checkTimeout: "number",
   maxConcurrentCalls: "number",
   insecure: "boolean",
+  reconnectStreams: "boolean",
   publicReusePort: "boolean",
   ops: "boolean",
   grpc: "boolean",

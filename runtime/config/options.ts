@@ -23,6 +23,7 @@ import type { OwnFlags, OwnFlagValues } from "../model/custom_flags.ts";
 import type { ConfiguredPlugin, PluginDefinition } from "../plugin/plugin.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import type { Service } from "../service/service.ts";
+import type { Web } from "../rest/web.ts";
 
 /** Keys and certificates for outgoing calls, in PEM. */
 export interface MeshTls {
@@ -237,6 +238,18 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    */
   readonly publicAddress?: string;
   /**
+   * The site to serve at `publicAddress`: its hosts, its Hono application, its files. See `defineWeb` of `@muon/muon/web`.
+   *
+   * @default {only routes are served}
+   */
+  readonly web?: Web;
+  /**
+   * Whether an `EventSource` on a route connects again after muon has ended its stream, as at a deployment.
+   *
+   * @default {only with `web`}
+   */
+  readonly reconnectStreams?: boolean;
+  /**
    * Lets processes of the same user share the port of `publicAddress` (`SO_REUSEPORT`), so that a new version can start
    * before the old version stops. Both need the option. The start fails on a system that cannot share a port.
    *
@@ -389,6 +402,8 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   address: true,
   advertise: true,
   publicAddress: true,
+  web: true,
+  reconnectStreams: true,
   publicReusePort: true,
   cors: true,
   insecure: true,

@@ -8,7 +8,7 @@
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
 import { DESTINATIONS, ORIGINAL_PEER, type WatchedPeer } from "../server/shortcuts.ts";
-import { declareRoutes } from "../model/http_route.ts";
+import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record.ts";
 import type { AnyResource } from "../model/resource.ts";
@@ -38,6 +38,7 @@ import { EdgeSettings } from "./settings.ts";
 import type { SystemLink } from "./system_link.ts";
 import { holding, outgoingOf, Visit, type WaitUntil } from "./visit.ts";
 import { checkWorkflows } from "./workflows.ts";
+import { OPEN_DOOR } from "../rest/web.ts";
 
 /** The key under which the result of `edge` gives the entry of a platform its {@link EdgeCore}. */
 export const CORE: unique symbol = Symbol.for("muon.edge.core");
@@ -258,6 +259,7 @@ export class EdgeCore {
       advertised,
       routesByHost: system.platform.routesByHost,
       setting: "MUON_SERVER_CORS (or the option cors)",
+      reconnectStreams: options.reconnectStreams,
     };
     const contentTypes = [...CONTENT_TYPES, ...codecs.map(({ contentType }) => contentType)];
     const reached = { address: advertised, secure: this.#place?.secure ?? false, cors };
@@ -275,7 +277,9 @@ export class EdgeCore {
     const services = this.#how.services.map(({ definition }) => definition);
     const load = this.#how.loaders.routes ??
       (() => Promise.reject(lacksPart("A method has an http route", "withRoutes")));
-    const routes = declareRoutes(services)
+    const web = this.#door.web = options.web?.[OPEN_DOOR](services, { ...how, log });
+    log.debug("serves", { paths: web?.paths ?? routesOf(services), public: options.public ?? "all" });
+    const routes = web === undefined && declareRoutes(services)
       ? (await load()).serviceRoutes(services, { ...how, log, local: false })
       : undefined;
     for (const protocol of protocols) this.#door.mount(protocol, "inner", routes);

@@ -7,21 +7,13 @@
 import { MuonError } from "../model/errors.ts";
 import { notFoundLogger } from "../server/not_found.ts";
 import { EDGE_PROOF, type EdgeKey } from "../system/edge_key.ts";
-import type { MessageSocket, Peer, Protocol, RequestHead } from "../system/host.ts";
+import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket, failed, ProtocolRouter, toResponse } from "../system/protocol_router.ts";
 import type { EdgeEnvironment } from "./options.ts";
 import { placeOf } from "./place.ts";
 import type { WaitUntil } from "./visit.ts";
-
-/** Accepts a WebSocket, and returns the response that opens it. */
-export type Upgrade = (
-  how: {
-    readonly subprotocol: string;
-    readonly maxMessage: number;
-    readonly open: (socket: MessageSocket) => void;
-  },
-) => Response;
+import type { LocalDoor, Upgrade } from "../rest/web.ts";
 
 /** A request, and what the runtime knows about it. */
 export interface EdgeRequest {
@@ -58,6 +50,8 @@ export interface DoorOptions {
 
 /** Passes requests to protocols. */
 export class Door {
+  /** Gets the requests of strangers, and those that no protocol matches. */
+  web: LocalDoor | undefined;
   readonly #options: DoorOptions;
   readonly #router: ProtocolRouter;
   readonly #access = new Map<Protocol, Access>();
@@ -87,10 +81,17 @@ export class Door {
   /** Returns the response to a request. */
   async answer(asked: EdgeRequest): Promise<Response> {
     const { request, head, peer, upgrade } = asked;
+    const { web } = this;
+    const isProbe = head.path === "/healthz" && !web?.declares(head.path);
+    if (web && !asked.trusted && head.header(EDGE_PROOF) === null && !isProbe) {
+      return web.respond(request, asked);
+    }
     const socket = upgrade !== undefined && asksForSocket(head) ? this.#router.socket(head) : undefined;
     if (socket !== undefined && "refusal" in socket) return toResponse(socket.refusal);
     const protocol: Protocol | undefined = socket?.protocol ?? this.#router.http(head);
-    if (protocol === undefined) return toResponse(this.#router.notFound(head));
+    if (protocol === undefined) {
+      return web?.respond(request, asked) ?? toResponse(this.#router.notFound(head));
+    }
     const access = this.#access.get(protocol);
     if (!asked.trusted && access !== "open" && (access !== "inner" || this.#options.closed)) {
       const problem = await this.#problemOf(asked);

@@ -11,6 +11,7 @@ import type { ConfiguredPlugin, PluginDefinition } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Strategy } from "../selector/selector.ts";
 import type { LogFields } from "../system/log.ts";
+import type { Web } from "../rest/web.ts";
 
 /** Variables and bindings: workerd's `env`, or the environment variables of Deno and Bun. */
 export type EdgeEnvironment = Readonly<Record<string, unknown>>;
@@ -42,9 +43,21 @@ export interface EdgeOptions extends
    * What anybody may call. With `"routes"`, only the `http` routes of methods are open. All else needs a service binding,
    * or the proof of a process that has the same `MUON_EDGE_SECRET`.
    *
-   * @default {"all"}
+   * @default {"all"; with `web`, "routes"}
    */
   readonly public?: "routes" | "all";
+  /**
+   * The site to serve: its hosts, its Hono application, its files. See `defineWeb` of `@muon/muon/web`.
+   *
+   * @default {`public` says what is served}
+   */
+  readonly web?: Web;
+  /**
+   * Whether an `EventSource` on a route connects again after muon has ended its stream, as at a deployment.
+   *
+   * @default {only with `web`}
+   */
+  readonly reconnectStreams?: boolean;
   /**
    * Registries, brokers, stores and providers that variables and options can choose by name. A transport among them is
    * served beside `http`.
@@ -130,6 +143,8 @@ export const EDGE_OPTIONS: Readonly<Record<keyof EdgeOptions, true>> = {
   environment: true,
   system: true,
   public: true,
+  web: true,
+  reconnectStreams: true,
   plugins: true,
   uses: true,
   checks: true,

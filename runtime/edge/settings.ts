@@ -34,6 +34,7 @@ import {
   type HostedOptions,
 } from "./options.ts";
 import { isBinding, STORED_SECRETS, type StoredSecrets } from "./stored_secrets.ts";
+import { checkWeb } from "../rest/web.ts";
 
 /** The options that a variable sets, with the name and kind of its flag. */
 const VARIABLES: Partial<Record<keyof EdgeOptions, readonly [flag: string, kind: PlainKind]>> = {
@@ -94,6 +95,13 @@ export class EdgeSettings implements ResourceSettings {
     }
     if (options.onError !== undefined && typeof options.onError !== "function") {
       throw new TypeError('Option "onError" of edge must be a function');
+    }
+    checkWeb(options.web);
+    if (options.web !== undefined) {
+      if (options.public === "all") {
+        throw new TypeError('With public: "all", calls would bypass the guards of web');
+      }
+      Object.assign(options, { public: options.public ?? "routes" });
     }
     if (![undefined, "routes", "all"].includes(options.public)) {
       throw new TypeError(

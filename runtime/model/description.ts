@@ -6,7 +6,7 @@
 
 import { utf8 } from "../util/bytes.ts";
 import type { EndpointDefinition } from "./definition.ts";
-import { declaredStatuses, HTTP_BODY, HTTP_DOWNLOAD } from "./http_route.ts";
+import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD } from "./http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "./idempotency.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "./schema.ts";
 import { MESH_ONLY } from "./workflow.ts";
@@ -39,6 +39,8 @@ export interface EndpointDescription {
   readonly download?: boolean;
   /** The statuses of success that the route declares. @default {none} */
   readonly httpStatus?: readonly number[];
+  /** Whether pages of any site may use the route. @default {false} */
+  readonly crossSite?: boolean;
   /** Description for people. */
   readonly description?: string;
   /** JSON Schema (draft 2020-12) of the input; `null` if it has no schema; `{}` if the schema cannot be converted. */
@@ -91,6 +93,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(body === undefined ? {} : { body }),
     ...(download === "true" ? { download: true } : {}),
     ...(httpStatus.length === 0 ? {} : { httpStatus }),
+    ...(endpoint.metadata?.[HTTP_CROSS_SITE] === "true" ? { crossSite: true } : {}),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
     input: endpoint.input === undefined ? null : input.schema,
     ...(endpoint.input !== undefined && accepts(endpoint.input, undefined) ? { inputOptional: true } : {}),

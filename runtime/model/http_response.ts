@@ -12,6 +12,8 @@ import type { Metadata } from "./metadata.ts";
 export const CHOSEN_STATUS = "muon-http-status";
 /** Header of a call's response with the `content-length` of a download. Transports use that name themselves. */
 export const DOWNLOAD_LENGTH = "muon-download-length";
+/** Trailer of a stream that its handler has ended because the service stops. Another node could continue the stream. */
+export const ENDED_BY_STOP = "muon-ended-by-stop";
 
 /** Whether a method may choose an HTTP status. Errors have the statuses from 400. */
 export function isChoosableStatus(status: unknown): status is number {

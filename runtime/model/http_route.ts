@@ -32,12 +32,19 @@ export function declareRoutes(services: readonly ServiceDefinition[]): boolean {
   return services.some(({ endpoints }) => endpoints.some(({ http }) => http !== undefined));
 }
 
+/** Returns the routes that the endpoints of services declare, as `GET /users/:id`. */
+export function routesOf(services: readonly ServiceDefinition[]): readonly string[] {
+  return services.flatMap(({ endpoints }) => endpoints.flatMap(({ http }) => http ?? []));
+}
+
 /** Key of an endpoint's metadata that has the option {@link HttpOptions.body}. */
 export const HTTP_BODY = "http.body";
 /** Key of an endpoint's metadata that is `true` with the option {@link HttpOptions.download}. */
 export const HTTP_DOWNLOAD = "http.download";
 /** Key of an endpoint's metadata that has the option {@link HttpOptions.httpStatus}, as `200,201`. */
 export const HTTP_STATUS = "http.status";
+/** Key of an endpoint's metadata that is `true` with the option {@link HttpOptions.crossSite}. */
+export const HTTP_CROSS_SITE = "http.crossSite";
 
 /** How a method is called at its route, if not with JSON. */
 export interface HttpOptions {
@@ -62,6 +69,13 @@ export interface HttpOptions {
    * @default {200, or 204 without an output}
    */
   readonly httpStatus?: number | readonly number[];
+  /**
+   * Whether pages of any site may use the route, as the form of a payment provider does. Their requests arrive without
+   * the token's cookie.
+   *
+   * @default {false}
+   */
+  readonly crossSite?: boolean;
 }
 
 /** Returns the statuses that an endpoint declares with {@link HttpOptions.httpStatus}. */
@@ -76,13 +90,16 @@ export function declaredStatuses(metadata: Endpoint["metadata"]): readonly numbe
  * @throws {TypeError} If an option does not fit the route or the schemas.
  */
 export function withHttpOptions(
-  { http, input, output, metadata, body, download = false, httpStatus = [] }:
+  { http, input, output, metadata, body, download = false, httpStatus = [], crossSite = false }:
     & HttpOptions
     & Pick<Endpoint, "http" | "input" | "output" | "metadata">,
 ): Endpoint["metadata"] {
   const statuses = [httpStatus].flat();
   for (const status of statuses) checkStatus(status, "httpStatus");
-  if (body === undefined && download === false && statuses.length === 0) return metadata;
+  if (crossSite !== false && (crossSite !== true || http === undefined)) {
+    throw new TypeError("crossSite must be true or false, and needs a route in http");
+  }
+  if (body === undefined && download === false && statuses.length === 0 && !crossSite) return metadata;
   if (typeof download !== "boolean") {
     throw new TypeError(`download must be true or false: current value is ${valueText(download)}`);
   }
@@ -107,6 +124,7 @@ export function withHttpOptions(
     ...metadata,
     ...(body && { [HTTP_BODY]: body }),
     ...(download && { [HTTP_DOWNLOAD]: "true" }),
+    ...(crossSite && { [HTTP_CROSS_SITE]: "true" }),
     ...(statuses.length > 0 && { [HTTP_STATUS]: statuses.join() }),
   };
 }

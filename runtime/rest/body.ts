@@ -70,6 +70,12 @@ export async function readRequestBody(
     refuseBodyOfGet(request, isChunked ? (await received(request, { clock, limits })).length : undefined);
     return { bytes: EMPTY, contentType };
   }
+  if (request.bodyUsed) {
+    throw refusal(
+      "internal",
+      "a middleware has read the body before muon: let it read a clone of the request",
+    );
+  }
   const encoding = headers.get("content-encoding")?.toLowerCase() ?? "identity";
   if (encoding !== "identity" && encoding !== "gzip") {
     throw unsupported(

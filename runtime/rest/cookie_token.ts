@@ -6,7 +6,7 @@
  */
 
 import { hasToken, TOKEN_COOKIE } from "../model/authorization.ts";
-import { type Cors, type PageHeaders, pageHeaders } from "../system/cors.ts";
+import type { Page } from "../system/cors.ts";
 import type { BareHeaders, BareRequest } from "../system/host.ts";
 
 const PREFIX = `${TOKEN_COOKIE}=`;
@@ -15,13 +15,13 @@ const PREFIX = `${TOKEN_COOKIE}=`;
  * Returns headers without the token's cookie. The token becomes `authorization`, unless that header has a token already,
  * or a foreign page has caused the request. Headers without this cookie are returned unchanged.
  */
-export function headersWithCookieToken(headers: BareHeaders, cors: Cors): BareHeaders {
+export function headersWithCookieToken(headers: BareHeaders, page: Page): BareHeaders {
   const cookies = headers.get("cookie")?.split(";").map((cookie) => cookie.trim()) ?? [];
   const token = cookies.find((cookie) => cookie.startsWith(PREFIX))?.slice(PREFIX.length);
   if (token === undefined) return headers;
   const others = cookies.filter((cookie) => !cookie.startsWith(PREFIX)).join("; ");
   const replaced = new Map([["cookie", others || null]]);
-  if (token !== "" && !hasToken(headers.get("authorization")) && isFromAllowedPage(headers, cors)) {
+  if (token !== "" && !hasToken(headers.get("authorization")) && mayUseCookie(page, headers)) {
     replaced.set("authorization", `Bearer ${token}`);
   }
   return {
@@ -34,16 +34,16 @@ export function headersWithCookieToken(headers: BareHeaders, cors: Cors): BareHe
 }
 
 /** Returns a request with the headers of {@link headersWithCookieToken}. */
-export function requestWithCookieToken(request: BareRequest, cors: Cors): BareRequest {
+export function requestWithCookieToken(request: BareRequest, page: Page): BareRequest {
   const { headers } = request;
   if (!headers.get("cookie")?.includes(PREFIX)) return request;
   const { method, url, path } = request;
-  const withHost: BareHeaders = { ...pageHeaders(request), forEach: (told) => headers.forEach(told) };
   return {
     method,
     url,
     ...path !== undefined && { path },
-    headers: headersWithCookieToken(withHost, cors),
+    headers: headersWithCookieToken(headers, page),
+    bodyUsed: request.bodyUsed,
     // Hosts create the body and the signal when they are first read.
     get body() {
       return request.body;
@@ -56,13 +56,7 @@ export function requestWithCookieToken(request: BareRequest, cors: Cors): BareRe
 }
 
 /** `SameSite` keeps the cookie from other sites, but not from other subdomains or ports of the same site. */
-function isFromAllowedPage(headers: PageHeaders, cors: Cors): boolean {
-  const origin = headers.get("origin");
-  if (origin !== null) return cors.allows(origin, headers);
-  const site = headers.get("sec-fetch-site");
-  // `none` is an address that the user has typed. Clients that are no browsers do not send the header.
-  if (site === null || site === "same-origin" || site === "none") return true;
-  // Images and links have no `Origin`.
-  const referrer = headers.get("referer") ?? "";
-  return site === "same-site" && URL.canParse(referrer) && cors.allows(new URL(referrer).origin, headers);
+function mayUseCookie(page: Page, headers: BareHeaders): boolean {
+  if (page !== "own" && page !== "allowed") return page === "unknown";
+  return headers.get("origin") !== null || headers.get("sec-fetch-site") !== "cross-site";
 }

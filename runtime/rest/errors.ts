@@ -19,6 +19,14 @@ const MAX_DETAILS = 262_144;
 /** Most characters of an error's text that are sent. */
 const MAX_TEXT = 65_536;
 
+/** What is wrong with one field. */
+interface Issue {
+  readonly path: string;
+  readonly message: string;
+}
+
+const WRONG_FIELDS = new WeakMap<MuonError, Issue>();
+
 /**
  * Writes an error as JSON. Leaves out the secrets that the log would hide, and details that are too large or that JSON
  * cannot carry.
@@ -52,7 +60,17 @@ export function refusal(status: Status, detail: string): MuonError {
 
 /** Creates the error for a field that cannot arrive. */
 export function wrongField(name: string, problem: string): MuonError {
-  return refusal("invalid_argument", `${name.slice(0, 200)} ${problem}`);
+  const path = name.slice(0, 200);
+  const error = refusal("invalid_argument", `${path} ${problem}`);
+  WRONG_FIELDS.set(error, { path, message: problem });
+  return error;
+}
+
+/** Returns what is wrong with the input of a request, whether a schema has found it, or {@link wrongField}. */
+export function issuesOf(error: MuonError): readonly Issue[] {
+  const ofSchema = error.details?.find((detail) => detail?.type === "muon.Issues")?.value;
+  if (Array.isArray(ofSchema) && error.status === "invalid_argument") return ofSchema;
+  return [WRONG_FIELDS.get(error) ?? []].flat();
 }
 
 /** Creates the error for a body in a format that is not read. */

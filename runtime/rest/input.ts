@@ -24,6 +24,10 @@ export interface InputTarget {
   readonly input: Schema;
   /** The field that gets the whole body. @default {the body has fields of the input} */
   readonly body?: string | undefined;
+  /** Whether JSON in that body is a value even for a text or bytes, as the input of a workflow is. @default {false} */
+  readonly bodyIsValue?: boolean | undefined;
+  /** Whether a body is the whole input, although `body` names a field. @default {it never is} */
+  readonly isWholeInput?: ((body: RequestBody, how: Reading) => boolean) | undefined;
 }
 
 /** The parts of a request. */
@@ -58,6 +62,9 @@ export function inputOf(
 ): Uint8Array {
   const shape = Shape.of(target.input);
   if (known !== undefined) return checked(known, { shape, limits });
+  if (body !== undefined && query === "" && target.isWholeInput?.(body, { shape, limits })) {
+    return checked(decodeBody(body, { shape, limits }), { shape, limits });
+  }
   const parameters = Object.entries(path);
   const isWhole = query === "" && parameters.length === 0 && target.body === undefined;
   const needsCheck = limits.maxItems < Infinity || shape.contains(ENUMS.where);
@@ -83,7 +90,8 @@ export function inputOf(
     input = merged(input, fields, shape);
   }
   if (body !== undefined && target.body !== undefined) {
-    const value = bodyField(body, { shape: shape.narrowed(inUrl).field(target.body) ?? Shape.ANY, limits });
+    const forField = { shape: shape.narrowed(inUrl).field(target.body) ?? Shape.ANY, limits };
+    const value = target.bodyIsValue ? bodyValue(body, forField) : bodyField(body, forField);
     if (value !== undefined) input = merged(input, { [shape.nameOf(target.body)]: value }, shape);
   }
   if (parameters.length > 0) input = merged(input, objectOf(parameters, forUrl), shape);
@@ -101,6 +109,27 @@ function bodyField(body: RequestBody, how: Reading): unknown {
   const isRaw = shape.isBytes || shape.file !== undefined && shape.hasBytes || shape.types.has("string");
   if (!isRaw) return decodeBody(body, how);
   return fileOf({ bytes: body.bytes, type: body.contentType ?? undefined }, { shape, name: "the body" });
+}
+
+/** Reads JSON as a value. A body stays raw if the field could not take its value, as a text cannot take an object. */
+function bodyValue(body: RequestBody, how: Reading): unknown {
+  const { types, file } = how.shape;
+  const value = body.contentType !== null && isJson(body.contentType) ? jsonIn(body, how) : undefined;
+  const type = value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
+  const fits = file !== undefined && isObject(value)
+    ? file.data in value
+    : type === "string" || types.has(type) ||
+      types.has("integer") && (type === "number" || type === "bigint");
+  return fits ? value : bodyField(body, how);
+}
+
+/** Returns the value of a body; `undefined` if the body is not JSON. */
+export function jsonIn({ bytes }: RequestBody, { limits }: Reading): unknown {
+  try {
+    return jsonWithin(limits).decode(bytes);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Adds fields to an input. Objects that both have are merged. */

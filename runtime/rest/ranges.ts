@@ -12,16 +12,24 @@ import { isSameVersion } from "./conditional.ts";
 import { emptyAnswer } from "./empty_answer.ts";
 
 /** The bytes from `start` up to `end`, which is not included. */
-interface ByteRange {
+export interface ByteRange {
+  /** Position of the first byte. */
   readonly start: number;
+  /** Position after the last byte. */
   readonly end: number;
 }
 
 /**
  * Applies the `Range` of a request to a response of status 200 that has a whole file. A body that is a stream needs
  * `content-length`. A response with `content-range` or `accept-ranges: none` stays as it is.
+ *
+ * @param read Returns a part of a stream that nobody has begun to read. @default {the earlier bytes are read and dropped}
  */
-export function withRange(request: Pick<BareRequest, "method" | "headers">, answer: BareAnswer): BareAnswer {
+export function withRange(
+  request: Pick<BareRequest, "method" | "headers">,
+  answer: BareAnswer,
+  read?: (range: ByteRange) => ReadableStream<Uint8Array>,
+): BareAnswer {
   const body = typeof answer.body === "string" ? utf8(answer.body) : answer.body;
   if (body === null || "content-range" in answer.headers || answer.headers["accept-ranges"] === "none") {
     return answer;
@@ -43,7 +51,7 @@ export function withRange(request: Pick<BareRequest, "method" | "headers">, answ
     return { ...answer, status: 206, headers, body: body.subarray(start, end) };
   }
   headers["content-length"] = String(end - start);
-  return { ...answer, status: 206, headers, body: partOf(body, range) };
+  return { ...answer, status: 206, headers, body: read?.(range) ?? partOf(body, range) };
 }
 
 /** Returns `undefined` for a malformed header, and for several ranges: HTTP lets a server send the whole file then. */

@@ -16,7 +16,7 @@ import { CallHeaders, timeoutOf } from "../transport/http/headers.ts";
 import { HttpCall, type HttpCallOptions } from "../transport/http/inbound.ts";
 import { formOf, type KnownType, knownType } from "../transport/http/response_form.ts";
 import { errorHeaders, responseHeaders } from "../transport/http/responses.ts";
-import { LAST_EVENT } from "../transport/http/text_stream.ts";
+import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
 import { hasBody, readRequestBody, type RequestBody } from "./body.ts";
@@ -25,6 +25,9 @@ import { errorText, refusal, statusOf } from "./errors.ts";
 import { inputOf, type InputTarget } from "./input.ts";
 import { type OutputTarget, routeAnswer } from "./route_answer.ts";
 import type { RouteMatch } from "./route_table.ts";
+import { RECONNECTING_EVENTS } from "./reconnect.ts";
+import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE } from "../model/http_route.ts";
+import { WORKFLOW } from "../model/workflow.ts";
 
 /**
  * Header with which a gateway asks a public port for the routes of its app alone. The gateway calls methods itself, after
@@ -40,6 +43,20 @@ export interface RestTarget extends InputTarget, OutputTarget {
   readonly endpoint: string;
   /** Timeout in ms of a request that sets none. @default {none} */
   readonly timeout?: number | undefined;
+  /** Whether pages of any site may use its route. @default {false} */
+  readonly crossSite?: boolean | undefined;
+}
+
+/** Returns the options of a route that an endpoint has in its metadata. */
+export function routeOptions(
+  metadata: Readonly<Record<string, string>>,
+): Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite"> {
+  return {
+    body: metadata[HTTP_BODY],
+    bodyIsValue: WORKFLOW in metadata,
+    statuses: declaredStatuses(metadata),
+    crossSite: metadata[HTTP_CROSS_SITE] === "true",
+  };
 }
 
 /** Options of {@link RestServer}. */
@@ -50,6 +67,8 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly limits: Limits;
   /** Handles a call. Its input and output are JSON. */
   readonly accept: (call: HttpCall, target: T) => void;
+  /** Whether an `EventSource` connects again after muon has ended its stream. @default {false} */
+  readonly reconnectStreams?: boolean | undefined;
 }
 
 /** What is known about a request, beside its own headers. */
@@ -172,6 +191,9 @@ export class RestServer<T extends RestTarget> {
       );
     const waits = known === undefined && hasBody(request);
     const input = waits ? undefined : inputWith({ bytes: EMPTY, contentType: given.contentType });
+    const form = formOf(TYPE, given.accept);
+    const reconnects = this.#options.reconnectStreams && form.stream === SERVER_SENT_EVENTS &&
+      request.method === "GET";
     this.#calls++;
     const options: HttpCallOptions = {
       clock,
@@ -182,7 +204,7 @@ export class RestServer<T extends RestTarget> {
       arrived: clock.now(),
       type: TYPE,
       isPublic: true,
-      form: formOf(TYPE, given.accept),
+      form: reconnects ? { ...form, stream: RECONNECTING_EVENTS } : form,
       maxMessage,
       maxMetadata,
       window,
@@ -236,6 +258,7 @@ export function refuse(
     status: status ?? statusOf(error),
     headers: responseHeaders({ ...errorHeaders(error), "content-type": JSON_TYPE }, { headers }),
     body: utf8(errorText(error)),
+    error,
   };
 }
 

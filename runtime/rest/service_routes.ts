@@ -1,33 +1,25 @@
 /**
- * Serves the routes that a service's own endpoints declare with `http`.
+ * The door of a public port and of the edge without `web`. It serves only the routes that methods declare with `http`.
  *
  * @module
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import {
-  declaredStatuses,
-  HTTP_BODY,
-  HTTP_DOWNLOAD,
-  HTTP_METHODS,
-  type HttpRoute,
-  parseHttpRoute,
-} from "../model/http_route.ts";
-import { MuonError } from "../model/errors.ts";
+import { HTTP_DOWNLOAD, HTTP_METHODS, type HttpRoute, parseHttpRoute } from "../model/http_route.ts";
 import type { Limits } from "../model/policy.ts";
 import { jsonSchema } from "../model/schema.ts";
 import type { Clock } from "../system/clock.ts";
-import { Cors, type CorsOptions, pageHeaders } from "../system/cors.ts";
-import type { BareAnswer, BareRequest, Peer, Protocol, RequestHead } from "../system/host.ts";
+import { Cors, type CorsOptions } from "../system/cors.ts";
+import type { Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
-import { pathOfUrl } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
-import { refusal } from "./errors.ts";
-import { refuse, RestServer, type RestTarget, ROUTES_ONLY } from "./rest_server.ts";
-import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
+import { ID } from "./errors.ts";
+import { RestServer, type RestTarget, routeOptions, ROUTES_ONLY } from "./rest_server.ts";
+import { RouteTable, sameRequests } from "./route_table.ts";
+import { type DoorPolicy, FrontDoor, routeMethod, wrongMethod } from "./front_door.ts";
 
 /** The longest delay of a timer, in ms. */
 const LONGEST = 2 ** 31;
@@ -44,6 +36,8 @@ export interface ServiceRoutesOptions extends CorsOptions {
   readonly accept: CallHandler;
   /** Whether only this machine can reach the port. Requests for foreign host names are then refused. */
   readonly local: boolean;
+  /** Whether an `EventSource` connects again after muon has ended its stream. @default {false} */
+  readonly reconnectStreams?: boolean | undefined;
 }
 
 /** Serves declared routes. */
@@ -63,7 +57,7 @@ export interface DeclaredRoutes extends ServedProtocol {
  */
 export function serviceRoutes(
   services: readonly ServiceDefinition[],
-  { clock, log, limits, accept, local, ...pages }: ServiceRoutesOptions,
+  { clock, log, limits, accept, local, reconnectStreams, ...pages }: ServiceRoutesOptions,
 ): DeclaredRoutes {
   const routes: { readonly route: HttpRoute; readonly target: RestTarget }[] = [];
   for (const { name: service, endpoints } of services) {
@@ -88,9 +82,8 @@ export function serviceRoutes(
         get input(): RestTarget["input"] {
           return inputSchema ??= jsonSchema(input, "input").schema;
         },
-        body: metadata[HTTP_BODY],
+        ...routeOptions(metadata),
         download: metadata[HTTP_DOWNLOAD] === "true" ? jsonSchema(output, "output").schema : undefined,
-        statuses: declaredStatuses(metadata),
         // It would end a stream, for which it only limits the first item.
         timeout: (kind ?? "unary") === "unary" && metadata[HTTP_DOWNLOAD] !== "true" && timeout < LONGEST
           ? Math.ceil(timeout)
@@ -99,97 +92,52 @@ export function serviceRoutes(
       routes.push({ route, target });
     }
   }
-  return new ServiceRoutes(new RouteTable(routes), {
-    server: new RestServer({ clock, limits, accept }),
-    cors: new Cors({ ...pages, methods: HTTP_METHODS.join(", ") }),
-    local,
-  });
-}
-
-class ServiceRoutes implements DeclaredRoutes {
-  readonly name = "rest";
-  readonly otherMethods: Protocol = {
-    name: this.name,
-    matches: (head) =>
-      head.header(ROUTES_ONLY) === null && !asksForSocket(head) && this.#methodsOf(head.path).length > 0,
-    fetch: (request) => responseOf(this.#wrongMethod(request)),
-  };
-  readonly #table: RouteTable<RestTarget>;
-  readonly #server: RestServer<RestTarget>;
-  readonly #cors: Cors;
-  readonly #local: boolean;
-
-  constructor(
-    table: RouteTable<RestTarget>,
-    { server, cors, local }: {
-      readonly server: RestServer<RestTarget>;
-      readonly cors: Cors;
-      readonly local: boolean;
+  const table = new RouteTable(routes);
+  const server = new RestServer({ clock, limits, accept, reconnectStreams });
+  const cors = new Cors({ ...pages, methods: HTTP_METHODS.join(", ") });
+  const door = new FrontDoor<RestTarget>({
+    routes: {
+      match: (method, path) => table.match(method, path),
+      call: ({ request, arrival: { peer }, page, headers }, match) =>
+        server.answer(requestWithCookieToken(request, page), { peer, match, headers }),
     },
-  ) {
-    this.#table = table;
-    this.#server = server;
-    this.#cors = cors;
-    this.#local = local;
-  }
-
-  matches(head: RequestHead): boolean {
-    if (head.header(ROUTES_ONLY) !== null) return false;
-    // Before a page sends a request to another origin, the browser asks with OPTIONS whether it may.
-    const method = head.method === "OPTIONS" ? head.header("access-control-request-method") : head.method;
-    return !asksForSocket(head) && method !== null && this.#match(method, head.path) !== undefined;
-  }
-
-  async fetch(request: Request, peer: Peer): Promise<Response> {
-    return responseOf(await this.answer(request, peer));
-  }
-
-  answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer {
-    const origin = request.headers.get("origin");
-    const page = pageHeaders(request);
-    if (this.#local && !this.#cors.knowsHost(page.get("host"))) {
-      return refuse(request, foreignHost(page.get("host")!));
-    }
-    if (!this.#cors.allows(origin, page)) {
-      return refuse(request, this.#cors.refusal(origin!, "muon.rest"), { headers: { vary: "origin" } });
-    }
-    const headers = this.#cors.headers(origin, page);
-    if (request.method === "OPTIONS") {
-      return { status: 204, headers: { ...headers, ...this.#cors.preflight(request.headers) }, body: null };
-    }
-    const match = this.#match(request.method, request.path ?? pathOfUrl(request.url))!;
-    return this.#server.answer(requestWithCookieToken(request, this.#cors), { peer, match, headers });
-  }
-
-  drain(signal: AbortSignal): Promise<void> {
-    return this.#server.drain(signal);
-  }
-
-  #wrongMethod(request: Request): BareAnswer {
-    const path = pathOfUrl(request.url).split("?", 1)[0]!;
-    const allow = this.#methodsOf(path).join(", ");
-    const detail = `${path.slice(0, 200)} takes ${allow}, not ${request.method}`;
-    const origin = request.headers.get("origin");
-    const page = pageHeaders(request);
-    const headers = { ...(this.#cors.allows(origin, page) && this.#cors.headers(origin, page)), allow };
-    return refuse(request, refusal("unimplemented", detail), { status: 405, headers });
-  }
-
-  #methodsOf(path: string): readonly string[] {
-    return this.#table.methodsOf(path.split("?", 1)[0]!);
-  }
-
-  #match(method: string, path: string): RouteMatch<RestTarget> | undefined {
-    return this.#table.match(method === "HEAD" ? "GET" : method, path.split("?", 1)[0]!);
-  }
+    otherwise: (visit) => wrongMethod(visit, table.methodsOf(visit.path), ID),
+  }, {
+    id: ID,
+    cors,
+    hosts: local ? hostsOf(cors, pages.origins) : undefined,
+    hasOnlyRoutes: true,
+    reconnectStreams,
+  });
+  const isForMethods = (head: RequestHead): boolean =>
+    head.header(ROUTES_ONLY) === null && !asksForSocket(head);
+  const fetch: Protocol["fetch"] = async (request, peer) => responseOf(await door.answer(request, { peer }));
+  return {
+    name: "rest",
+    matches: (head) =>
+      isForMethods(head) &&
+      table.match(routeMethod(head.method, (name) => head.header(name)), head.path.split("?", 1)[0]!) !==
+        undefined,
+    fetch,
+    answer: (request, peer) => door.answer(request, { peer }),
+    drain: (signal) => server.drain(signal),
+    otherMethods: {
+      name: "rest",
+      matches: (head) => isForMethods(head) && table.methodsOf(head.path.split("?", 1)[0]!).length > 0,
+      fetch,
+    },
+  };
 }
 
-function foreignHost(host: string): MuonError {
-  return new MuonError(
-    "permission_denied",
-    `this server has another name than ${
-      JSON.stringify(host.slice(0, 200))
-    }: allow it with --server_cors https://NAME`,
-    { id: "muon.rest", notProcessed: true },
-  );
+/** This door has no setting for its names, so the hosts of the allowed origins count as names. */
+function hostsOf(cors: Cors, origins: readonly string[]): DoorPolicy["hosts"] {
+  if (origins.includes("*")) return undefined;
+  const named = new Cors({
+    origins: [],
+    hosts: origins.flatMap((origin) => URL.parse(origin)?.hostname || []),
+  });
+  return {
+    setting: "--server_cors https://NAME",
+    has: (host) => cors.isOwnHost(host) || named.isOwnHost(host),
+  };
 }

@@ -86,22 +86,29 @@ function endpointRecord(
   { service, schema }: { readonly service: ServiceDefinition; readonly schema: string },
   { request, response }: { readonly request: ValueRecord | null; readonly response: ValueRecord | null },
 ): EndpointRecord {
-  const { kind, timeout } = endpoint;
   return {
     name: endpoint.name,
     request,
     response,
-    metadata: {
-      ...endpoint.metadata,
-      member: endpoint.member,
-      ...(kind === undefined ? {} : { kind }),
-      ...(kind === undefined || kind === "unary" ? {} : { stream: "true" }),
-      ...(endpoint.idempotent ? { idempotent: "true" } : {}),
-      ...(endpoint.readOnly ? { readOnly: "true" } : {}),
-      ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
-      ...(timeout === undefined ? {} : { timeout: String(timeout) }),
-      ...([service, endpoint].some(ignoresToken) ? { [IGNORES_TOKEN]: "true" } : {}),
-      schema,
-    },
+    metadata: { ...endpointMetadata(endpoint, service), schema },
+  };
+}
+
+/** Returns what the record of an endpoint says about how it is called. */
+export function endpointMetadata(
+  endpoint: EndpointDefinition,
+  service: ServiceDefinition,
+): EndpointRecord["metadata"] {
+  const { kind, timeout } = endpoint;
+  return {
+    ...endpoint.metadata,
+    member: endpoint.member,
+    ...(kind === undefined ? {} : { kind }),
+    ...(kind === undefined || kind === "unary" ? {} : { stream: "true" }),
+    ...(endpoint.idempotent ? { idempotent: "true" } : {}),
+    ...(endpoint.readOnly ? { readOnly: "true" } : {}),
+    ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
+    ...(timeout === undefined ? {} : { timeout: String(timeout) }),
+    ...([service, endpoint].some(ignoresToken) ? { [IGNORES_TOKEN]: "true" } : {}),
   };
 }

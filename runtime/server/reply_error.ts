@@ -10,12 +10,13 @@ import { declaredWithoutData, shortDetails } from "../model/declared_without_dat
 import { isError, isOfCall, MuonError } from "../model/errors.ts";
 import { declaredError, WITHOUT_METHOD } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
+import { DEPENDENCY_AWAY } from "../rest/outside_error.ts";
 
 /**
  * Error texts for the caller if a call that the handler made fails. The log says which call it was, and why it failed.
  */
 const INNER: Readonly<Record<"unavailable" | "deadline_exceeded" | "canceled" | "internal", string>> = {
-  unavailable: "A service that this one depends on is unavailable",
+  unavailable: DEPENDENCY_AWAY,
   deadline_exceeded: "The time for the call is over",
   canceled: "The call was canceled",
   internal: "A call to another service failed",
@@ -62,18 +63,6 @@ export function asReply(
     cause: error,
     ...(error.details === undefined ? {} : { details: error.details }),
   });
-}
-
-/**
- * Returns a handler's error for a caller outside of the mesh. If one of muon's parts has failed, such as a store or a
- * broker, the text may have its address.
- */
-export function forPublic(error: MuonError, service: string): MuonError {
-  const { id, status, code, detail } = error;
-  const hasFailed = status === "unavailable" || status === "failed_precondition" ||
-    status === "resource_exhausted" && detail.toLowerCase().startsWith(`${id.slice("muon.".length)} at `);
-  if (!hasFailed || !/^muon\.(?!service$|server$)/.test(id) || declaredOf(error) !== undefined) return error;
-  return new MuonError(status, "Something that this service depends on has failed", { id: service, code });
 }
 
 /** Returns the reply if the method declares the error, or its service passes the status on. */

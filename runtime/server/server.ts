@@ -27,12 +27,14 @@ import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint, type LoadProtobuf } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
-import { asReply, forPublic, isOfInnerCall } from "./reply_error.ts";
+import { asReply, isOfInnerCall } from "./reply_error.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
 import { alsoReporting } from "../system/error_reports.ts";
+import { withoutAddresses } from "../rest/outside_error.ts";
+import { ENDED_BY_STOP } from "../model/http_response.ts";
 
 /**
  * A call counts as over this long before its deadline, in ms: the calls that its handler makes have the same deadline,
@@ -148,7 +150,8 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       endpoints.loadProtobuf().then(() => accept(call), (error) => refuse(call, MuonError.from(error)));
       return;
     }
-    const { entry, marshal } = found;
+    const { entry } = found;
+    const marshal = call.marshal ?? found.marshal;
     if (!entry.internal) {
       if (running >= maxConcurrentCalls) return refuse(call, busy());
       running++;
@@ -249,7 +252,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       const sent = await sendStream(call, { context, marshal, output: output as AsyncIterable<unknown> });
       if (call.over || calls.verbose) beforeAnswer(call, context);
       context.sendHeader(call);
-      call.end(context.trailer);
+      call.end(context.hasSeenStop ? context.trailer.with({ [ENDED_BY_STOP]: "true" }) : context.trailer);
       done(entry, context, started, { items: sent });
     } catch (thrown) {
       const error = checks === undefined ? thrown : withEndedPermission(thrown);
@@ -335,7 +338,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       errorId = uuid(options.entropy);
       failure = new MuonError("internal", `internal error ${errorId}`, { id: service, cause: error });
     }
-    if (call.isPublic === true) failure = forPublic(failure, service);
+    if (call.isPublic === true) failure = withoutAddresses(failure, service);
     else if (status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
     if (context !== undefined) beforeAnswer(call, context);
     const early = context?.counted === true;

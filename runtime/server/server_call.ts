@@ -103,6 +103,9 @@ export interface ServerCallHost {
   readonly stopping: AbortSignal;
 }
 
+/** The calls that have read `stopping`. Few do, so the others need no field. */
+const STOP_WATCHERS = new WeakSet<ServerCall>();
+
 /** What identifies the event that a handler gets. */
 export interface EventIdentity {
   /** As {@link Context.eventId}. */
@@ -260,7 +263,13 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
   }
 
   get stopping(): AbortSignal {
+    STOP_WATCHERS.add(this);
     return this.#host.stopping;
+  }
+
+  /** Whether the service stops, and the handler has asked for the signal that says so. */
+  get hasSeenStop(): boolean {
+    return STOP_WATCHERS.has(this) && this.#host.stopping.aborted;
   }
 
   get eventId(): string | undefined {

@@ -15,6 +15,8 @@ export interface Site extends Handled {
   readonly endpoint: EndpointDefinition;
   /** Whether the node is on the edge, where it consists of isolates that share no memory. */
   readonly edge: boolean;
+  /** Whether the middleware of the option `web` may get a request first. @default {false} */
+  readonly web?: boolean;
 }
 
 /** An interceptor that must see its method before the service starts. */
@@ -42,16 +44,16 @@ export interface WatchedPeer extends Peer {
   readonly [ORIGINAL_PEER]?: Peer;
 }
 
-/** Where the request of each peer on the edge was sent: its URL and its header `host`. The metadata has neither. */
+/** Where the request of each peer behind a middleware was sent: its URL and its header `host`. The metadata has neither. */
 export const DESTINATIONS: WeakMap<Peer, { readonly url: string; readonly host: string | null }> =
   new WeakMap();
 
 /** Returns a service whose shortcuts are installed. */
-export function withShortcuts(handled: Handled, { edge }: Pick<Site, "edge">): Handled {
+export function withShortcuts(handled: Handled, where: Pick<Site, "edge" | "web">): Handled {
   for (const endpoint of handled.definition.endpoints) {
     // The server reports an invalid list later.
     for (const one of [endpoint.interceptors].flat() as (Partial<Shortcut> | undefined)[]) {
-      handled = one?.installShortcut?.({ ...handled, endpoint, edge }) ?? handled;
+      handled = one?.installShortcut?.({ ...handled, endpoint, ...where }) ?? handled;
     }
   }
   return handled;

@@ -17,6 +17,8 @@ export interface Banner {
   readonly address: string;
   /** Address of the port that serves only the service's own routes. */
   readonly publicAddress?: string | undefined;
+  /** What that port serves. @default {[]} */
+  readonly publicPaths?: readonly string[];
   /** Protocols at `address`. */
   readonly protocols: readonly string[];
   /** The namespace, if there is one. */
@@ -40,6 +42,7 @@ export function banner(what: Banner): string {
     `muon: ${what.definitions.map(({ name, version }) => `${name} ${version}`).join(", ")}`,
     `  address   ${what.address} (${what.protocols.join(", ")})`,
     ...(what.publicAddress === undefined ? [] : [`  public    ${what.publicAddress} (routes alone)`]),
+    ...(what.publicPaths ?? []).map((path) => `            ${path}`),
     ...(what.namespace === undefined ? [] : [`  namespace ${what.namespace}`]),
     `  registry  ${what.registry}`,
     `  broker    ${what.broker}`,
@@ -66,6 +69,7 @@ export function bannerOf(parts: ServiceRuntime, options: ServiceOptions): string
     definitions: parts.server.services.map(({ definition }) => definition),
     address: parts.address!,
     publicAddress: parts.publicAddress,
+    publicPaths: parts.publicPaths,
     protocols: parts.protocols,
     namespace: options.namespace,
     registry: withAddress(registry.name, options.registryAddress),

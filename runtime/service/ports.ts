@@ -6,7 +6,7 @@
 
 import { MuonError } from "../model/errors.ts";
 import type { Host, Protocol } from "../system/host.ts";
-import { declareRoutes } from "../model/http_route.ts";
+import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { LIMITS, limitsOf } from "../model/policy.ts";
 import type { CallHandler, Listener, ServedProtocol } from "../transport/transport.ts";
 import { advertisedAddress } from "../config/address.ts";
@@ -16,7 +16,10 @@ import { createOps, type OpsOptions } from "../server/ops.ts";
 import { drainAll, until } from "../mesh/phases.ts";
 import { type PublicPort, servePublic } from "./public_port.ts";
 import type { DeclaredRoutes } from "../rest/service_routes.ts";
-import { createRoutes, routesFirst, routesOr } from "./routes.ts";
+import { createRoutes, routesFirst, routesOr, type RoutesProtocol } from "./routes.ts";
+import type { ServiceDefinition } from "../model/definition.ts";
+import { type LocalDoorOptions, OPEN_DOOR } from "../rest/web.ts";
+import { scoped } from "../system/scopes.ts";
 
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 
@@ -41,8 +44,9 @@ export class Ports {
   readonly #options: PortsOptions;
   readonly #listeners: Listener[] = [];
   readonly #protocols: ServedProtocol[] = [];
-  /** Serves the routes that methods declare. */
-  #rest: DeclaredRoutes | undefined;
+  /** Calls the methods for the public port. */
+  #rest: ServedProtocol | undefined;
+  #publicPaths: readonly string[] = [];
   readonly #started = Promise.withResolvers<void>();
   #host: Host | undefined;
   #public: Host | undefined;
@@ -70,6 +74,11 @@ export class Ports {
   /** Address of the port that serves only the user's routes. */
   get publicAddress(): string | undefined {
     return this.#public?.addresses[0];
+  }
+
+  /** What that port serves, as `GET /orders/:id`. */
+  get publicPaths(): readonly string[] {
+    return this.#publicPaths;
   }
 
   /** URL of that port for gateways, for the node's record; `undefined` if it is not open. */
@@ -125,23 +134,21 @@ export class Ports {
     ].flat();
     if (mounted.length > 0 || routes.length > 0 || open !== undefined) {
       if (options.ops !== false) mounted.push(createOps(ops()));
-      if (open !== undefined) this.#rest = await this.#declaredRoutes(open);
+      const declared = open === undefined ? undefined : await this.#declaredRoutes(open);
       const app = routes.length === 0 ? undefined : await createRoutes(routes, {
         log,
         stopping,
-        before: [mounted, this.#rest ?? []].flat(),
+        before: [mounted, declared ?? []].flat(),
+        uncovered: routesOf(this.#services),
         inScope: this.#options.how.components.inScope,
       });
-      this.appRoutes = app?.listed ?? [];
+      this.appRoutes = app?.paths ?? [];
       if (app !== undefined) mounted.push(app);
       if (open !== undefined) {
-        const protocols = this.#rest === undefined
-          ? [app ?? []].flat()
-          : [this.#rest, ...routesOr(this.#rest.otherMethods, app)];
         const serve = servePublic(open, {
           platform,
           log,
-          routes: protocols,
+          routes: this.#publicProtocols(declared, app),
           limits: limitsOf(options.limits),
         });
         this.#public = await until(signal, serve, dispose);
@@ -161,6 +168,11 @@ export class Ports {
       own(this.#host);
       for (const protocol of mounted.flatMap((one) => routesFirst(one, app))) this.#host.mount(protocol);
     }
+    if (options.web !== undefined && open === undefined) {
+      log.info(
+        "web has no port in this process: set --public_address, or serve it with muon api or muon dev",
+      );
+    }
     const listens = this.#host?.addresses[0] ?? this.#listeners[0]?.address;
     this.#address = options.advertise ??
       (listens === undefined ? undefined : advertisedAddress(listens, { platform, log }));
@@ -171,21 +183,42 @@ export class Ports {
     }
   }
 
-  async #declaredRoutes({ hostname }: PublicPort): Promise<DeclaredRoutes | undefined> {
+  get #services(): readonly ServiceDefinition[] {
+    return this.#options.how.handled.map(({ definition }) => definition);
+  }
+
+  get #doorOptions(): LocalDoorOptions {
     const { accept, how } = this.#options;
-    const { system: { clock }, components: { log }, handled, options: { cors = [], limits } } = how;
-    const services = handled.map(({ definition }) => definition);
-    if (!declareRoutes(services)) return undefined;
+    const { system: { clock }, components: { log }, options: { cors = [], limits, reconnectStreams } } = how;
+    const advertised = (): string | undefined => this.#address;
+    return { clock, log, limits: limitsOf(limits), accept, origins: cors, advertised, reconnectStreams };
+  }
+
+  async #declaredRoutes({ hostname }: PublicPort): Promise<DeclaredRoutes | undefined> {
+    if (this.#options.how.options.web !== undefined || !declareRoutes(this.#services)) return undefined;
     const { serviceRoutes } = await import("../rest/service_routes.ts");
-    return serviceRoutes(services, {
-      clock,
-      log,
-      limits: limitsOf(limits),
-      accept,
-      local: isLoopback(hostname),
-      origins: cors,
-      advertised: () => this.#address,
-    });
+    return this.#rest = serviceRoutes(this.#services, { ...this.#doorOptions, local: isLoopback(hostname) });
+  }
+
+  #publicProtocols(
+    declared: DeclaredRoutes | undefined,
+    app: RoutesProtocol | undefined,
+  ): readonly Protocol[] {
+    const { stopping, how: { options: { web }, components: { log, inScope } } } = this.#options;
+    if (web === undefined) {
+      this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
+      return declared === undefined
+        ? [app ?? []].flat()
+        : [declared, ...routesOr(declared.otherMethods, app)];
+    }
+    if (app !== undefined) {
+      log.warn(
+        "with web, only the service's own port serves service.app: move public routes to the app of web",
+      );
+    }
+    const door = this.#rest = web[OPEN_DOOR](this.#services, { ...this.#doorOptions, stopping });
+    this.#publicPaths = door.paths;
+    return [{ ...door, fetch: scoped(inScope, door.fetch!), upgrade: scoped(inScope, door.upgrade!) }];
   }
 
   /** Call this once clients may know the address. */

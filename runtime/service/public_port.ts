@@ -70,6 +70,8 @@ export async function servePublic(
     const host = await platform.serve({
       ...address,
       exposed: true,
+      upgrades: routes.some(({ upgrade }) => upgrade !== undefined),
+      maxMessage: limits.maxMessage,
       limits,
       report: (message, error) => log.error(message, { error }),
       onUnserved: notFoundLogger(log),

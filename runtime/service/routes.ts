@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ErrorHandler, Hono } from "hono";
+import type { Hono } from "hono";
 import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
@@ -41,8 +41,8 @@ const GRPC_BUILT_IN = /^\/grpc\.(?:health|reflection)\.[\w.]+\/\w+$/;
 
 /** Serves the user's routes. */
 export interface RoutesProtocol extends Protocol {
-  /** The routes that are known, as `GET /path`, without middleware. */
-  readonly listed: readonly string[];
+  /** The routes, as `GET /hello`. */
+  readonly paths: readonly string[];
   /** Whether a route takes the place of the built-in method that this request calls. */
   replaces(head: RequestHead): boolean;
   /** Whether a route is known to match a request. Middleware for all methods and paths below a prefix does not count. */
@@ -64,31 +64,33 @@ export interface RoutesProtocol extends Protocol {
  */
 export async function createRoutes(
   routes: readonly Routes[],
-  { log, stopping, before = [], inScope }: {
+  { log, stopping, before = [], uncovered = [], inScope }: {
     readonly log: Logger;
     readonly stopping: AbortSignal;
     /** The protocols that get requests first. A route that one of them hides causes a warning. @default {none} */
     readonly before?: readonly Protocol[];
+    /** The routes of methods. A middleware that seems to cover such a route causes a warning. @default {none} */
+    readonly uncovered?: readonly string[];
     /** Runs each request in a new async context. @default {none} */
     readonly inScope?: RunInContext | undefined;
   },
 ): Promise<RoutesProtocol> {
   const { Hono } = await import("hono");
+  const { logErrors, LOGS, middlewareFor, pathsOf } = await import("../rest/hono_app.ts");
   const own: App = new Hono<RouteEnv>();
   if (routes.some((route) => typeof route === "function")) await keepHono4Members(own);
-  const { errorHandler } = own as unknown as HandlesErrors;
-  logError ??= errorLogger(errorHandler);
-  own.onError(logError);
+  logErrors(own, new Hono());
+  /** The handlers that stand for an application which lists its routes itself. */
+  const listed = new Set<unknown>();
   for (const route of routes) {
     if (typeof route === "function") {
       await route(own);
       continue;
     }
-    // Replace Hono's default error handler, which prints only a stack trace to stderr. Keep one that the user has set.
-    const theirs = route as Partial<HandlesErrors>;
-    if (theirs.errorHandler === errorHandler) theirs.onError?.(logError);
+    logErrors(route, new Hono());
     // The application comes after the earlier routes, and receives the request with its whole path.
     own.all("*", (context) => route.fetch(context.req.raw, context.env));
+    if ("routes" in route) listed.add(own.routes.at(-1)!.handler);
   }
   const all = [own, ...routes].flatMap((each) => (each as Partial<Pick<App, "routes">>).routes ?? []);
   const replacing = all.filter(({ path }) => GRPC_BUILT_IN.test(path));
@@ -101,12 +103,24 @@ export async function createRoutes(
     const advice = by === "ops" ? "set ops: false for yours" : "give yours another path";
     log.warn(`muon serves this path itself, not your route; ${advice}`, { path });
   }
+  for (const route of uncovered) {
+    const middleware = middlewareFor(route, all);
+    if (middleware.length === 0) continue;
+    log.warn(
+      "the middleware of service.app does not run for this method's route; move it to the app of web",
+      {
+        route,
+        middleware: middleware.join(", "),
+      },
+    );
+  }
   const logNotFound = notFoundLogger(log);
   return {
     name: "routes",
-    listed: all.filter(({ method, path }) => method !== "ALL" || !path.endsWith("*")).map((
-      { method, path },
-    ) => `${method} ${path}`),
+    paths: pathsOf([
+      ...own.routes.filter(({ handler }) => !listed.has(handler)),
+      ...all.slice(own.routes.length),
+    ]),
     matches: (head) => !asksForSocket(head),
     replaces: (head) =>
       replacing.some(({ method, path }) =>
@@ -119,7 +133,7 @@ export async function createRoutes(
       ),
     fetch: scoped(inScope, async (request: Request, peer: Peer) => {
       const env = { peer, stopping };
-      logs.set(env, log);
+      LOGS.set(env, log);
       const response = await own.fetch(request, env);
       if (response.status === 404) {
         logNotFound({ method: request.method, path: new URL(request.url).pathname });
@@ -172,28 +186,4 @@ export function routesOr(fallback: Protocol, routes: RoutesProtocol | undefined)
 /** Whether a response is an empty 404, or Hono's own. Any other 404 is the answer of a route. */
 async function hasNoRoute(response: Response): Promise<boolean> {
   return response.status === 404 && ["", "404 Not Found"].includes(await response.clone().text());
-}
-
-/** Error handling of a Hono application. Hono's types do not have `errorHandler`. */
-interface HandlesErrors {
-  readonly errorHandler: ErrorHandler<RouteEnv>;
-  onError(handler: ErrorHandler<RouteEnv>): unknown;
-}
-
-/** The log of each service by request environment: several services may share an application. */
-const logs = new WeakMap<object, Logger>();
-
-let logError: ErrorHandler<RouteEnv> | undefined;
-
-/**
- * Creates an error handler that logs. Errors that contain a response, and requests that do not come from a service, are
- * left to Hono's handler.
- */
-function errorLogger(otherwise: ErrorHandler<RouteEnv>): ErrorHandler<RouteEnv> {
-  return (error, context) => {
-    const log = "getResponse" in error ? undefined : logs.get(context.env);
-    if (log === undefined) return otherwise(error, context);
-    log.error("a route failed", { method: context.req.method, path: context.req.path, error });
-    return context.text("Internal Server Error", 500);
-  };
 }

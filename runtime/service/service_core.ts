@@ -50,6 +50,7 @@ import { UsageError } from "../config/usage_error.ts";
 import type { Routes } from "./routes.ts";
 import { checkWaiting } from "./wait_for.ts";
 import type { Service, SubscribeToOptions } from "./service.ts";
+import { checkWeb } from "../rest/web.ts";
 
 /** Implements {@link Service}. */
 export class ServiceCore implements Service {
@@ -68,6 +69,7 @@ export class ServiceCore implements Service {
     if (options.name !== undefined) checkServiceName(options.name);
     checkServiceOptions(options);
     checkWaiting(options);
+    checkWeb(options.web);
     providePackages(options.packages);
     checkOwn(options.flags ?? {});
     this.#assembler = assembler;
@@ -84,7 +86,7 @@ export class ServiceCore implements Service {
     this.#mustBeIdle("handle");
     const handled = handledOf(target, { implementation, scan: this.#assembler.scan });
     checkMergeable(handled.definition, this.#handled.map(({ definition }) => definition));
-    this.#handled.push(withShortcuts(handled, { edge: false }));
+    this.#handled.push(withShortcuts(handled, { edge: false, web: this.#options.web !== undefined }));
     return this;
   }
 

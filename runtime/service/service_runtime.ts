@@ -110,7 +110,7 @@ export class ServiceRuntime {
       checks: { ...this.mesh.resources.checks(this.#uses), ...options.checks },
       timeout: options.checkTimeout,
       hidden: options.ops === false,
-      seesAllWork: how.routes.length === 0,
+      seesAllWork: how.routes.length === 0 && options.web === undefined,
       checked: () => {
         this.#own.update();
         void this.#storedQueues.update();
@@ -206,6 +206,11 @@ export class ServiceRuntime {
   /** Address of the port that serves only the user's routes. */
   get publicAddress(): string | undefined {
     return this.#ports.publicAddress;
+  }
+
+  /** What that port serves, as `GET /orders/:id`. */
+  get publicPaths(): readonly string[] {
+    return this.#ports.publicPaths;
   }
 
   /** Names of the protocols that the service speaks. */

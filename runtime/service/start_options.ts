@@ -82,7 +82,7 @@ export function startOptions(
   const listens = listenTls(options.tls, { enabled: settings.tls.enabled, origins });
   const tls = listens === undefined || readTls === undefined ? listens : { ...listens, renewable: true };
   checkExposure(listen.hostname, { tls, options, origins });
-  const hasRoutes = declared.routes.length > 0 ||
+  const hasRoutes = options.web !== undefined || declared.routes.length > 0 ||
     declareRoutes(declared.handled.map(({ definition }) => definition));
   const open = publicPort(options, { tls, hasRoutes, origins });
   checkTimes(options, origins);

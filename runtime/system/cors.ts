@@ -7,7 +7,6 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { BareRequest } from "./host.ts";
 
 /** Request headers that identify the page. */
 export interface PageHeaders {
@@ -16,9 +15,10 @@ export interface PageHeaders {
 }
 
 /** Returns the headers of a request. With HTTP/2, Deno provides the host only in the URL, so it is read from there. */
-export function pageHeaders({ headers, url }: Pick<BareRequest, "headers" | "url">): PageHeaders {
+export function pageHeaders(request: { readonly headers: PageHeaders; readonly url: string }): PageHeaders {
   return {
-    get: (name) => headers.get(name) ?? (name === "host" && URL.canParse(url) ? new URL(url).host : null),
+    get: (name) =>
+      request.headers.get(name) ?? (name === "host" ? URL.parse(request.url)?.host ?? null : null),
   };
 }
 
@@ -26,6 +26,8 @@ export function pageHeaders({ headers, url }: Pick<BareRequest, "headers" | "url
 export interface CorsOptions {
   /** Origins whose pages may call, such as `https://app.example`. `*` allows all pages, but no cookies. */
   readonly origins: readonly string[];
+  /** Names of this server besides its addresses, without ports. `*.shop.example` stands for all subdomains. @default {[]} */
+  readonly hosts?: readonly string[] | undefined;
   /** Returns the `host:port` at which others reach this process, once it is known. */
   readonly advertised?: (() => string | undefined) | undefined;
   /** Whether the platform routes by host name, so that a foreign name never reaches this program. @default {false} */
@@ -35,6 +37,18 @@ export interface CorsOptions {
   /** HTTP methods that pages may use. @default {"GET, POST"} */
   readonly methods?: string;
 }
+
+/**
+ * Whose page has caused a request.
+ *
+ * - `own`: a page of this server, or an address that the user has typed.
+ * - `allowed`: a page of a configured origin.
+ * - `unknown`: the request has no sign of a foreign page. Programs send such requests.
+ * - `link`: the user has followed a link on a foreign page.
+ * - `embedding`: a foreign page loads an image, a script or a frame, and cannot read the response.
+ * - `foreign`: a form, a script or a WebSocket of a foreign page.
+ */
+export type Page = "own" | "allowed" | "unknown" | "link" | "embedding" | "foreign";
 
 /** How long a browser caches the response to a preflight request, in seconds. */
 const MAX_AGE = "7200";
@@ -70,30 +84,59 @@ export function parseOrigin(text: string, from = "cors"): string {
  * Decides which pages may call, and returns the CORS headers for browsers.
  *
  * - Pages that this process serves itself are allowed: their `Origin` matches the request's `Host`, and `Host` is an IP
- *   address, `localhost` or the advertised name. Other names are not trusted, because a foreign site can point its own
+ *   address, `localhost`, one of `hosts` or the advertised name. Other names are not trusted, because a foreign site can point its own
  *   name at 127.0.0.1. On a platform that routes by host name, every name is trusted.
  * - Pages of the configured origins are allowed.
  */
 export class Cors {
   readonly #named: ReadonlySet<string>;
   readonly #advertised: () => string | undefined;
+  readonly #hosts: readonly string[];
   readonly #routesByHost: boolean;
   readonly #setting: string;
   readonly #methods: string;
+  /** The last `Host` that was ours. Most requests have the same, which saves parsing it. */
+  #ownHost: string | undefined;
 
   /** @throws {TypeError} If an origin is invalid. */
   constructor({
     origins,
+    hosts = [],
     advertised = () => undefined,
     routesByHost = false,
     setting = "--server_cors (or the option cors)",
     methods = "GET, POST",
   }: CorsOptions) {
     this.#routesByHost = routesByHost;
+    this.#hosts = hosts.map((name) => name.toLowerCase());
     this.#setting = setting;
     this.#methods = methods;
     this.#named = new Set(origins.map((origin) => parseOrigin(origin)));
     this.#advertised = advertised;
+  }
+
+  /** Returns whose page has caused a request. Every door decides by this verdict, for CORS, the cookie and sockets. */
+  pageOf(method: string, headers: PageHeaders, origin: string | null = headers.get("origin")): Page {
+    const site = headers.get("sec-fetch-site");
+    // Browsers send no `Origin` for images, links and most requests that only read.
+    const referrer = origin === null ? headers.get("referer") : null;
+    if (origin === null && site === null && referrer === null) return "unknown";
+    const url = URL.parse(origin ?? referrer ?? "");
+    const isSameOrigin = site === "same-origin" || site === "none" && origin === null;
+    if (this.#isOwnPage(url, { host: headers.get("host"), isSameOrigin })) return "own";
+    const isFromOtherSite = site !== null && !isSameOrigin;
+    if (origin === null && isFromOtherSite && method !== "GET" && method !== "HEAD") return "embedding";
+    if (this.#isKnown(origin ?? `${url?.protocol}//${url?.host}`)) return "allowed";
+    if (origin === null && url !== null && this.#hosts.includes(url.host)) return "allowed";
+    // With `*`, a request with the user's cookies is treated as a forgery: the browser would hide the response from the
+    // page.
+    if (this.#named.has(ALL) && headers.get("cookie") === null) return "allowed";
+    if (origin !== null) return "foreign";
+    if (!isFromOtherSite) return "unknown";
+    // A navigation that a service worker passes on has the destination `empty`.
+    const isLink = method === "GET" && headers.get("sec-fetch-mode") === "navigate" &&
+      ["document", "empty"].includes(headers.get("sec-fetch-dest")!);
+    return isLink ? "link" : "embedding";
   }
 
   /**
@@ -103,51 +146,31 @@ export class Cors {
    * @param headers The request's headers.
    */
   allows(origin: string | null, headers: PageHeaders): boolean {
-    if (origin === null) return true;
-    if (this.#isKnown(origin) || this.#isOwn(origin, headers.get("host"))) return true;
-    // With `*`, a request with the user's cookies is treated as a forgery: the browser would hide the response from the
-    // page.
-    return this.#named.has(ALL) && headers.get("cookie") === null;
+    return origin === null || this.pageOf("POST", headers, origin) !== "foreign";
   }
 
   /**
-   * Checks a GET request. Browsers send no `Origin` with it for images, links and requests to the page's own host.
-   *
-   * @returns The page that may not call; `undefined` if it may, or if the request is not from a browser.
+   * Whether a request's `Host` is a name of this server. A foreign site can point its own name at 127.0.0.1, and its pages
+   * then send that name.
    */
-  pageOfGet(origin: string | null, headers: PageHeaders): string | undefined {
-    const site = headers.get("sec-fetch-site");
-    if (origin !== null || (site === null && headers.get("user-agent")?.startsWith("Mozilla/") !== true)) {
-      return undefined;
-    }
-    const referrer = headers.get("referer");
-    if (referrer !== null && URL.canParse(referrer)) {
-      const page = new URL(referrer).origin;
-      return this.allows(page, headers) ? undefined : page;
-    }
-    // The page is unknown. Allow only the service's own pages and requests without a page, such as a typed address.
-    const host = headers.get("host");
-    const own = (site === "same-origin" || site === "none") && this.#isOwn(`http://${host}`, host);
-    return own ? undefined : "unknown";
-  }
-
-  /**
-   * Whether a request's `Host` is a name of this process: an IP address, `localhost`, the advertised name, or the host of
-   * a configured origin. A foreign site can point its own name at 127.0.0.1, and its pages then send that name.
-   */
-  knowsHost(host: string | null): boolean {
-    if (host === null || this.#named.has(ALL)) return true;
-    const { hostname } = URL.canParse(`http://${host}`) ? new URL(`http://${host}`) : { hostname: "" };
-    return this.#isTrusted(hostname) ||
-      [...this.#named].some((origin) => URL.canParse(origin) && new URL(origin).hostname === hostname);
+  isOwnHost(host: string | null): boolean {
+    if (host === this.#ownHost) return true;
+    if (host === null || !/^[\w.:[\]-]+$/.test(host)) return false;
+    const isOwn = this.#isTrusted(URL.parse(`http://${host}`)?.hostname ?? "");
+    if (isOwn) this.#ownHost = host;
+    return isOwn;
   }
 
   /** Returns the error for a page that may not call. */
-  refusal(origin: string, id: string): MuonError {
-    const shown = JSON.stringify(origin.slice(0, 200));
+  refusal(headers: PageHeaders, id: string): MuonError {
+    const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "unknown";
+    const hint = headers.get("sec-fetch-site") === "same-origin"
+      ? ". If it is your own page, name its host, and let your proxy pass on the header Host"
+      : "";
+    const shown = JSON.stringify(page.slice(0, 200));
     return new MuonError(
       "permission_denied",
-      `pages of ${shown} may not call this service: name the origin with ${this.#setting}`,
+      `pages of ${shown} may not call this service: name the origin with ${this.#setting}${hint}`,
       { id, notProcessed: true },
     );
   }
@@ -155,10 +178,18 @@ export class Cors {
   /**
    * Returns the headers that let a page read the response. If origins are configured, a request without a page gets
    * `Vary`, or a cache would give its response to a page, which could not read it.
+   *
+   * @param page The verdict of {@link Cors.pageOf}, if it is known already.
    */
-  headers(origin: string | null, headers: PageHeaders): Readonly<Record<string, string>> | undefined {
+  headers(
+    origin: string | null,
+    headers: PageHeaders,
+    page?: Page,
+  ): Readonly<Record<string, string>> | undefined {
     if (origin === null) return this.#named.size > 0 ? { vary: "origin" } : undefined;
-    const known = this.#isKnown(origin) || this.#isOwn(origin, headers.get("host"));
+    const known = this.#isKnown(origin) ||
+      // Sandboxed pages of any site have the origin `null`, too.
+      origin !== "null" && (page ?? this.pageOf("POST", headers, origin)) === "own";
     return known
       ? { "access-control-allow-origin": origin, "access-control-allow-credentials": "true", vary: "origin" }
       : { "access-control-allow-origin": ALL, "access-control-expose-headers": ALL, vary: "origin" };
@@ -179,20 +210,23 @@ export class Cors {
     return this.#named.has(origin) || this.#named.has(origin.toLowerCase());
   }
 
-  #isOwn(origin: string, host: string | null): boolean {
-    if (
-      host === null || !/^[\w.:[\]-]+$/.test(host) || !/^https?:\/\//i.test(origin) || !URL.canParse(origin)
-    ) return false;
-    const page = new URL(origin);
-    const asked = `${page.protocol}//${host}`;
-    return URL.canParse(asked) && new URL(asked).host === page.host && this.#isTrusted(page.hostname);
+  #isOwnPage(
+    page: URL | null,
+    { host, isSameOrigin }: { readonly host: string | null; readonly isSameOrigin: boolean },
+  ): boolean {
+    if (!this.isOwnHost(host)) return false;
+    // The browser knows best. A proxy may have changed the port, and `no-referrer` turns a form's `Origin` into `null`.
+    if (isSameOrigin) return page === null || this.#isTrusted(page.hostname);
+    return page !== null && /^https?:$/.test(page.protocol) &&
+      (page.host === host || URL.parse(`${page.protocol}//${host}`)?.host === page.host);
   }
 
   #isTrusted(hostname: string): boolean {
     if (this.#routesByHost) return true;
     if (hostname === "localhost" || hostname.startsWith("[") || /^[\d.]+$/.test(hostname)) return true;
     const name = this.#advertised()?.replace(/:\d+$/, "").toLowerCase();
-    return name === hostname;
+    return name === hostname ||
+      this.#hosts.some((own) => own.startsWith("*.") ? hostname.endsWith(own.slice(1)) : own === hostname);
   }
 }
 

@@ -5,6 +5,7 @@
  */
 
 import type { Limits } from "../model/policy.ts";
+import type { MuonError } from "../model/errors.ts";
 
 /** The remote side of a connection. */
 export interface Peer {
@@ -174,6 +175,8 @@ export interface BareRequest {
   bytes(): Promise<Uint8Array>;
   /** The whole body if it has already arrived. If it is `undefined`, call `bytes()`. */
   readonly whole?: Uint8Array | undefined;
+  /** Whether other code has read the body already. @default {false} */
+  readonly bodyUsed?: boolean | undefined;
 }
 
 /** Headers of a {@link BareRequest}, names in lower case. */
@@ -204,12 +207,16 @@ export interface BareAnswer {
   readonly cookies?: readonly string[];
   /** Response body; `null` if there is none. */
   readonly body: Uint8Array | string | ReadableStream<Uint8Array> | null;
+  /** The error that the body describes, for code that gives errors another form. Hosts ignore it. @default {none} */
+  readonly error?: MuonError | undefined;
 }
 
 /** A response that a proxy passes on. */
 export interface ProxyAnswer extends BareAnswer {
   /** With the status 101: takes the client's bytes, and returns the server's. Their end closes the connection. */
   tunnel?(input: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>;
+  /** With the status 101, instead of `tunnel`: the host completes the handshake, and passes a WebSocket of text. */
+  opened?(socket: MessageSocket): void;
 }
 
 /** A protocol that a {@link Host} serves on its port. The first mounted protocol that matches a request handles it. */

@@ -22,3 +22,18 @@ export function ipOf({ address }: Pick<Peer, "address">): string {
   const [, inBrackets, plain] = WITH_PORT.exec(address) ?? [];
   return inBrackets ?? plain ?? address;
 }
+
+/**
+ * Returns the IP address of the client that has sent a request, at any door. Behind proxies, set `trustedProxies`. A
+ * caller that reaches the service's own port can claim any address.
+ *
+ * @example
+ * ```ts
+ * ctx.log.info("a login has failed", { address: clientAddressOf(ctx) });
+ * ```
+ */
+export function clientAddressOf(
+  context: { readonly peer: Peer; readonly metadata: { get(key: string): string | undefined } },
+): string {
+  return context.metadata.get("muon-client-address") ?? ipOf(context.peer).replace(/^::ffff:(?=\d+\.)/, "");
+}

@@ -13,6 +13,7 @@ import type { Peer, Protocol } from "../system/host.ts";
 import type { Metadata } from "../model/metadata.ts";
 import type { Node } from "../model/record.ts";
 import type { Traced } from "../model/trace.ts";
+import type { Marshal } from "../codec/codec.ts";
 
 /** What a call sends before its input. */
 export interface RequestHeader {
@@ -146,6 +147,8 @@ export interface IncomingCall {
   readonly hidesUnknownErrors?: boolean;
   /** Whether it came to a method's route, whose callers learn nothing of stores and brokers. @default {false} */
   readonly isPublic?: boolean | undefined;
+  /** Reads the input and writes the output. @default {the codec of the content type} */
+  readonly marshal?: Marshal | undefined;
   /**
    * Whether the call arrives in an async context of its own, as a request to an HTTP server does. Otherwise the server
    * runs it in the context in which the service was started.

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../mod.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { isUnlisted } from "../inspect/unlisted_methods.ts";
 

@@ -32,6 +32,9 @@ interface WithHeaders {
   readonly headers: Pick<BareRequest["headers"], "get">;
 }
 
+/** The headers in which a proxy says who the client is. */
+export const PROXY_HEADERS: readonly string[] = ["forwarded", "x-forwarded-for", "x-real-ip"];
+
 /** Checks the requests of a gateway. */
 export class Admission {
   readonly #authorize: Authorize | undefined;
@@ -48,7 +51,7 @@ export class Admission {
     this.#authorize = authorize && withPublicMethods(authorize);
     this.#rate = rate === undefined ? undefined : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
     this.#trustedProxies = trustedProxies;
-    this.#untrusted = trustedProxies > 0 ? [] : ["forwarded", "x-forwarded-for", "x-real-ip"];
+    this.#untrusted = trustedProxies > 0 ? [] : PROXY_HEADERS;
   }
 
   /**

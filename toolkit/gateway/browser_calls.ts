@@ -4,15 +4,17 @@
  * @module
  */
 
-import { MuonError } from "../../mod.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import { LARGEST_MESSAGE } from "../../runtime/model/policy.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
 import { TIMEOUT_PATH } from "../browser/silence.ts";
-import { type Limits, refusal } from "../serving/rest.ts";
-import type { GatewayHandler } from "./handler.ts";
+import { jsonForOutputs, jsonWithin, type Limits, refusal } from "../serving/rest.ts";
+import { type GatewayHandler, withPaths } from "./handler.ts";
 import type { ExposedMethod } from "./routes.ts";
+import { tag, untag } from "../browser/tagged_json.ts";
+import type { Marshal } from "../../runtime/codec/codec.ts";
 
 /** An error whose JSON has `notProcessed`. A header would not do: a stream may have sent its headers already. */
 class ErrorWithProgress extends MuonError {
@@ -23,6 +25,9 @@ class ErrorWithProgress extends MuonError {
     return { ...super.toJSON(), notProcessed: this.notProcessed, ...this.idempotent && { idempotent: true } };
   }
 }
+
+/** What an error says about how far its call has come. */
+type Progress = Pick<MuonError, "trailer" | "id" | "answered" | "notProcessed">;
 
 /** A call of the browser client. */
 interface BrowserCall {
@@ -36,10 +41,10 @@ interface BrowserCall {
  * @param error The error that the client may see.
  * @param original The error of the gateway's call. @default {the gateway itself ends a running call}
  */
-export function errorForBrowser(
+export function withProgress(
   error: MuonError,
   { target, metadata }: BrowserCall,
-  original?: MuonError,
+  original?: Progress,
 ): MuonError {
   const { status, detail, id, code, details } = error;
   if (status !== "unauthenticated") return error;
@@ -58,7 +63,7 @@ export function errorForBrowser(
   return refused;
 }
 
-function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: MuonError): boolean {
+function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: Progress): boolean {
   if (!answered) return notProcessed;
   const started = trailer.get(HANDLER_STARTED);
   // Older services send no trailer. The errors of their `allow` have this id, and lose it when they are passed on.
@@ -70,7 +75,7 @@ function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: MuonErr
  * `null`, and leaves out a limit that is not known.
  */
 export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandler {
-  return ({ request, path, query, routes }) => {
+  return withPaths([`GET ${TIMEOUT_PATH}`], ({ request, path, query, routes }) => {
     if (request.method !== "GET" || path !== TIMEOUT_PATH) return undefined;
     const { service = "", method = "" } = Object.fromEntries(query());
     const declared = routes.find(service, method)?.method.metadata.timeout;
@@ -79,7 +84,7 @@ export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandl
       headers: { "content-type": "application/json", "cache-control": "no-store" },
       body: JSON.stringify({ timeout: declared === undefined ? defaultTimeout : Number(declared) }),
     };
-  };
+  });
 }
 
 /** Returns limits with room for the third that base64 adds to bytes. {@link checkInputSize} applies the real limit. */
@@ -88,12 +93,36 @@ export function withRoomForBase64(limits: Required<Limits>): Required<Limits> {
 }
 
 /**
+ * Returns the codec for the values of the browser client. It refuses an input that has a wrong tag, or is too large, with
+ * a {@link MuonError}.
+ */
+export function taggedJson(limits: Required<Limits>): Marshal {
+  const [inputs, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
+  return {
+    encode: (output) => outputs.encode(tag(output)),
+    decode(bytes) {
+      const input = untagged(inputs.decode(bytes));
+      checkInputSize(input, bytes.length, limits);
+      return input;
+    },
+  };
+}
+
+function untagged(input: unknown): unknown {
+  try {
+    return untag(input);
+  } catch (error) {
+    throw refusal("invalid_argument", `cannot read the input: ${(error as Error).message}`);
+  }
+}
+
+/**
  * Checks the size of an input, in which a file counts with its own size.
  *
  * @param sent Bytes of the input as tagged JSON.
  * @throws {MuonError} `resource_exhausted` if the input is too large.
  */
-export function checkInputSize(input: unknown, sent: number, { maxMessage }: Limits): void {
+function checkInputSize(input: unknown, sent: number, { maxMessage }: Limits): void {
   if (sent <= maxMessage) return;
   const size = sent - Math.ceil(fileBytesIn(input) / 3);
   if (size <= maxMessage) return;

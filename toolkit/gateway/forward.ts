@@ -16,17 +16,18 @@ import {
   jsonWithin,
   LIMITS,
   type Limits,
-  refusal,
+  MappedStream,
   Shape,
   statusOf,
   withNativeTypes,
   withoutInternal,
 } from "../serving/rest.ts";
-import { tag, untag } from "../browser/tagged_json.ts";
-import { errorForOutside, LOGGED, redactedError } from "../serving/outside_error.ts";
+import { errorForOutside, LOGGED } from "../serving/outside_error.ts";
 import { RETRY_AFTER } from "./absences.ts";
-import { checkInputSize, errorForBrowser } from "./browser_calls.ts";
-import type { ExposedMethod } from "./routes.ts";
+import { taggedJson, withProgress } from "./browser_calls.ts";
+import { type ExposedMethod, takesStream } from "./routes.ts";
+import type { SocketCall } from "./sockets.ts";
+import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
 
 /** Options of {@link forwarder}. */
 export interface ForwardOptions {
@@ -38,6 +39,8 @@ export interface ForwardOptions {
   readonly details: boolean;
   /** Limits of this process. @default {LIMITS} */
   readonly limits?: Required<Limits>;
+  /** Timeout in ms for a method that has none, and sends no stream. @default {that of the mesh} */
+  readonly timeout?: number | undefined;
   /** Clock for {@link FIRST_EVENT}, and for the `recheck` of a method. @default {neither applies} */
   readonly clock?: Clock;
 }
@@ -57,19 +60,23 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
   const { mesh, clock, log, limits = LIMITS } = options;
   const json = jsonWithin(limits);
   const outputs = jsonForOutputs(limits);
+  const tagged = taggedJson(limits);
   return (call, target) => {
     const { metadata, timeout } = call.head;
-    const longest = Math.max(MAX_TIMEOUT, Number(target.method.metadata.timeout) || 0);
+    const usual = target.streams ? Infinity : options.timeout;
+    const longest = Math.max(MAX_TIMEOUT, options.timeout ?? 0, Number(target.method.metadata.timeout) || 0);
     const how: CallOptions = {
       metadata,
-      ...(timeout > 0 ? { timeout: Math.min(timeout, longest) } : target.streams && patienceFor(target)),
+      ...(timeout > 0
+        ? { timeout: Math.min(timeout, longest) }
+        : usual !== undefined && patienceFor(target, usual)),
       ...(target.node && toNode(target.node)),
       ...(target.weights && { weights: target.weights }),
     };
-    const decoded = json.decode(call.body!);
-    const value = target.tagged ? untagged(decoded) : withNativeTypes(Shape.of(target.input), decoded);
-    if (target.tagged) checkInputSize(value, call.body!.length, limits);
-    const encode = (output: unknown) => outputs.encode(target.tagged ? tag(output) : output);
+    const value = target.tagged
+      ? tagged.decode(call.body!)
+      : withNativeTypes(Shape.of(target.input), json.decode(call.body!));
+    const encode = (output: unknown) => (target.tagged ? tagged : outputs).encode(output);
     const sent = mesh.call(target.service, target.endpoint, takesStream(target) ? single(value) : value, how);
     const cancel = () => sent.cancel(call.signal.reason);
     call.signal.addEventListener("abort", cancel, { once: true });
@@ -88,7 +95,7 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
       });
     };
     const stop = (error: MuonError) =>
-      call.stop(target.tagged ? errorForBrowser(error, { target, metadata }) : error);
+      call.stop(target.tagged ? withProgress(error, { target, metadata }) : error);
     const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
     let checks = target.streams ? beginChecks() : undefined;
     const respond = async (output: unknown) => {
@@ -100,14 +107,15 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
         if (call.over) return;
         await call.send(encode(item));
       }
-      call.end(withoutInternal(await sent.trailer));
+      const trailer = await sent.trailer;
+      call.end(withoutInternal(trailer).with([...trailer].filter(([key]) => key === ENDED_BY_STOP)));
     };
     sent.then(respond).then(() => checks?.cancel(), (thrown) => {
       checks?.cancel();
       const { header, trailer } = MuonError.from(thrown);
-      const visible = errorForClient(thrown, { ...options, target });
+      const visible = loggedForOutside(thrown, { ...options, target });
       const error = target.tagged
-        ? errorForBrowser(visible, { target, metadata }, MuonError.from(thrown))
+        ? withProgress(visible, { target, metadata }, MuonError.from(thrown))
         : visible;
       if (!call.begun) passHeader(isAway(thrown) ? RETRY_SOON : header);
       const outside = trailer && withoutInternal(trailer);
@@ -123,22 +131,33 @@ function isAway(thrown: unknown): boolean {
   return status === "unavailable" && (!answered || notProcessed) && !header?.size;
 }
 
-function untagged(input: unknown): unknown {
-  try {
-    return untag(input);
-  } catch (error) {
-    throw refusal("invalid_argument", `cannot read the input: ${(error as Error).message}`);
-  }
-}
-
-/** Whether the input of a method is a stream. */
-export function takesStream({ method: { metadata: { kind } } }: ExposedMethod): boolean {
-  return kind === "client" || kind === "bidi";
+/** Creates the function that handles the gateway's calls over WebSockets. */
+export function socketForwarder(options: ForwardOptions): (call: SocketCall) => Promise<void> {
+  const { mesh, limits = LIMITS } = options;
+  const [json, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
+  return async ({ target, metadata, input, signal, send }) => {
+    const decode = (bytes: Uint8Array): unknown =>
+      withNativeTypes(Shape.of(target.input), json.decode(bytes));
+    const how = {
+      metadata,
+      signal,
+      ...patienceFor(target),
+      ...target.weights && { weights: target.weights },
+    };
+    try {
+      const value = input instanceof Uint8Array ? decode(input) : new MappedStream(input, decode);
+      for await (const item of mesh.call(target.service, target.endpoint, value, how)) {
+        if (item !== undefined) await send(outputs.encode(item));
+      }
+    } catch (error) {
+      throw loggedForOutside(error, { ...options, target });
+    }
+  };
 }
 
 /** A stream may wait for something to happen for as long as its client stays, unless its method has a timeout. */
-export function patienceFor({ method }: ExposedMethod): CallOptions {
-  return method.metadata.timeout === undefined ? { timeout: Infinity } : {};
+function patienceFor({ method }: ExposedMethod, timeout: number = Infinity): CallOptions {
+  return method.metadata.timeout === undefined ? { timeout } : {};
 }
 
 async function* single(value: unknown): AsyncGenerator<unknown> {
@@ -146,34 +165,16 @@ async function* single(value: unknown): AsyncGenerator<unknown> {
 }
 
 /** Returns the error that a client may see, and logs the original if that says more. */
-export function errorForClient(
+function loggedForOutside(
   thrown: unknown,
   { log, details, target: { service, member } }: ForwardOptions & { readonly target: ExposedMethod },
 ): MuonError {
   const error = MuonError.from(thrown);
-  const refused = refusedInput(error);
-  if (refused !== undefined) return refused;
-  const fault = isOutputTooLarge(error) ? new MuonError("internal", error.detail, { id: error.id }) : error;
-  const outside = details ? redactedError(fault) : errorForOutside(fault, service);
-  // A deadline may be the caller's own.
-  if (outside !== error && error.status !== "deadline_exceeded") {
+  const outside = errorForOutside(error, service, { details });
+  // A deadline may be the caller's own, and so is an input that was refused here.
+  if (outside !== error && error.status !== "deadline_exceeded" && outside.id !== "muon.rest") {
     log.warn("a call from outside failed", { service, method: member, error });
     LOGGED.add(outside);
   }
   return outside;
-}
-
-/** Whether an output exceeds `maxMessage`. That is no fault of the client, and trying again does not help. */
-function isOutputTooLarge({ status, detail, answered }: MuonError): boolean {
-  return status === "resource_exhausted" && detail.endsWith("limit maxMessage)") &&
-    (detail.startsWith("the output has ") || !answered && detail.startsWith("a message has "));
-}
-
-/** Returns the error for an input that this process could not pass on. Its text is only about what the client sent. */
-function refusedInput({ id, status, detail, answered, notProcessed }: MuonError): MuonError | undefined {
-  const isOwn = id === "muon.rest" || id === "muon.codec" ||
-    /^(?:Cannot encode |the input has \d+ bytes)/.test(detail) ||
-    notProcessed && detail.startsWith("the metadata has ");
-  const isWrong = status === "invalid_argument" || status === "resource_exhausted";
-  return !answered && isOwn && isWrong ? refusal(status, detail) : undefined;
 }

@@ -4,63 +4,47 @@
  * @module
  */
 
-import {
-  type Logger,
-  type Mesh,
-  MuonError,
-  type Peer,
-  SILENT,
-  system as systemOfRuntime,
-} from "../../mod.ts";
+import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import {
   type BareAnswer,
   type BareRequest,
-  CallHeaders,
   Cors,
-  headersWithCookieToken,
-  isPromise,
-  joinVary,
   type Limits,
   limitsOf,
   type MessageSocket,
-  pageHeaders,
-  pathOfUrl,
   type ProxyAnswer,
-  readFields,
-  readRequestBody,
-  refuse,
   type RequestHead,
-  requestWithCookieToken,
   responseOf,
-  RestServer,
-  type RouteMatch,
-  textOf,
-  withoutInternal,
 } from "../serving/rest.ts";
-import { TAGGED_JSON } from "../browser/tagged_json.ts";
-import { Catalog } from "../inspect/catalog.ts";
+import type { Catalog } from "../inspect/catalog.ts";
 import { type Exposure, exposureOf } from "../inspect/exposure.ts";
-import { reportGateway } from "../../runtime/mesh/gateway_traffic.ts";
-import { checkServiceName } from "../../runtime/model/definition.ts";
-import { Absences, notAvailable } from "./absences.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
-import type { Called } from "./authorize.ts";
-import { methodTimeouts, withRoomForBase64 } from "./browser_calls.ts";
-import { checkedSocket } from "./checked_socket.ts";
-import { forwarder } from "./forward.ts";
-import type { GatewayHandler, Passed, Unrouted } from "./handler.ts";
+import { methodTimeouts } from "./browser_calls.ts";
+import type { GatewayHandler } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
-import { headWithToken, isEventSource, requestWithToken } from "./query_token.ts";
-import { type ExposedMethod, Routes } from "./routes.ts";
-import { Schemas } from "./schemas.ts";
-import { serveSocket } from "./sockets.ts";
+import type { Routes } from "./routes.ts";
+import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
+import type { Web } from "../../runtime/rest/web.ts";
+import { ApiDoor, refuseUpgrade } from "./api_door.ts";
+import { MeshBackend } from "./mesh_backend.ts";
+import { settingsOf } from "./site/define.ts";
+import { WEB_TIMEOUT } from "./site/options.ts";
+import { Site } from "./site/site.ts";
 
 /** Options of {@link createGateway}. */
 export interface GatewayOptions extends AdmissionOptions {
   /** Finds and calls the services. */
   readonly mesh: Mesh;
+  /**
+   * The site to serve, from `defineWeb`. `cors` and `handlers` add to its settings, and the other options replace them.
+   *
+   * @default {none}
+   */
+  readonly web?: Web | undefined;
+  /** Whether an `EventSource` connects again after muon has ended its stream. @default {only with `web`} */
+  readonly reconnectStreams?: boolean | undefined;
   /** Methods that may be called, such as `shop.*,!shop.payments`. @default {only those that declare `http`} */
   readonly expose?: string | Exposure;
   /** Services that will run. Until each has registered, a request without a route gets 503, not 404. @default {[]} */
@@ -105,6 +89,12 @@ export interface Gateway extends AsyncDisposable {
   drain(signal: AbortSignal): Promise<void>;
 }
 
+/** A gateway that tells what it serves. */
+export interface ListedGateway extends Gateway {
+  /** All that it serves now, as `GET /orders/:id`. */
+  readonly paths: readonly string[];
+}
+
 /**
  * Creates a gateway. It follows the registry: a service that starts is reachable at once, without a configuration.
  *
@@ -118,310 +108,85 @@ export interface Gateway extends AsyncDisposable {
  * Deno.serve((request) => gateway.fetch(request));
  * ```
  */
-export async function createGateway(options: GatewayOptions): Promise<Gateway> {
-  const clock = options.clock ?? (await systemOfRuntime()).clock;
-  const core = new GatewayCore(options, clock);
-  await core.open();
-  return core;
+export async function createGateway(options: GatewayOptions): Promise<ListedGateway> {
+  return await openGateway(options, {});
 }
 
-/** Headers of a WebSocket's request that become metadata, if its host cannot list them all. */
-const SOCKET_METADATA = ["authorization", "cookie", "x-api-key"];
+/** The rules that a command adds for the port that it opens itself. */
+export interface CommandRules {
+  /** Names of the server. @default {[]} */
+  readonly hosts?: readonly string[];
+  /** Whether foreign pages may not embed a response, unless `web` is set. @default {false} */
+  readonly refusesEmbedding?: boolean;
+}
 
 /** The peer of a request that comes without one. */
 const UNKNOWN: Peer = { address: "" };
 
-class GatewayCore implements Gateway {
-  readonly #options: GatewayOptions;
-  readonly #clock: Clock;
-  readonly #exposure: Exposure;
-  readonly #cors: Cors;
-  readonly #server: RestServer<ExposedMethod>;
-  readonly #browserServer: RestServer<ExposedMethod>;
-  readonly #admission: Admission;
-  readonly #absences: Absences;
-  readonly #limits: Required<Limits>;
-  #schemas: Schemas | undefined;
-  #catalog: Catalog | undefined;
-  #routes: Routes | undefined;
-  #reported: Disposable | undefined;
-
-  constructor(options: GatewayOptions, clock: Clock) {
-    const { mesh, expose, expect = [], cors = [], log = SILENT, details = false } = options;
-    this.#options = options;
-    this.#clock = clock;
-    this.#exposure = typeof expose === "object" ? expose : exposureOf(expose);
-    this.#cors = new Cors({
-      origins: cors,
-      setting: options.corsFlag ?? "--api_cors (or the option cors)",
-      methods: "GET, POST, PUT, PATCH, DELETE",
-    });
-    this.#admission = new Admission(options, clock, log);
-    if (!Array.isArray(expect)) {
-      throw new TypeError(`expect must be an array of services' names: current value is ${String(expect)}`);
-    }
-    for (const name of expect) checkServiceName(name);
-    this.#absences = new Absences(expect);
-    const limits = this.#limits = limitsOf(options.limits);
-    const accept = forwarder({ mesh, log, details, limits, clock });
-    this.#server = new RestServer({ clock, limits, accept });
-    this.#browserServer = new RestServer({ clock, limits: withRoomForBase64(limits), accept });
-  }
-
-  async open(): Promise<void> {
-    const { mesh } = this.#options;
-    this.#catalog = await Catalog.open({
-      mesh,
-      clock: this.#clock,
-      changed: (catalog) => this.#follow(catalog),
-      undescribed: (why) => this.#options.log?.warn("a service has no routes", { why }),
-    });
-    this.#reported = reportGateway(mesh);
-  }
-
-  get routes(): Routes {
-    return this.#routes!;
-  }
-
-  get catalog(): Catalog {
-    return this.#catalog!;
-  }
-
-  async fetch(request: Request, { peer = UNKNOWN }: { readonly peer?: Peer } = {}): Promise<Response> {
-    return responseOf(await this.answer(request, peer));
-  }
-
-  answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer {
-    return this.#route(request, { peer, upgrade: false });
-  }
-
-  upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> | ProxyAnswer {
-    // The body of an upgrade request cannot be read: a method would get an empty input.
-    if (request.method !== "GET" || request.headers.get("upgrade")?.toLowerCase() !== "websocket") {
-      const detail = "only a GET can upgrade, and only to a WebSocket";
-      return refuse(request, new MuonError("invalid_argument", detail, { id: "muon.api" }));
-    }
-    return this.#route(request, { peer, upgrade: true });
-  }
-
-  #route(
-    request: BareRequest,
-    { peer, upgrade }: { readonly peer: Peer; readonly upgrade: boolean },
-  ): Promise<ProxyAnswer> | ProxyAnswer {
-    const whole = request.path ?? pathOfUrl(request.url);
-    const mark = whole.indexOf("?");
-    const path = mark < 0 ? whole : whole.slice(0, mark);
-    const origin = request.headers.get("origin");
-    const page = origin === null ? request.headers : pageHeaders(request);
-    if (!this.#cors.allows(origin, page)) {
-      return refuse(request, this.#cors.refusal(origin!, "muon.api"), { headers: { vary: "origin" } });
-    }
-    const headers = this.#cors.headers(origin, page);
-    if (request.method === "OPTIONS") {
-      return { status: 204, headers: { ...headers, ...this.#cors.preflight(request.headers) }, body: null };
-    }
-    const method = request.method === "HEAD" ? "GET" : request.method;
-    // The browser's client calls by name, and `/orders/cancel` must not be taken for the route `/orders/:id`.
-    const match = isTagged(request) ? undefined : this.routes.match(method, path);
-    if (match !== undefined) return this.#call(request, { peer, match, headers });
-    return this.#unrouted(request, { peer, path, headers, upgrade });
-  }
-
-  takesSocket(path: string): boolean {
-    return this.#streamAt(path) !== undefined;
-  }
-
-  socket(socket: MessageSocket, peer: Peer, sent: RequestHead): void {
-    const { mesh, log = SILENT, details = false, authorize } = this.#options;
-    const { target, parameters } = this.#streamAt(sent.path)!;
-    const head = authorize === undefined ? sent : headWithToken(sent, target);
-    const limits = this.#limits;
-    const headers = headersWithCookieToken({
-      get: (name) => head.header(name),
-      forEach: head.forEach?.bind(head) ?? ((told) => {
-        for (const name of SOCKET_METADATA) if (head.header(name) !== null) told(head.header(name)!, name);
-      }),
-    }, this.#cors);
-    const given = new CallHeaders(headers);
-    const passed = this.#admit({ headers }, peer, target);
-    const admitted = passed.then(async ({ added, without }) => ({
-      target: await this.#schemas!.choose(target),
-      metadata: withoutInternal(given.metadata(limits.maxMetadata), without).with(added),
-    }));
-    const recheck = async (): Promise<unknown> => (await passed).recheck?.();
-    serveSocket(authorize === undefined ? socket : checkedSocket(socket, this.#clock, recheck), {
-      mesh,
-      log,
-      details,
-      limits,
-      parameters,
-      query: queryOf(head.path),
-      admitted,
-    });
-  }
-
-  /** Finds the method that streams at a path. Its route may have any HTTP method: a WebSocket always begins with GET. */
-  #streamAt(whole: string): RouteMatch<ExposedMethod> | undefined {
-    const path = whole.split("?", 1)[0]!;
-    const [, service = "", member = ""] = path.split("/");
-    const target = this.routes.find(service, member);
-    const found = [
-      ...this.routes.methodsOf(path).map((method) => this.routes.match(method, path)!),
-      ...target === undefined ? [] : [{ target, parameters: {} }],
-    ];
-    return found.find((match) => match.target.method.metadata.stream === "true");
-  }
-
-  async drain(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#server.drain(signal), this.#browserServer.drain(signal)]);
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#reported?.[Symbol.dispose]();
-    await this.#catalog?.[Symbol.asyncDispose]();
-  }
-
-  /** Computes the routes after a change of the registry. Running calls are not affected. */
-  #follow(catalog: Catalog): void {
-    const before = this.#routes;
-    this.#absences.update(catalog.records);
-    const away = this.#absences.records;
-    const routes = this.#routes = new Routes(catalog, { exposure: this.#exposure, before, away });
-    for (const { http, first, second } of routes.conflicts) {
-      if (before?.conflicts.some((known) => known.http === http && known.second.service === second.service)) {
-        continue;
-      }
-      this.#options.log?.warn("two methods have the same route", {
-        http,
-        served: first.service,
-        unreachable: second.service,
-      });
-    }
-    (this.#schemas ??= new Schemas(catalog, this.#clock)).load(routes.methods);
-    this.#options.changed?.(routes);
-  }
-
-  #call(
-    sent: BareRequest,
-    how: Asked & { readonly match: RouteMatch<ExposedMethod>; readonly input?: unknown },
-  ): Promise<BareAnswer> | BareAnswer {
-    const { peer, match, headers, input } = how;
-    const readsQuery = match.target.streams && this.#options.authorize !== undefined && isEventSource(sent);
-    const request = requestWithCookieToken(
-      readsQuery ? requestWithToken(sent, match.target) : sent,
-      this.#cors,
-    );
-    const refused = (error: unknown) => refuse(request, error, { headers });
-    const tagged = input === undefined && isTagged(request);
-    const answer = ({ added: metadata, without, recheck }: Passed) => {
-      const call = (target: ExposedMethod) =>
-        (tagged ? this.#browserServer : this.#server).answer(request, {
-          peer,
-          match: {
-            target: tagged
-              ? { ...target, tagged, body: undefined, download: undefined, statuses: undefined }
-              : target,
-            parameters: match.parameters,
-          },
-          contentType: tagged ? "application/json" : undefined,
-          headers,
-          metadata,
-          without,
-          input,
-        });
-      const checked = (target: ExposedMethod) =>
-        call(recheck === undefined ? target : { ...target, recheck });
-      const chosen = this.#schemas!.choose(match.target);
-      return isPromise(chosen) ? chosen.then(checked, refused) : checked(chosen);
-    };
-    try {
-      const passed = this.#admission.admit(request, peer, match.target);
-      return isPromise(passed) ? passed.then(answer).catch(refused) : answer(passed);
-    } catch (error) {
-      return refused(error);
-    }
-  }
-
-  async #admit(request: WithHeaders, peer: Peer, called: Called): Promise<Passed> {
-    return await this.#admission.admit(request, peer, called);
-  }
-
-  async #unrouted(
-    sent: BareRequest,
-    { path, upgrade, ...asked }: Asked & Pick<Unrouted, "path" | "upgrade">,
-  ): Promise<ProxyAnswer> {
-    const { headers } = asked;
-    const readsQuery = this.#options.authorize !== undefined && (upgrade || isEventSource(sent));
-    const request = requestWithCookieToken(readsQuery ? requestWithToken(sent, undefined) : sent, this.#cors);
-    const limits = this.#limits;
-    try {
-      const { handlers = [exposedMethods, openApiDocument] } = this.#options;
-      const unrouted: Unrouted = {
-        request,
-        path,
-        upgrade,
-        routes: this.routes,
-        catalog: this.catalog,
-        absences: this.#absences,
-        clock: this.#clock,
-        limits,
-        query: () =>
-          readFields(queryOf(request.path ?? pathOfUrl(request.url)), limits)
-            .map(([name, value]) => [name, textOf(value, name)]),
-        body: () => readRequestBody(request, { clock: this.#clock, limits }),
-        call: (target, input) => this.#call(sent, { ...asked, match: { target, parameters: {} }, input }),
-        admit: (name) => this.#admit(request, asked.peer, { record: { name }, method: NO_METHOD }),
-      };
-      for (const handler of [methodTimeouts(this.#options.defaultTimeout), ...handlers]) {
-        const answer = await handler(unrouted);
-        if (answer === undefined) continue;
-        // A mix of two policies could allow what neither does, or what browsers refuse.
-        const own = answer.headers["access-control-allow-origin"] !== undefined;
-        const vary = headers && { vary: joinVary(answer.headers.vary, "origin") };
-        return { ...answer, headers: { ...!own && headers, ...answer.headers, ...vary } };
-      }
-    } catch (error) {
-      return refuse(request, error, { headers });
-    }
-    // Any path may be a route of an expected service, except for a call by name of another service.
-    const { awaited } = this.#absences;
-    if (isTagged(request) ? awaited.has(path.split("/")[1]!) : awaited.size > 0) {
-      return refuse(request, notAvailable("a service"), { headers });
-    }
-    const methods = isTagged(request) ? [] : this.routes.methodsOf(path);
-    if (methods.length > 0) {
-      const error = new MuonError(
-        "unimplemented",
-        `${path} takes ${methods.join(", ")}, not ${request.method}`,
-        {
-          id: "muon.api",
-        },
-      );
-      return refuse(request, error, { status: 405, headers: { ...headers, allow: methods.join(", ") } });
-    }
-    const detail = `nothing is served at ${request.method} ${path.slice(0, 200)}; /openapi.json has what is`;
-    return refuse(request, new MuonError("not_found", detail, { id: "muon.api" }), { headers });
-  }
-}
-
-function isTagged({ method, headers }: BareRequest): boolean {
-  return method === "POST" && headers.get("content-type") === TAGGED_JSON;
-}
-
-function queryOf(path: string): string {
-  return path.includes("?") ? path.slice(path.indexOf("?") + 1) : "";
-}
-
-/** A request of which only the headers are read. */
-interface WithHeaders {
-  readonly headers: Pick<BareRequest["headers"], "get">;
-}
-
-/** What is called if it is no method. */
-const NO_METHOD = { name: "", request: null, response: null, metadata: {} };
-
-/** Who sent a request, and the headers of its response. */
-interface Asked {
-  readonly peer: Peer;
-  readonly headers: Readonly<Record<string, string>> | undefined;
+/** As {@link createGateway}, for a command. */
+export async function openGateway(
+  options: GatewayOptions,
+  { hosts, refusesEmbedding }: CommandRules,
+): Promise<ListedGateway> {
+  const web = options.web && settingsOf(options.web);
+  const {
+    mesh,
+    expose = web?.expose,
+    expect = [],
+    cors: origins = [],
+    log = SILENT,
+    details = false,
+    changed,
+  } = options;
+  const { authorize, rate = web?.rate, trustedProxies = web?.trustedProxies ?? 0, reconnectStreams } =
+    options;
+  const { handlers = web === undefined ? [exposedMethods, openApiDocument] : [] } = options;
+  const clock = options.clock ?? (await systemOfRuntime()).clock;
+  const limits = limitsOf(options.limits);
+  const exposure = typeof expose === "object" ? expose : exposureOf(expose);
+  const timeout = web && (web.timeout ?? WEB_TIMEOUT);
+  const backend = new MeshBackend({ mesh, clock, log, limits, details, timeout, exposure, expect, changed });
+  const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
+  const shared = { backend, admission, clock, limits, reconnectStreams };
+  const stopping = new AbortController();
+  const site = web && new Site(web, { ...shared, handlers, origins, hosts, log, stopping: stopping.signal });
+  const setting = options.corsFlag ?? "--api_cors (or the option cors)";
+  const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
+  const door = site?.door ?? new ApiDoor({
+    ...shared,
+    cors,
+    refusesEmbedding,
+    readsQueryToken: authorize !== undefined,
+    handlers: [methodTimeouts(options.defaultTimeout), ...handlers],
+  });
+  const front = site ?? door.front;
+  // With `web`, a WebSocket comes through `upgrade`, which runs the middleware first.
+  const streamAt = (path: string): ReturnType<ApiDoor["streamAt"]> =>
+    site === undefined ? door.streamAt(path.split("?", 1)[0]!) : undefined;
+  await backend.open();
+  return {
+    get routes(): Routes {
+      return backend.routes;
+    },
+    catalog: backend.catalog,
+    get paths(): readonly string[] {
+      return (site ?? door).paths;
+    },
+    fetch: async (request, { peer = UNKNOWN } = {}) =>
+      site === undefined
+        ? responseOf(await front.answer(request, { peer }))
+        : (await site.respond(request, { peer })).response,
+    answer: (request, peer) => front.answer(request, { peer }),
+    upgrade: (request, peer) => refuseUpgrade(request) ?? front.answer(request, { peer, isUpgrade: true }),
+    takesSocket: (path) => streamAt(path) !== undefined,
+    socket(socket, peer, head) {
+      const page = cors.pageOf(head.method, { get: (name) => head.header(name) });
+      door.calls.socket(head, streamAt(head.path)!, { arrival: { peer }, page }).serve(socket);
+    },
+    drain(signal) {
+      stopping.abort();
+      return door.calls.drain(signal);
+    },
+    [Symbol.asyncDispose]: () => backend[Symbol.asyncDispose](),
+  };
 }

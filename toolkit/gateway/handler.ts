@@ -23,9 +23,13 @@ export interface Unrouted {
   /** What is exposed. */
   readonly routes: Routes;
   /** The services. */
-  readonly catalog: Catalog;
+  readonly catalog: Pick<Catalog, "records" | "recordsOf" | "describe">;
   /** The services that are away. @default {none} */
   readonly absences?: Pick<Absences, "awaited" | "recordsOf">;
+  /** The variables and bindings of the edge. @default {none} */
+  readonly environment?: Readonly<Record<string, unknown>> | undefined;
+  /** Whether errors have a form that the site has chosen. @default {false} */
+  readonly hasOwnErrors?: boolean;
   /** The clock of the gateway. */
   readonly clock: Clock;
   /** Limits of the gateway. */
@@ -76,3 +80,21 @@ export interface Passed {
 export type GatewayHandler = (
   request: Unrouted,
 ) => Promise<ProxyAnswer | undefined> | ProxyAnswer | undefined;
+
+/** Returns the paths that a handler serves, as `GET /openapi.json`. */
+export type HandlerPaths = (routes: Routes) => readonly string[];
+
+/** Returns the same handler, which now tells the list of its door what it serves. */
+export function withPaths(paths: HandlerPaths | readonly string[], handler: GatewayHandler): GatewayHandler {
+  return Object.assign(handler, { paths });
+}
+
+/** Returns the paths that a handler serves. A handler that does not tell them may serve any path. */
+export function pathsOfHandler(
+  { paths, name }: GatewayHandler & { readonly paths?: HandlerPaths | readonly string[] },
+  routes: Routes,
+): readonly string[] {
+  return typeof paths === "function"
+    ? paths(routes)
+    : paths ?? [`ALL /* (handler ${name || "without a name"})`];
+}

@@ -13,7 +13,7 @@
  * @module
  */
 
-export { createGateway, type Gateway, type GatewayOptions } from "./gateway.ts";
+export { createGateway, type Gateway, type GatewayOptions, type ListedGateway } from "./gateway.ts";
 export type { Account, Authorize, AuthorizeRequest } from "./authorize.ts";
 export type { GatewayHandler, Unrouted } from "./handler.ts";
 export { docsPage } from "./handlers/docs_page.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../mod.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 import type { Authorize } from "./authorize.ts";
 

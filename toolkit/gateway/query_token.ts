@@ -10,11 +10,6 @@ import type { ExposedMethod } from "./routes.ts";
 
 const NAME = "access_token";
 
-/** Whether a request is as an `EventSource` sends it. */
-export function isEventSource({ method, headers }: BareRequest): boolean {
-  return method === "GET" && headers.get("accept")?.includes("text/event-stream") === true;
-}
-
 /** Returns the request of a WebSocket with `?access_token=` as `authorization`, unless a header has credentials or the method has that field. */
 export function headWithToken(head: RequestHead, target: ExposedMethod | undefined): RequestHead {
   const mark = head.path.indexOf("?");

@@ -7,17 +7,26 @@
 import type { RouteOf } from "../serving/request_observer.ts";
 import type { Gateway } from "./gateway.ts";
 import { seedService, seedTarget } from "./handlers/seed_paths.ts";
+import { pathsOf } from "../../runtime/rest/hono_app.ts";
+import type { HonoApp } from "./site/options.ts";
 
 /**
  * Returns a function that names only what is registered, so that callers cannot create names without limit.
  *
  * @param handler `proxies`: whether any path of a service is passed on. `namespace`: as `--api_namespace`.
+ * `app`: that of `web`.
  */
 export function routeNames(
   gateway: Pick<Gateway, "routes" | "catalog">,
-  { proxies, namespace }: { readonly proxies: boolean; readonly namespace: string | undefined },
+  { proxies, namespace, app }: {
+    readonly proxies: boolean;
+    readonly namespace: string | undefined;
+    readonly app?: HonoApp | undefined;
+  },
 ): RouteOf {
+  const own = new Set(pathsOf(app?.routes ?? []));
   return (method, path) => {
+    if (own.has(`${method} ${path}`)) return `${method} ${path}`;
     const { routes, catalog } = gateway;
     const route = routes.match(method === "HEAD" ? "GET" : method, path)?.target.route;
     if (route !== undefined) return `${route.method} ${route.path}`;

@@ -7,13 +7,12 @@
 import type { EndpointRecord, Node, ServiceRecord, Weight } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import {
-  declaredStatuses,
-  HTTP_BODY,
   HTTP_DOWNLOAD,
   type HttpRoute,
   parseHttpRoute,
   type RestTarget,
   type RouteMatch,
+  routeOptions,
   RouteTable,
   sameRequests,
   type Schema,
@@ -128,6 +127,13 @@ export class Routes {
     return this.#table.match(method, path);
   }
 
+  /** Finds the method whose name is a path: `/shop.orders/get`. */
+  named(path: string): ExposedMethod | undefined {
+    const [, service = "", member = ""] = path.split("/");
+    const method = this.find(service, member);
+    return method !== undefined && namePathOf(method) === path ? method : undefined;
+  }
+
   /** The HTTP methods of a declared path. */
   methodsOf(path: string): readonly string[] {
     return this.#table.methodsOf(path);
@@ -137,6 +143,16 @@ export class Routes {
   find(service: string, method: string): ExposedMethod | undefined {
     return this.#byName.get(keyOf(service, method));
   }
+}
+
+/** Returns the path at which a method is called by its name. */
+export function namePathOf({ service, member }: ExposedMethod): string {
+  return `/${service}/${member}`;
+}
+
+/** Whether the input of a method is a stream. */
+export function takesStream({ method: { metadata: { kind } } }: ExposedMethod): boolean {
+  return kind === "client" || kind === "bidi";
 }
 
 function allowedIn(record: ServiceRecord, exposure: Exposure): readonly EndpointRecord[] {
@@ -166,8 +182,7 @@ export function exposed(
     streams: metadata.stream === "true" && metadata.kind !== "client",
     readOnly: metadata.readOnly === "true",
     input: schemaOf(request),
-    body: metadata[HTTP_BODY],
-    statuses: declaredStatuses(metadata),
+    ...routeOptions(metadata),
     download: metadata[HTTP_DOWNLOAD] === "true" ? schemaOf(response) : undefined,
   });
   return versions.at(-1)!;

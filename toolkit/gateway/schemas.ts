@@ -51,9 +51,12 @@ export class Schemas {
    *
    * @throws {MuonError} `unavailable` if the method cannot be called without them, or if its service is away.
    */
-  choose(method: ExposedMethod): ExposedMethod | Promise<ExposedMethod> {
+  choose(
+    method: ExposedMethod,
+    node: ExposedMethod["node"] = method.node,
+  ): ExposedMethod | Promise<ExposedMethod> {
     if (method.away) throw notAvailable(method.service);
-    const { versions = [], node } = method;
+    const { versions = [] } = method;
     if (versions.length <= 1 || node !== undefined) return this.#ready(method)?.then(() => method) ?? method;
     // Not `#ready` for each: a version that does not respond would hold up the calls of the others.
     const chosen = versionFor(method, this.#turn = (this.#turn + GOLDEN_RATIO) % 1);

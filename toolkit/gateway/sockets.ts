@@ -4,23 +4,20 @@
  * @module
  */
 
-import { type Metadata, MuonError, type UntypedCall } from "../../mod.ts";
+import type { Metadata, Peer } from "../../mod.ts";
 import {
   errorText,
   inputOf,
-  jsonForOutputs,
-  jsonWithin,
-  LIMITS,
+  type Limits,
   MappedStream,
   type MessageSocket,
+  MuonError,
   PushIterator,
   refusal,
-  Shape,
   utf8,
-  withNativeTypes,
 } from "../serving/rest.ts";
-import { errorForClient, type ForwardOptions, patienceFor, takesStream } from "./forward.ts";
-import type { ExposedMethod } from "./routes.ts";
+import { type ExposedMethod, takesStream } from "./routes.ts";
+import { EMPTY } from "../../runtime/util/bytes.ts";
 
 /** Bytes that may wait to be sent before the next value is read. */
 const WINDOW = 262_144;
@@ -29,8 +26,22 @@ const MOST_WAITING = 1_000;
 /** The same for their bytes, in messages of the largest size. */
 const MOST_HELD = 16;
 
-/** What is called over a socket. */
-export interface SocketCall extends ForwardOptions {
+/** A call over a socket. Its values are JSON. */
+export interface SocketCall extends Admitted {
+  /** The input, or its items if the method takes a stream. */
+  readonly input: Uint8Array | AsyncIterable<Uint8Array>;
+  /** Aborted when the client has left. */
+  readonly signal: AbortSignal;
+  /** Sends a value of the output. Wait for a promise before you send more. */
+  send(output: Uint8Array): Promise<void> | undefined;
+}
+
+/** Options of {@link serveSocket}. */
+export interface SocketOptions {
+  /** Makes the call. It rejects with the error that the client may see. */
+  readonly call: (call: SocketCall) => Promise<void>;
+  /** Limits of this process. */
+  readonly limits: Required<Limits>;
   /** Fields of the path, which each value gets. */
   readonly parameters: Readonly<Record<string, string>>;
   /** The text after `?`, whose fields each value gets, too. */
@@ -44,27 +55,25 @@ interface Admitted {
   readonly target: ExposedMethod;
   /** Metadata of the call. */
   readonly metadata: Metadata;
+  /** Who has opened the socket. */
+  readonly peer: Peer;
 }
 
 /**
  * Calls a method over a WebSocket. Each message is a value of its input, an empty message ends the input. Each value of the
  * output is a message. An error is the last message, `{"error":…}`. A client that leaves cancels the handler.
  */
-export function serveSocket(socket: MessageSocket, options: SocketCall): void {
-  const { mesh, parameters: path, query, limits = LIMITS } = options;
-  const json = jsonWithin(limits);
-  const outputs = jsonForOutputs(limits);
+export function serveSocket(socket: MessageSocket, options: SocketOptions): void {
+  const { parameters: path, query, limits } = options;
   const messages = new PushIterator<Uint8Array>({ limit: MOST_WAITING });
   let held = 0;
   const inputsFor = ({ input: schema }: ExposedMethod) =>
     new MappedStream(messages, (bytes) => {
       held -= bytes.length;
       const body = { bytes, contentType: null };
-      const input = inputOf({ input: schema }, { path, query, onlyFields: true, body }, limits);
-      return withNativeTypes(Shape.of(schema), json.decode(input));
+      return inputOf({ input: schema }, { path, query, onlyFields: true, body }, limits);
     });
-  let call: UntypedCall | undefined;
-  let closed = false;
+  const closed = new AbortController();
   let drained = Promise.withResolvers<void>();
   socket.listen({
     message(data) {
@@ -75,35 +84,29 @@ export function serveSocket(socket: MessageSocket, options: SocketCall): void {
     drain: () => drained.resolve(),
     close() {
       drained.resolve();
-      closed = true;
+      closed.abort(refusal("canceled", "the caller has disconnected"));
       void messages.return();
-      call?.cancel();
     },
   });
   const end = (error: MuonError, code: number) => {
     socket.send(utf8(`{"error":${errorText(error)}}`));
     socket.close(code);
   };
-  const run = async ({ target, metadata }: Admitted) => {
-    const inputs = inputsFor(target);
-    const input = takesStream(target) ? inputs : (await inputs.next()).value;
-    if (closed) return;
-    call = mesh.call(target.service, target.endpoint, input, {
-      metadata,
-      ...patienceFor(target),
-      ...target.weights && { weights: target.weights },
-    });
-    for await (const item of call) {
-      if (item !== undefined) socket.send(outputs.encode(item));
-      if (socket.buffered < WINDOW) continue;
-      drained = Promise.withResolvers();
-      await drained.promise;
-    }
+  const send = (output: Uint8Array): Promise<void> | undefined => {
+    socket.send(output);
+    if (socket.buffered < WINDOW || closed.signal.aborted) return undefined;
+    drained = Promise.withResolvers();
+    return drained.promise;
+  };
+  const run = async (admitted: Admitted) => {
+    const inputs = inputsFor(admitted.target);
+    const input = takesStream(admitted.target) ? inputs : (await inputs.next()).value ?? EMPTY;
+    if (closed.signal.aborted) return;
+    await options.call({ ...admitted, input, signal: closed.signal, send });
     socket.close(1000);
   };
   options.admitted.then(
-    (admitted) =>
-      run(admitted).catch((error) => end(errorForClient(error, { ...options, ...admitted }), 1011)),
+    (admitted) => run(admitted).catch((error) => end(MuonError.from(error), 1011)),
     (error) => end(MuonError.from(error), 1008),
   );
 }

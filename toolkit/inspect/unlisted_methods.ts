@@ -6,7 +6,7 @@
 
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { hasProtocol, UNLISTED } from "../../runtime/model/foreign_nodes.ts";
-import { HTTP_BODY, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
+import { HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
 import { schemaHash } from "../../runtime/model/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/value_record.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
@@ -46,8 +46,18 @@ export function withMethods<T extends ServiceRecord>(
 
 /** Returns what the record of an endpoint says about how it is called. */
 export function metadataOf(
-  { member, kind = "unary", readOnly = false, meshOnly, ignoresToken, http, body, download, httpStatus }:
-    EndpointDescription,
+  {
+    member,
+    kind = "unary",
+    readOnly = false,
+    meshOnly,
+    ignoresToken,
+    http,
+    body,
+    download,
+    httpStatus,
+    crossSite,
+  }: EndpointDescription,
 ): EndpointRecord["metadata"] {
   return {
     member,
@@ -60,5 +70,6 @@ export function metadataOf(
     ...body !== undefined && { [HTTP_BODY]: body },
     ...download && { [HTTP_DOWNLOAD]: "true" },
     ...httpStatus && { [HTTP_STATUS]: String(httpStatus) },
+    ...crossSite && { [HTTP_CROSS_SITE]: "true" },
   };
 }

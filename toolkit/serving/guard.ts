@@ -17,30 +17,11 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import { isLoopback, MuonError } from "../process/command_line.ts";
 import { httpStatus, type Status } from "../../mod.ts";
-import type { BareAnswer } from "./rest.ts";
+import { PAGE_HEADERS, withPagePolicy } from "./page_policy.ts";
+import { type BareAnswer, Cors, pageHeaders } from "./rest.ts";
 
 /** How long a browser remembers the token, in s. */
 const REMEMBERED = 30 * 24 * 3600;
-
-/**
- * Headers of every response that has none of its own by that name: a page runs only its own files, and no other page can
- * show it in a frame or read what it loads.
- */
-const HEADERS: Readonly<Record<string, string>> = {
-  "content-security-policy":
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
-    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
-  "cross-origin-opener-policy": "same-origin",
-  "cross-origin-resource-policy": "same-origin",
-  "referrer-policy": "no-referrer",
-  "x-content-type-options": "nosniff",
-};
-
-/** Headers of a response that browsers do not show as a page. */
-const DATA_HEADERS: Readonly<Record<string, string>> = {
-  "cross-origin-resource-policy": "same-origin",
-  "x-content-type-options": "nosniff",
-};
 
 /** Who may send requests. */
 export interface GuardOptions {
@@ -65,6 +46,13 @@ export interface GuardOptions {
   readonly authenticates?: boolean;
   /** Whether the handler answers CORS preflights itself. They carry no token, and so pass without. @default {false} */
   readonly preflights?: boolean;
+  /**
+   * Set if the handler is a front door, which decides about pages when it knows the route. With `web`, the door also
+   * chooses all headers of its responses.
+   *
+   * @default {the guard does both}
+   */
+  readonly door?: "gateway" | "web" | undefined;
 }
 
 /** What a guard reads of a request. */
@@ -91,7 +79,8 @@ export interface GuardedRequest {
  */
 export class Guard {
   readonly #names: ReadonlySet<string>;
-  readonly #origins: ReadonlySet<string>;
+  readonly #cors: Cors;
+  readonly #checksPages: boolean;
   readonly #types: ReadonlySet<string>;
   readonly #token: string | undefined;
   readonly #local: boolean;
@@ -114,6 +103,7 @@ export class Guard {
       authFlag,
       authenticates = false,
       preflights = false,
+      door,
     }:
       & GuardOptions
       & {
@@ -127,7 +117,8 @@ export class Guard {
     this.#preflights = preflights;
     this.#takesOrigins = origins !== undefined;
     this.#names = new Set(hosts.map((name) => name.toLowerCase()));
-    this.#origins = new Set((origins ?? []).map((origin) => origin.toLowerCase()));
+    this.#cors = new Cors({ origins: origins ?? [], hosts });
+    this.#checksPages = door === undefined;
     this.#types = new Set(types);
     this.#token = token;
   }
@@ -136,7 +127,7 @@ export class Guard {
   refuse(request: GuardedRequest): Response | undefined {
     const { method, headers } = request;
     const host = hostOf(request);
-    if (host === undefined || !this.#isOwn(host.hostname)) {
+    if (host === undefined || !this.#isOwn(host)) {
       const name = host?.hostname ?? "";
       return refusal(
         "permission_denied",
@@ -144,8 +135,9 @@ export class Guard {
           `or allow the name with --${this.#name}_host`,
       );
     }
-    const page = this.#foreignPage(request, host);
-    if (page !== undefined) {
+    const verdict = this.#checksPages ? this.#cors.pageOf(method, pageHeaders(request)) : undefined;
+    if (verdict === "foreign" || verdict === "embedding") {
+      const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "another site";
       return refusal(
         "permission_denied",
         `pages of ${JSON.stringify(page.slice(0, 200))} may not use this server` +
@@ -173,7 +165,7 @@ export class Guard {
   /** Adds the headers that keep other pages away, and this page to its own files. */
   protect(response: Response, request?: GuardedRequest): Response {
     const headers = new Headers(response.headers);
-    const own = { ...HEADERS, ...this.#embedding(request) };
+    const own = { ...PAGE_HEADERS, ...this.#embedding(request) };
     for (const [name, value] of Object.entries(own)) if (!headers.has(name)) headers.set(name, value);
     const { status, statusText, body } = response;
     return new Response(body, { status, statusText, headers });
@@ -181,48 +173,21 @@ export class Guard {
 
   /** As {@link Guard.protect}, for a response that is not a web `Response` yet. What is no page needs fewer headers. */
   protectAnswer(answer: BareAnswer, request?: GuardedRequest): BareAnswer {
-    // Scripts also run in XML, such as SVG.
-    const isPage = /html|xml/i.test(answer.headers["content-type"] ?? "");
-    const own = { ...(isPage ? HEADERS : DATA_HEADERS), ...this.#embedding(request) };
-    return { ...answer, headers: { ...own, ...answer.headers } };
+    return withPagePolicy(answer, this.#embedding(request));
   }
 
+  /** Lets an allowed page load an image, a video or the like. */
   #embedding(request: GuardedRequest | undefined): Readonly<Record<string, string>> | undefined {
-    return request && this.#isEmbedded(request)
-      ? { "cross-origin-resource-policy": "cross-origin" }
-      : undefined;
+    const isEmbedded = (request?.method === "GET" || request?.method === "HEAD") &&
+      this.#cors.pageOf(request.method, pageHeaders(request)) === "allowed";
+    return isEmbedded ? { "cross-origin-resource-policy": "cross-origin" } : undefined;
   }
 
-  /** Whether an allowed page loads an image, a video or the like. Browsers send no `Origin` then, but a `Referer`. */
-  #isEmbedded({ method, headers }: GuardedRequest): boolean {
-    if (this.#origins.size === 0 || (method !== "GET" && method !== "HEAD")) return false;
-    if (this.#origins.has("*") && headers.get("cookie") === null) return true;
-    const page = URL.parse(headers.get("referer") ?? "");
-    return page !== null && this.#origins.has(`${page.protocol}//${page.host}`);
-  }
-
-  /** Whether a request's `Host` is a name of this server. No other site can have an IP address for its name. */
-  #isOwn(hostname: string): boolean {
-    if (isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#names.has(hostname)) return true;
-    return !this.#local && (hostname.startsWith("[") || /^[\d.]+$/.test(hostname));
-  }
-
-  /** The page that sent a request, if it is none of this server's. */
-  #foreignPage(request: GuardedRequest, { host }: URL): string | undefined {
-    const { method, headers } = request;
-    const origin = headers.get("origin");
-    if (origin !== null) {
-      if (this.#origins.has(origin.toLowerCase())) return undefined;
-      // A request with the user's cookies could be a forgery.
-      if (this.#origins.has("*") && headers.get("cookie") === null) return undefined;
-      return URL.canParse(origin) && new URL(origin).host === host ? undefined : origin;
-    }
-    const site = headers.get("sec-fetch-site");
-    if (site === null || site === "same-origin" || site === "none") return undefined;
-    const isLink = method === "GET" && headers.get("sec-fetch-mode") === "navigate" &&
-      headers.get("sec-fetch-dest") === "document";
-    if (isLink || this.#isEmbedded(request)) return undefined;
-    return this.#takesOrigins && URL.parse(headers.get("referer") ?? "")?.origin || "another site";
+  /** On loopback, no other address is a name of this server. */
+  #isOwn({ host, hostname }: URL): boolean {
+    const isAddress = hostname.startsWith("[") || /^[\d.]+$/.test(hostname);
+    if (!this.#local || !isAddress) return this.#cors.isOwnHost(host);
+    return isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#names.has(hostname);
   }
 
   /** Without a token, everyone whom a proxy lets through could call: they all seem to be on this machine. */

@@ -88,7 +88,6 @@ export async function serveGuarded(
   const { hostname, port, tls } = await checkListening(line, { ...who, address, addressFlag });
   const local = isLoopback(hostname);
   const rules = { ...who, local, hosts: local ? hosts : [platform.hostname, ...hosts] };
-  const guard = new Guard(rules);
   const upgrades = (who.upgrade ?? section?.upgrade) !== undefined;
   const { maxMessage } = limits;
   const host = await platform.serve({
@@ -126,7 +125,7 @@ export async function serveGuarded(
   }
   const protocols = [
     ...section === undefined ? [] : [behind(new Guard({ ...rules, ...section }), { name, ...section })],
-    behind(guard, { ...who, matches: () => true }),
+    behind(new Guard(rules), { ...who, matches: () => true }),
   ];
   for (const protocol of protocols) {
     for (const one of ops?.around(protocol, tls === undefined ? "http" : "https") ?? [protocol]) {
@@ -134,6 +133,8 @@ export async function serveGuarded(
     }
   }
   if (sockets !== undefined) {
+    // These sockets do not come through a door.
+    const guard = new Guard({ ...rules, door: undefined });
     host.mount({
       name,
       subprotocol: "json",
@@ -152,20 +153,20 @@ export async function serveGuarded(
 /** Returns the protocol whose handlers get the requests that a guard lets through. */
 function behind(
   guard: Guard,
-  { name, matches, fetch, answer, upgrade }: Section & { readonly name: string },
+  { name, matches, fetch, answer, upgrade, door }: Section & Pick<GuardOptions, "name" | "door">,
 ): Protocol {
   const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
     const refused = guard.refuse(request);
-    return guard.protectAnswer(
-      refused === undefined ? await respond(request, peer) : bareAnswer(refused),
-      request,
-    );
+    const response = refused === undefined ? await respond(request, peer) : bareAnswer(refused);
+    return door === "web" ? response : guard.protectAnswer(response, request);
   };
   return {
     name,
     matches,
-    fetch: async (request, peer) =>
-      guard.protect(guard.refuse(request) ?? await fetch(request, peer), request),
+    async fetch(request, peer) {
+      const response = guard.refuse(request) ?? await fetch(request, peer);
+      return door === "web" ? response : guard.protect(response, request);
+    },
     ...(answer && { answer: guarded(answer) }),
     ...(upgrade && { upgrade: guarded(upgrade) }),
   };

@@ -5,13 +5,8 @@
  * @module
  */
 
-export {
-  declaredStatuses,
-  HTTP_BODY,
-  HTTP_DOWNLOAD,
-  type HttpRoute,
-  parseHttpRoute,
-} from "../../runtime/model/http_route.ts";
+export { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
+export { MuonError } from "../../runtime/model/errors.ts";
 export { withNativeTypes } from "../../runtime/model/json_input.ts";
 export { Shape } from "../../runtime/model/json_shape.ts";
 export { LIMITS, type Limits, limitsOf } from "../../runtime/model/policy.ts";
@@ -24,15 +19,27 @@ export {
 } from "../../runtime/rest/body.ts";
 export { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
 export { errorText, refusal, statusOf, unsupported } from "../../runtime/rest/errors.ts";
+export {
+  type Answer,
+  type Arrival,
+  type DoorPolicy,
+  FrontDoor,
+  pathOf,
+  routeMethod,
+  type Visit,
+  wrongMethod,
+} from "../../runtime/rest/front_door.ts";
+export { isEventSource } from "../../runtime/rest/reconnect.ts";
 export { textOf } from "../../runtime/rest/field_value.ts";
 export { readFields, textReader } from "../../runtime/rest/fields.ts";
 export { JSON_CODEC, jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
-export { inputOf, type Schema } from "../../runtime/rest/input.ts";
+export { inputOf, jsonIn, type Schema } from "../../runtime/rest/input.ts";
 export {
   headersForRoute,
   refuse,
   RestServer,
   type RestTarget,
+  routeOptions,
   ROUTES_ONLY,
   withoutInternal,
 } from "../../runtime/rest/rest_server.ts";

@@ -15,14 +15,15 @@
 import { type CommandService, eventCredentials, redact } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
 import {
+  type Arrival,
   type BareAnswer,
   Cors,
   errorText,
+  FrontDoor,
   type IncomingCall,
   JSON_CODEC,
   LIMITS,
   type MessageSocket,
-  pageHeaders,
   refuse,
   type RequestHead,
   responseOf,
@@ -30,7 +31,7 @@ import {
   type RestTarget,
   utf8,
 } from "../serving/rest.ts";
-import type { EndpointRecord } from "../../plugin.ts";
+import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { Catalog } from "../inspect/catalog.ts";
 import { CommandError, type EventPublisher } from "../cli/command.ts";
@@ -55,6 +56,19 @@ import { carriedAccount, checkTopic, publishingAs } from "../gateway/publishing.
 import { serveCommand } from "./commands.ts";
 import { brokerSocket, publishRaw, registryRequest, registrySocket } from "./go_micro.ts";
 import type { HealthCheck } from "./health.ts";
+import { calledByName } from "../gateway/by_name.ts";
+import { Schemas } from "../gateway/schemas.ts";
+
+/** All that a sidecar serves. */
+export const SIDECAR_PATHS: readonly string[] = [
+  "POST /SERVICE/METHOD",
+  "POST /publish/TOPIC",
+  "POST /rpc",
+  `POST ${COMMAND_PATH}`,
+  "GET, POST, DELETE /registry",
+  "GET, POST /broker",
+  "GET /health",
+];
 
 const ID = { id: "muon.sidecar" };
 /** The name that a key or a rule must cover for all that is no call and no event: commands, the registry, sockets. */
@@ -101,14 +115,33 @@ export interface SidecarServerOptions {
 /** Handles the requests that passed the guard. */
 export class SidecarServer {
   readonly #options: SidecarServerOptions;
-  readonly #cors: Cors;
+  readonly #door: FrontDoor<RestTarget, Arrival & { readonly request: Request }>;
+  readonly #schemas: Schemas;
+  /** The methods that were called, with their schemas. A change of a service replaces its records. */
+  readonly #methods = new WeakMap<
+    EndpointRecord,
+    { records: readonly ServiceRecord[]; target: ExposedMethod }
+  >();
   readonly #calls: RestServer<ExposedMethod>;
   readonly #events: RestServer<EventTarget>;
 
   constructor(options: SidecarServerOptions) {
     const { service: mesh, origins, guest: { line: { system: { clock } } } } = options;
     this.#options = options;
-    this.#cors = new Cors({ origins, setting: "--sidecar_cors", methods: "GET, POST, DELETE" });
+    this.#schemas = new Schemas(options.catalog, clock);
+    // The guard in front lets no foreign name through.
+    const cors = new Cors({
+      origins,
+      routesByHost: true,
+      setting: "--sidecar_cors",
+      methods: "GET, POST, DELETE",
+    });
+    this.#door = new FrontDoor({
+      otherwise: async ({ arrival: { request, peer }, headers }) => {
+        const answer = await this.#route(request, peer).catch((error) => refuse(request, shown(error)));
+        return { ...answer, headers: { ...headers, ...answer.headers } };
+      },
+    }, { ...ID, cors });
     this.#calls = new RestServer({
       clock,
       limits: LIMITS,
@@ -123,9 +156,7 @@ export class SidecarServer {
 
   /** Responds to a request. */
   async fetch(request: Request, peer: Peer): Promise<Response> {
-    const answer = await this.#route(request, peer).catch((error) => refuse(request, shown(error)));
-    const cors = this.#cors.headers(request.headers.get("origin"), pageHeaders(request));
-    return responseOf({ ...answer, headers: { ...cors, ...answer.headers } });
+    return responseOf(await this.#door.answer(request, { request, peer }));
   }
 
   /** Whether a WebSocket can be opened at a path. */
@@ -214,9 +245,6 @@ export class SidecarServer {
     const { service, check } = this.#options;
     const { method } = request;
     const { pathname: path, searchParams: query } = new URL(request.url);
-    if (method === "OPTIONS") {
-      return { status: 204, headers: this.#cors.preflight(request.headers), body: null };
-    }
     const client = await this.#clientOf((name) => request.headers.get(name));
     const { guest, without } = client;
     switch (`${method} ${path}`) {
@@ -278,18 +306,39 @@ export class SidecarServer {
     const records = known.length > 0 ? known : await findService(registry, service).catch((error) => {
       throw error instanceof CommandError ? new MuonError("unavailable", error.message, ID) : error;
     });
-    const method = exposed(records.at(-1)!, exposedMethod(guest, { records, method: endpoint }));
-    client.check(method.service, method.method);
+    const record = exposedMethod(guest, { records, method: endpoint });
+    client.check(records.at(-1)!.name, record);
+    const method = this.#withSchemas(record, records);
     // Only registered nodes: clients must not reach other hosts through the sidecar.
-    const target = address === undefined ? method : { ...method, node: findNode(records, address) };
+    const node = address === undefined ? undefined : findNode(records, address);
+    const ofNode = node && method.versions!.find((version) => version.record.nodes.includes(node));
+    const target = calledByName(await this.#schemas.choose(ofNode ?? method, node), "program");
     return await this.#calls.answer(request, {
       peer,
-      // The program calls a method, not its route: it must get the output, and no redirect.
-      match: { target: { ...target, statuses: undefined, recheck: client.recheck }, parameters: {} },
+      match: { target: { ...target, ...node && { node }, recheck: client.recheck }, parameters: {} },
       input,
       without,
       metadata,
     });
+  }
+
+  #withSchemas(method: EndpointRecord, records: readonly ServiceRecord[]): ExposedMethod {
+    const known = this.#methods.get(method);
+    if (
+      known?.records.length === records.length && known.records.every((record, at) => record === records[at])
+    ) {
+      return known.target;
+    }
+    const versions: ExposedMethod[] = [];
+    for (const record of records) {
+      const own = record.endpoints.find(({ name }) => name === method.name);
+      if (own !== undefined) exposed(record, own, versions);
+    }
+    const target = versions.at(-1) ?? exposed(records.at(-1)!, method);
+    // Programs in other languages must not get requests that they do not know.
+    if (method.metadata.schema !== undefined) this.#schemas.load([target]);
+    this.#methods.set(method, { records, target });
+    return target;
   }
 
   async #publish(call: IncomingCall, publisher: EventPublisher | undefined): Promise<void> {

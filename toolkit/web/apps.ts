@@ -8,7 +8,7 @@
  */
 
 import type { CommandLine } from "../process/command_line.ts";
-import { createGateway } from "../gateway/gateway.ts";
+import { openGateway } from "../gateway/gateway.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../gateway/handler.ts";
 import { proxy } from "../gateway/handlers/proxy.ts";
 import { seedService } from "../gateway/handlers/seed_paths.ts";
@@ -61,16 +61,16 @@ export async function serveApps(line: CommandLine, options: AppsOptions): Promis
       : `no web app ${service} is running with a public address`;
     throw new MuonError("not_found", detail, { id: "muon.web" });
   };
-  const gateway = await createGateway({
+  const gateway = await openGateway({
     mesh: await line.mesh(),
     // No methods: only the apps' own routes.
     expose: { allows: () => false },
-    cors: [...origins, ...hosts.flatMap((host) => [`https://${host}`, `http://${host}`])],
+    cors: origins,
     corsFlag: "--web_cors",
     handlers: [handler],
     clock,
     log,
-  });
+  }, { hosts });
   const served = {
     origins,
     types: ["*"],

@@ -71,7 +71,7 @@ export function receiver(options: ReceiverOptions): Protocol {
       ? request.method === "OPTIONS"
         ? { status: 204, headers: cors.preflight(headers), body: null }
         : await answerTo(request)
-      : await refuse(request, cors.refusal(origin, "muon.broker"));
+      : await refuse(request, cors.refusal(headers, "muon.broker"));
     return {
       ...given,
       headers: { ...given.headers, vary: "origin", ...(allowed ? cors.headers(origin, headers) : {}) },

@@ -68,6 +68,14 @@ export interface HttpCallOptions {
   readonly streams: Set<HttpCall>;
 }
 
+/** How a call has failed. */
+export interface Failure {
+  /** The error. */
+  readonly error: MuonError;
+  /** The trailers that the handler has set. */
+  readonly trailer: Metadata;
+}
+
 /** A call that arrived as an HTTP request. {@link HttpCall.answer} is its response. */
 export class HttpCall implements IncomingCall {
   readonly ownContext = true;
@@ -80,6 +88,9 @@ export class HttpCall implements IncomingCall {
   body: Uint8Array | undefined;
   /** Whether the handler got the call. */
   handed = false;
+  marshal: IncomingCall["marshal"] = undefined;
+  /** Decides what the caller learns of a failure, in place of the server's rule for public calls. */
+  shown: ((failure: Failure) => Failure) | undefined = undefined;
   readonly #options: HttpCallOptions;
   #answer: BareAnswer | undefined;
   #asked: PromiseWithResolvers<BareAnswer> | undefined;
@@ -244,11 +255,12 @@ export class HttpCall implements IncomingCall {
   }
 
   get isPublic(): boolean | undefined {
-    return this.#options.isPublic;
+    return this.#options.isPublic && this.shown === undefined;
   }
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over) return;
+    if (this.shown !== undefined) ({ error, trailer } = this.shown({ error, trailer }));
     // A trailer that cannot be sent must not hide the error.
     if (this.#trailerError(trailer) !== undefined) trailer = Metadata.EMPTY;
     if (this.#writer !== undefined) return this.#close(error, trailer);

@@ -74,7 +74,7 @@ export function errorResponse(error: MuonError, options: ErrorResponseOptions): 
   const status = options.status ?? httpStatusOf(error);
   if (form?.errorText !== undefined) {
     const headers = responseHeaders({ ...errorHeaders(error), "content-type": "application/json" }, options);
-    return { status, headers, body: form.errorText(error) };
+    return { status, headers, body: form.errorText(error), error };
   }
   const isText = PLAIN_TEXT_ERRORS.has(status);
   const format = {

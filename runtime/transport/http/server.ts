@@ -145,7 +145,7 @@ export class HttpServer implements ServedProtocol {
     const allowed = this.#cors.allows(origin, page);
     const headers = allowed ? this.#cors.headers(origin, page) : { vary: "origin" };
     const asked = { request, peer, route, given, arrived, headers };
-    if (!allowed) return this.#refuse(asked, this.#cors.refusal(origin!, "muon.http"));
+    if (!allowed) return this.#refuse(asked, this.#cors.refusal(page, "muon.http"));
     if (this.#draining) {
       return this.#refuse(asked, refusal("unavailable", "this node stops and takes no further calls"));
     }
@@ -197,9 +197,14 @@ export class HttpServer implements ServedProtocol {
 
   /** Handles a call with its input in the query, as Connect's clients and a browser's `EventSource` make it. */
   #get(asked: Asked, path: string): Promise<BareAnswer> | BareAnswer {
-    const { request, given } = asked;
-    const page = this.#cors.pageOfGet(given.origin, pageHeaders(request));
-    if (page !== undefined) return this.#refuse(asked, this.#cors.refusal(page, "muon.http"));
+    const { request } = asked;
+    const sent = pageHeaders(request);
+    const page = this.#cors.pageOf("GET", sent);
+    // Over plain HTTP, a browser does not say which site a request is from.
+    const isBrowser = sent.get("sec-fetch-site") !== null || sent.get("user-agent")?.startsWith("Mozilla/");
+    if (isBrowser && page !== "own" && page !== "allowed") {
+      return this.#refuse(asked, this.#cors.refusal(sent, "muon.http"));
+    }
     if (request.headers.get("last-event-id") === LAST_EVENT) {
       // The stream has ended. Status 204 keeps EventSource from connecting again.
       return { status: 204, headers: { ...asked.headers }, body: null };

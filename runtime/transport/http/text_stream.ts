@@ -10,6 +10,7 @@ import { concat, utf8 } from "../../util/bytes.ts";
 import { accepts, qualityOf } from "./headers.ts";
 import type { StreamFormat } from "./stream_format.ts";
 import { trailerRecord } from "./stream_protocol.ts";
+import { ENDED_BY_STOP } from "../../model/http_response.ts";
 
 const EVENTS = "text/event-stream";
 /** Id of the last event. A browser sends it when it reconnects, and the server then tells it to stop. */
@@ -21,13 +22,15 @@ const DATA = utf8("data: ");
 const EVENT_END = utf8("\n\n");
 const NEW_LINE = utf8("\n");
 
-const SERVER_SENT_EVENTS: StreamFormat = {
+/** The format that `EventSource` reads. */
+export const SERVER_SENT_EVENTS: StreamFormat = {
   headers: { ...AT_ONCE, "content-type": EVENTS },
   eager: true,
   heartbeat: utf8(":\n\n"),
   item: (json) => concat([DATA, json, EVENT_END]),
   end({ error, trailer }, errorText) {
-    const data = error === undefined ? JSON.stringify(trailerRecord(trailer)) : errorText(error);
+    const { [ENDED_BY_STOP]: _, ...trailers } = trailerRecord(trailer);
+    const data = error === undefined ? JSON.stringify(trailers) : errorText(error);
     return utf8(`event: ${error === undefined ? "end" : "error"}\nid: ${LAST_EVENT}\ndata: ${data}\n\n`);
   },
 };

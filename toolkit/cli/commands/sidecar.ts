@@ -11,7 +11,7 @@ import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { healthChanges } from "../../sidecar/health.ts";
 import { startProgram } from "../../sidecar/program.ts";
 import { ProgramNode } from "../../sidecar/program_node.ts";
-import { SidecarServer } from "../../sidecar/server.ts";
+import { SIDECAR_PATHS, SidecarServer } from "../../sidecar/server.ts";
 import { PROGRAM_FLAGS, type ProgramSettings, readProgramSettings } from "../../sidecar/settings.ts";
 import { authFlags, serverIdentify } from "../auth_flags.ts";
 import { checked, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
@@ -144,6 +144,7 @@ export default defineCommand({
     io.out(
       io.json ? `${jsonLine({ event: "serving", url })}\n` : `muon sidecar on ${styleOf(io).bold(url)}\n`,
     );
+    if (!io.json) io.out(SIDECAR_PATHS.map((path) => `  ${path}\n`).join(""));
     // Events, the program, its calls and the service each get the timeout.
     io.endWithin?.(4 * stopTimeout + 1_000);
 

@@ -6,17 +6,17 @@
 
 import { type BareAnswer, utf8 } from "../../serving/rest.ts";
 import { pageFile } from "../../serving/page_files.ts";
-import type { GatewayHandler } from "../handler.ts";
+import { type GatewayHandler, withPaths } from "../handler.ts";
 
 /** Serves `/docs`, with its files. `/` leads there, if no method has that route. */
-export const docsPage: GatewayHandler = async ({ request, path }) => {
+export const docsPage: GatewayHandler = withPaths(["GET /docs"], async ({ request, path }) => {
   if (request.method !== "GET" && request.method !== "HEAD") return undefined;
   if (path === "/" && request.headers.get("accept")?.includes("text/html") === true) {
     return answer(303, { location: "docs" });
   }
   const file = await fileAt(path);
   return file && answer(200, { "content-type": file.type }, utf8(file.text));
-};
+});
 
 /** The page names its files by relative paths, so that a proxy may serve it under a prefix. */
 async function fileAt(path: string) {

@@ -4,24 +4,52 @@
  * @module
  */
 
-import { MuonError } from "../../../mod.ts";
-import { refuse } from "../../serving/rest.ts";
-import type { GatewayHandler } from "../handler.ts";
+import { type Answer, MuonError, refuse } from "../../serving/rest.ts";
+import { isTagged } from "../by_name.ts";
+import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
+import { type ExposedMethod, namePathOf } from "../routes.ts";
 
 /** Serves `/<service>/<method>`: with `POST`, and with `GET` if the method changes nothing. */
-export const exposedMethods: GatewayHandler = ({ request, path, routes, call }) => {
-  const [, service, member, rest] = path.split("/");
-  if (service === undefined || member === undefined || rest !== undefined) return undefined;
-  const method = routes.find(service, member);
-  if (method === undefined) return undefined;
+export const exposedMethods: GatewayHandler = withPaths(
+  ({ methods }) => methods.flatMap(pathsOf),
+  (unrouted) => {
+    const [, service, member, rest] = unrouted.path.split("/");
+    if (service === undefined || member === undefined || rest !== undefined) return undefined;
+    const method = unrouted.routes.find(service, member);
+    return method && callByName(method, unrouted);
+  },
+);
+
+/** With `web`, serves the exposed methods that have no route. Each has one path, so that a guard on that path holds. */
+export const methodsWithoutRoutes: GatewayHandler = withPaths(
+  ({ methods }) => methods.filter(({ route }) => route === undefined).flatMap(pathsOf),
+  (unrouted) => {
+    const method = unrouted.routes.named(unrouted.path);
+    const isServed = method !== undefined && method.route === undefined && !isTagged(unrouted.request);
+    return isServed ? callByName(method, unrouted) : undefined;
+  },
+);
+
+/**
+ * Serves the typed client of `@muon/muon/browser`, for all exposed methods. The middleware of `web` sees the call of a
+ * method with a route as a request to that route.
+ */
+export const browserCalls: GatewayHandler = withPaths(
+  ({ methods }) => methods.map((method) => `POST ${namePathOf(method)}`),
+  ({ request, path, routes, call }) => {
+    const method = isTagged(request) ? routes.named(path) : undefined;
+    return method && call(method);
+  },
+);
+
+function callByName(method: ExposedMethod, { request, call }: Unrouted): Answer {
   const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
   if (allowed.includes(request.method)) return call(method);
-  const error = new MuonError(
-    "unimplemented",
-    `${service} ${member} is called with ${allowed.join(" or ")}`,
-    {
-      id: "muon.api",
-    },
-  );
+  const detail = `${method.service} ${method.member} is called with ${allowed.join(" or ")}`;
+  const error = new MuonError("unimplemented", detail, { id: "muon.api" });
   return refuse(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
-};
+}
+
+function pathsOf(method: ExposedMethod): readonly string[] {
+  return (method.readOnly ? ["GET", "POST"] : ["POST"]).map((verb) => `${verb} ${namePathOf(method)}`);
+}

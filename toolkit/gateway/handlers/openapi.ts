@@ -9,7 +9,7 @@ import type { Catalog } from "../../inspect/catalog.ts";
 import { fieldsOf, isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { type HttpRoute, Shape, utf8 } from "../../serving/rest.ts";
 import { schemaOf } from "../../inspect/value_schema.ts";
-import type { GatewayHandler } from "../handler.ts";
+import { type GatewayHandler, withPaths } from "../handler.ts";
 import type { ExposedMethod, Routes } from "../routes.ts";
 import { requestOf } from "./openapi_request.ts";
 import { errorResponses } from "./openapi_errors.ts";
@@ -42,7 +42,9 @@ interface Operation {
 
 /** Returns the document for the methods of a gateway. The catalog knows their schemas. */
 export async function openApi(
-  { routes, catalog }: {
+  { routes, catalog, hasOwnErrors }: {
+    /** Whether errors have a form that muon does not know. @default {false} */
+    readonly hasOwnErrors?: boolean | undefined;
     readonly routes: Pick<Routes, "methods" | "conflicts">;
     readonly catalog: Pick<Catalog, "describe">;
   },
@@ -68,12 +70,15 @@ export async function openApi(
   const [outputs, inputs] = [add("output"), add("input")];
   const errors = operations.map(({ method: { service, member }, described }) =>
     errorResponses(
-      described?.errors,
+      hasOwnErrors ? undefined : described?.errors,
       (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),
     )
   );
   const security = securityOf(auth);
-  const error = { description: "An error", content: { [JSON_TYPE]: { schema: ref("schemas/Error") } } };
+  const error = {
+    description: "An error",
+    content: { [JSON_TYPE]: { schema: hasOwnErrors ? {} : ref("schemas/Error") } },
+  };
   const document = {
     components: {
       schemas: components.schemas,
@@ -182,12 +187,15 @@ function ref(path: string): Schema {
  * ```
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
-  return async ({ request, path, routes, catalog }) => {
+  return withPaths(["GET /openapi.json"], async ({ request, path, routes, catalog, hasOwnErrors }) => {
     if (path !== "/openapi.json" || request.method !== "GET") return undefined;
     // Relative to the document, as a proxy may serve the gateway below a path.
-    const document = { ...await openApi({ routes, catalog }, options), servers: [{ url: "." }] };
+    const document = {
+      ...await openApi({ routes, catalog, hasOwnErrors }, options),
+      servers: [{ url: "." }],
+    };
     return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };
-  };
+  });
 }
 
 /** Serves `/openapi.json` for a gateway that everyone may call. */

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { httpStatus, MuonError } from "../../../mod.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { httpStatusOf as httpStatus } from "../../../runtime/transport/http/errors.ts";
 import { DECLARED } from "../../../runtime/model/declared_detail.ts";
 import { DECLARABLE } from "../../../runtime/model/declared_errors.ts";
 import type { EndpointDescription } from "../../../plugin.ts";

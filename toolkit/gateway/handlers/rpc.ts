@@ -19,10 +19,11 @@ import {
   textOf,
 } from "../../serving/rest.ts";
 import { notAvailable } from "../absences.ts";
-import type { GatewayHandler, Unrouted } from "../handler.ts";
+import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 
 /** Serves `/rpc` with `{"service","method","request"}`, or with a form or a query of the same fields. */
-export const rpc: GatewayHandler = async ({ request, path, routes, absences, limits, query, body, call }) => {
+export const rpc: GatewayHandler = withPaths(["POST /rpc"], async (unrouted) => {
+  const { request, path, routes, absences, limits, query, body, call } = unrouted;
   if (path !== "/rpc" || request.method !== "POST") return undefined;
   const { service, endpoint, input, address } = rpcOf(await body(), { query: query(), limits });
   if (address !== undefined) throw wrong("address is not taken here: the gateway picks the node");
@@ -34,7 +35,7 @@ export const rpc: GatewayHandler = async ({ request, path, routes, absences, lim
     });
   }
   return await call(found, input);
-};
+});
 
 /** A call that a request names. */
 export interface RpcRequest {

@@ -4,34 +4,22 @@
  * @module
  */
 
-import { getMimeType } from "hono/utils/mime";
-import { type Stats, statSync } from "node:fs";
-import { open, realpath, stat } from "node:fs/promises";
-import { join, relative, resolve, sep } from "node:path";
-import process from "node:process";
-import { withConditions } from "../../../runtime/rest/conditional.ts";
-import { withRange } from "../../../runtime/rest/ranges.ts";
+import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { type BareAnswer, type BareRequest, pathOfUrl } from "../../serving/rest.ts";
-import type { GatewayHandler } from "../handler.ts";
+import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
+import { assetsFolder } from "../static/assets_folder.ts";
+import { diskFolder, statsOf } from "../static/disk_folder.ts";
+import { type Folder, FORBIDDEN_NAME } from "../static/folder.ts";
 
 /** Options of {@link staticFiles}. */
 export interface StaticFilesOptions {
   /** The page in the folder that a browser gets when it opens a path without a file, as `index.html`. @default {none} */
   readonly fallback?: string | undefined;
-}
-
-/** A file or a folder that may be served. */
-interface Entry {
-  readonly path: string;
-  readonly stats: Stats;
+  /** On workerd, which has no folders: the binding of the Worker's assets. @default {"ASSETS"} */
+  readonly binding?: string | undefined;
 }
 
 const INDEX = "index.html";
-/** Bytes that are read at once. */
-const CHUNK = 262_144;
-/** Hidden files such as `.env`, `..`, and the characters with which a name could become a path. */
-const FORBIDDEN_NAME = /^\.(?!well-known$)|[/\\:\0]/;
-const NO_FILE: readonly unknown[] = ["ENOENT", "ENOTDIR", "ENAMETOOLONG", "ELOOP"];
 
 /** They replace the policies for muon's own pages, which would block an application's fonts, forms and login popups. */
 const HEADERS: Readonly<Record<string, string>> = {
@@ -50,38 +38,53 @@ const HEADERS: Readonly<Record<string, string>> = {
  *
  * @example
  * ```ts
- * await createGateway({ mesh, handlers: [exposedMethods, staticFiles("public")] });
+ * defineWeb({ handlers: [browserCalls, staticFiles("public", { fallback: "index.html" })] });
  * ```
  */
-export function staticFiles(folder: string, { fallback }: StaticFilesOptions = {}): GatewayHandler {
-  if (!statSync(folder, { throwIfNoEntry: false })?.isDirectory()) {
+export function staticFiles(
+  folder: string,
+  { fallback, binding = "ASSETS" }: StaticFilesOptions = {},
+): GatewayHandler {
+  const isWorkerd = globalThis.navigator?.userAgent === "Cloudflare-Workers";
+  if (!isWorkerd && (folder === "" || !statsOf(folder)?.isDirectory())) {
     throw new TypeError(`Cannot serve the files of ${JSON.stringify(folder)}: there is no such folder`);
   }
-  const root = resolve(folder);
   const fallbackNames = fallback === undefined ? undefined : namesIn(fallback);
-  const hasFallback = fallbackNames &&
-    statSync(join(root, ...fallbackNames), { throwIfNoEntry: false })?.isFile();
+  const hasFallback = fallbackNames && (isWorkerd || statsOf(folder, ...fallbackNames)?.isFile());
   if (fallback !== undefined && !hasFallback) {
     throw new TypeError(
       `The fallback must be a file in ${folder}, as ${INDEX}: current value is ${JSON.stringify(fallback)}`,
     );
   }
-  return async ({ request, path, upgrade }) => {
-    if (upgrade || (request.method !== "GET" && request.method !== "HEAD")) return undefined;
-    const names = namesIn(path);
-    if (names === undefined) return undefined;
-    const entry = await find(root, names);
-    const isFolder = entry?.stats.isDirectory();
-    const file = isFolder ? await find(root, [...names, INDEX]) : entry;
-    if (file?.stats.isFile()) {
-      return isFolder && !path.endsWith("/") ? redirectToFolder(request, path) : fileAnswer(request, file);
-    }
-    if (fallbackNames === undefined || !request.headers.get("accept")?.includes("text/html")) {
-      return undefined;
-    }
-    const page = await find(root, fallbackNames);
-    return page && fileAnswer(request, page);
-  };
+  const files = isWorkerd ? assetsFolder(binding) : diskFolder(folder);
+  return withPaths([`GET /* (files of ${folder})`], async (asked) => {
+    const { request: { method, headers }, upgrade } = asked;
+    if (upgrade || (method !== "GET" && method !== "HEAD")) return undefined;
+    const own = await fileAt(files, asked);
+    const takesFallback = own === undefined && fallbackNames && headers.get("accept")?.includes("text/html");
+    const file = takesFallback ? await files(fallbackNames, asked) : own;
+    if (file === undefined) return undefined;
+    const answer = {
+      ...file,
+      headers: { ...HEADERS, ...file.headers, ...takesFallback && { vary: "accept" } },
+    };
+    return method === "HEAD" ? headAnswer(answer) : answer;
+  });
+}
+
+/** For `/about`, tries `about`, `about/index.html` and `about.html`. */
+async function fileAt(files: Folder, asked: Unrouted): Promise<BareAnswer | undefined> {
+  const { request, path } = asked;
+  const names = namesIn(path);
+  if (names === undefined) return undefined;
+  if (path.endsWith("/")) return await files([...names, INDEX], asked);
+  const file = await files(names, asked);
+  if (file !== undefined) return file;
+  const index = await files([...names, INDEX], asked);
+  if (index !== undefined) {
+    return { ...emptyAnswer(index, 302), headers: { location: withSlash(request, path) } };
+  }
+  return await files(names.with(-1, `${names.at(-1)}.html`), asked);
 }
 
 /** Returns the decoded names in the path of a URL; `undefined` if one of them is malformed or is not served. */
@@ -94,63 +97,8 @@ function namesIn(path: string): readonly string[] | undefined {
   }
 }
 
-async function find(root: string, names: readonly string[]): Promise<Entry | undefined> {
-  try {
-    // The folder may be a link that a deployment points at each new release.
-    const realRoot = await realpath(root);
-    const path = join(realRoot, ...names);
-    const realPath = await realpath(path);
-    const isInside = join(realPath, sep).startsWith(join(realRoot, sep));
-    // On Windows, `.env` also has a short name without the dot: `ENV~1`.
-    const isHidden = process.platform === "win32" &&
-      relative(realRoot, realPath).split(sep).some((name) => FORBIDDEN_NAME.test(name));
-    return isInside && !isHidden ? { path, stats: await stat(path) } : undefined;
-  } catch (error) {
-    if (NO_FILE.includes((error as NodeJS.ErrnoException).code)) return undefined;
-    throw error;
-  }
-}
-
 /** The links of an index page need the final slash. A relative location also works behind a proxy with a prefix. */
-function redirectToFolder(request: BareRequest, path: string): BareAnswer {
+function withSlash(request: BareRequest, path: string): string {
   const query = (request.path ?? pathOfUrl(request.url)).slice(path.length);
-  return { status: 302, headers: { location: `./${path.split("/").at(-1)}/${query}` }, body: null };
-}
-
-async function fileAnswer(request: BareRequest, file: Entry): Promise<BareAnswer> {
-  const { size, ctimeMs } = file.stats;
-  const headers = {
-    ...HEADERS,
-    "content-type": getMimeType(file.path) ?? "application/octet-stream",
-    "content-length": String(size),
-    // Reproducible builds give every version of a file the same `mtime`.
-    etag: `"${size}-${ctimeMs}"`,
-  };
-  const body = request.method === "HEAD" ? null : contentOf(file);
-  const answer = withConditions(request, { status: 200, headers, body });
-  if (answer.status !== 200) return answer;
-  // Once the headers are sent, a file that cannot be opened could only end the connection.
-  await (await open(file.path)).close();
-  return withRange(request, answer);
-}
-
-/** Opens the file for each chunk, so that a client that stops reading holds no descriptor. */
-function contentOf({ path, stats }: Entry): ReadableStream<Uint8Array> {
-  let position = 0;
-  return new ReadableStream({
-    async pull(controller) {
-      if (position === stats.size) return controller.close();
-      const chunk = new Uint8Array(Math.min(CHUNK, stats.size - position));
-      const file = await open(path);
-      try {
-        const { bytesRead } = await file.read(chunk, 0, chunk.length, position);
-        const isChanged = bytesRead === 0 || (await file.stat()).ctimeMs !== stats.ctimeMs;
-        if (isChanged) throw new Error(`${path} was changed while it was sent`);
-        position += bytesRead;
-        controller.enqueue(chunk.subarray(0, bytesRead));
-      } finally {
-        await file.close();
-      }
-    },
-  }, { highWaterMark: 0 });
+  return `./${path.split("/").at(-1)}/${query}`;
 }

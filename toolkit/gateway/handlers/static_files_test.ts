@@ -1,6 +1,6 @@
 /** `--api_static`. */
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
@@ -20,6 +20,10 @@ const FILES = {
   "help/index.html": "help",
   "grüß e.js": "script",
   "empty.txt": "",
+  "about.html": "about",
+  "song.wav": "a",
+  "copy.wav": "a",
+  "other.wav": "b",
   "large": LARGE,
   ".well-known/a.txt": "known",
   ".env": "secret",
@@ -32,9 +36,9 @@ for (const [name, text] of Object.entries(FILES)) {
 symlinkSync(join(parent, "public2"), join(folder, "link"), "junction");
 
 /** Asks the handler itself, as `fetch` would normalize the path. */
-function answerTo(path: string) {
+function answerTo(path: string, headers = {}) {
   return staticFiles(folder)(
-    { path, request: { method: "GET", path, headers: new Headers() } } as unknown as Unrouted,
+    { path, request: { method: "GET", path, headers: new Headers(headers) } } as unknown as Unrouted,
   );
 }
 
@@ -57,6 +61,7 @@ test("muon api serves a folder, with 304, ranges and a fallback for pages", asyn
   const served = {
     "/": "home",
     "/help/": "help",
+    "/about": "about",
     "/empty.txt": "",
     "/large": LARGE,
     "/.well-known/a.txt": "known",
@@ -77,7 +82,14 @@ test("muon api serves a folder, with 304, ranges and a fallback for pages", asyn
     assert.equal((await get(path)).status, 404, path);
   }
   const asPage = { headers: { accept: "text/html" } };
-  assert.equal((await get("/cart/7", asPage)).text, "home");
+  for (const path of ["/cart/7", "/at/12:30", "/files/a%2Fb", "/tags/.net", "/.env"]) {
+    const { text, headers } = await get(path, asPage);
+    assert.deepEqual([text, headers.vary], ["home", "accept"], path);
+  }
+  const song = (await get("/song.wav", { method: "HEAD" })).headers;
+  assert.deepEqual([song["content-type"], song["accept-ranges"]], ["audio/wav", "bytes"]);
+  assert.equal((await get("/copy.wav")).headers.etag, song.etag);
+  assert.notEqual((await get("/other.wav")).headers.etag, song.etag);
   assert.match((await get("/openapi.json", asPage)).text, /"openapi"/);
 });
 
@@ -113,4 +125,12 @@ test("on Windows, the short name of a hidden file is hidden, too", { skip: NEEDS
   using _ = imitate("win32");
   assert.equal(await answerTo("/ENV~1"), undefined);
   assert.equal((await answerTo("/.well-known/a.txt")).status, 200);
+});
+
+test("a range begins at its first byte", { skip: NEEDS_POSIX }, async () => {
+  // The file has no blocks. Reading up to its end would take far longer than a test may.
+  writeFileSync(join(folder, "film.mp4"), "");
+  truncateSync(join(folder, "film.mp4"), 2 ** 40);
+  const { status, body } = await answerTo("/film.mp4", { range: "bytes=-100" });
+  assert.deepEqual([status, (await new Response(body).bytes()).length], [206, 100]);
 });

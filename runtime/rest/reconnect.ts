@@ -1,0 +1,51 @@
+/**
+ * Lets an `EventSource` connect again if muon has ended its stream, as at a deployment. The end of the stream, and an
+ * error of its handler, stay final.
+ *
+ * @module
+ */
+
+import { MuonError } from "../model/errors.ts";
+import { ENDED_BY_STOP } from "../model/http_response.ts";
+import type { BareAnswer, BareRequest } from "../system/host.ts";
+import type { StreamFormat } from "../transport/http/stream_format.ts";
+import { SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
+import { utf8 } from "../util/bytes.ts";
+import { errorText, refusal, statusOf } from "./errors.ts";
+import { DEPENDENCY_AWAY } from "./outside_error.ts";
+
+/** Server-sent events whose interruption lacks the id that marks the last event. */
+export const RECONNECTING_EVENTS: StreamFormat = {
+  ...SERVER_SENT_EVENTS,
+  end(end, writeError) {
+    const error = end.trailer.has(ENDED_BY_STOP) ? refusal("unavailable", "this node stops") : end.error;
+    return error !== undefined && isInterruption(error)
+      ? retryEvent(error)
+      : SERVER_SENT_EVENTS.end(end, writeError);
+  },
+};
+
+/** Whether a request is as an `EventSource` sends it. */
+export function isEventSource({ method, headers }: BareRequest): boolean {
+  return method === "GET" && headers.get("accept")?.includes("text/event-stream") === true;
+}
+
+/** Turns a passing failure into a stream that ends at once. Any status but 200 would close an `EventSource` for good. */
+export function withRetry(answer: BareAnswer): BareAnswer {
+  const { error, headers } = answer;
+  if (error === undefined || !isInterruption(error)) return answer;
+  const body = retryEvent(error, Number(headers["retry-after"]) || 1);
+  return { status: 200, headers: { ...headers, ...SERVER_SENT_EVENTS.headers }, body };
+}
+
+function retryEvent(error: MuonError, seconds: number = 1): Uint8Array {
+  return utf8(`event: error\nretry: ${seconds * 1_000}\ndata: ${errorText(error)}\n\n`);
+}
+
+function isInterruption(error: MuonError): boolean {
+  // The browser may have a renewed cookie by now. If not, its next request gets 401, which is final.
+  if (error.id === "muon.permission" || error.detail === DEPENDENCY_AWAY) return true;
+  // An error whose text was replaced for the caller has muon's error as its cause.
+  return [429, 503].includes(statusOf(error)) &&
+    [error, error.cause].some((one) => one instanceof MuonError && one.id.startsWith("muon."));
+}

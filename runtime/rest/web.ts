@@ -1,0 +1,63 @@
+/**
+ * What a service and the edge know of the option `web`. The value brings the code of its door along, so that a program
+ * without `web` neither loads nor bundles that code.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../model/definition.ts";
+import type { MessageSocket } from "../system/host.ts";
+import type { ServedProtocol } from "../transport/transport.ts";
+import type { Arrival } from "./front_door.ts";
+import type { ServiceRoutesOptions } from "./service_routes.ts";
+
+/** The key of the function with which a {@link Web} opens its door. */
+export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
+
+/** The settings of a site, for any door. `defineWeb` of `@muon/muon/web` creates them. */
+export interface Web {
+  /** Opens a door for the services of this process. */
+  [OPEN_DOOR](services: readonly ServiceDefinition[], options: LocalDoorOptions): LocalDoor;
+}
+
+/** What a process gives to the door of its services. */
+export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
+  /** Aborted when the service stops. @default {it never stops} */
+  readonly stopping?: AbortSignal;
+}
+
+/** What the edge knows about a request. */
+export interface EdgeArrival extends Arrival {
+  /** Variables and bindings. @default {none} */
+  readonly environment?: Readonly<Record<string, unknown>> | undefined;
+  /** Keeps the isolate alive until a promise is settled. @default {the process stays} */
+  readonly waitUntil?: (promise: Promise<unknown>) => void;
+  /** Accepts the request's WebSocket. @default {the platform accepts none} */
+  readonly upgrade?: Upgrade | undefined;
+}
+
+/** Accepts a WebSocket, and returns the response that opens it. */
+export type Upgrade = (
+  how: {
+    readonly subprotocol: string;
+    readonly maxMessage: number;
+    readonly text?: boolean;
+    readonly open: (socket: MessageSocket) => void;
+  },
+) => Response;
+
+/** The door of a {@link Web} in front of the services of one process. */
+export interface LocalDoor extends ServedProtocol {
+  /** All that the door serves, as `GET /orders/:id`. */
+  readonly paths: readonly string[];
+  /** Whether a route of a method or of the application has a path. */
+  declares(path: string): boolean;
+  /** Responds to a request on the edge. */
+  respond(request: Request, arrival: EdgeArrival): Promise<Response>;
+}
+
+/** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */
+export function checkWeb(web: Web | undefined): void {
+  if (web === undefined || typeof web[OPEN_DOOR] === "function") return;
+  throw new TypeError('web must be the result of defineWeb({ … }) from "@muon/muon/web"');
+}

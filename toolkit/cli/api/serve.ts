@@ -1,0 +1,243 @@
+/**
+ * Runs the gateway as its flags say, for `muon api` and `muon dev`.
+ *
+ * @module
+ */
+
+import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
+import type { Mesh } from "../../../mod.ts";
+import type { Clock } from "../../../plugin.ts";
+import { CALL_POLICY } from "../../../runtime/model/policy.ts";
+import { isProvider } from "../../../runtime/model/policy_provider.ts";
+import { exposureOf } from "../../inspect/exposure.ts";
+import { type ListedGateway, openGateway } from "../../gateway/gateway.ts";
+import { docsPage } from "../../gateway/handlers/docs_page.ts";
+import { exposedMethods } from "../../gateway/handlers/exposed_methods.ts";
+import { openApiHandler } from "../../gateway/handlers/openapi.ts";
+import { rpc } from "../../gateway/handlers/rpc.ts";
+import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
+import { staticFiles } from "../../gateway/handlers/static_files.ts";
+import { routeNames } from "../../gateway/route_name.ts";
+import { type Limits, limitsOf, parseOrigin } from "../../serving/rest.ts";
+import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
+import { openOps } from "../../serving/ops.ts";
+import { apiAuthorize } from "../auth_flags.ts";
+import { checked, listOf, wrongUse } from "../command.ts";
+import { type GatewayHandler, withPaths } from "../../gateway/handler.ts";
+import { settingsOf } from "../../gateway/site/define.ts";
+import type { API_FLAGS } from "./flags.ts";
+import { loadWeb } from "./web_file.ts";
+
+/** The line of a command that has the gateway's flags. */
+export type ApiLine = CommandLine<typeof API_FLAGS>;
+
+/** A gateway at its port. Disposing it closes both. */
+export interface ApiServer extends GuardedServer {
+  readonly gateway: ListedGateway;
+}
+
+/**
+ * Starts a gateway, and listens.
+ *
+ * @param flags Its settings. @default {the flags of the line}
+ * @throws {CommandError} If a flag is wrong.
+ */
+export async function serveApi(line: ApiLine, flags: ApiLine["flags"] = line.flags): Promise<ApiServer> {
+  const opened: AsyncDisposable[] = [];
+  const close = async (): Promise<void> => {
+    for (const part of opened.splice(0).reverse()) await part[Symbol.asyncDispose]();
+  };
+  try {
+    return { ...await start(line, flags, opened), [Symbol.asyncDispose]: close };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+async function start(
+  line: ApiLine,
+  flags: ApiLine["flags"],
+  opened: AsyncDisposable[],
+): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
+  const { options: { tls, policy }, system: { clock, platform } } = line;
+  const { api_address: address, api_trusted_proxies: trustedProxies } = flags;
+  const { hostname } = await checked(
+    () => parseAddress(address, "--api_address"),
+    "--api_address 127.0.0.1:8080",
+  );
+  if (!isLoopback(hostname) && flags.api_auth === undefined && tls?.clientCa === undefined) {
+    throw wrongUse(
+      `Will not listen on ${address} without knowing who calls: everyone on that network could call`,
+      "--api_auth keys:FILE, an issuer's URL or the name of a service; or --api_auth none if everyone may call",
+    );
+  }
+  if (!(Number.isInteger(trustedProxies) && trustedProxies >= 0)) {
+    throw wrongUse(
+      `--api_trusted_proxies must be a whole number: current value is ${trustedProxies}`,
+      "muon help api",
+    );
+  }
+  const limits = await checked(
+    () => limitsOf({ ...line.options.limits, ...numbersIn(flags.api_limits) }),
+    "--api_limits maxFields=1000,bodyTimeout=30000",
+  );
+  const mesh: Mesh = await line.mesh({
+    limits: meshLimits(limits, line.options.limits),
+    ...(flags.api_routed && { callInterceptors: [(await import("../../../os/mod.ts")).routed] }),
+  });
+  const web = flags.api_web === undefined ? undefined : await loadWeb(flags.api_web, platform);
+  const site = web && await checked(() => settingsOf(web), "export default defineWeb({ … })");
+  const hosts = [
+    ...listOf(flags.api_host),
+    ...site?.hosts ?? [],
+    ...isLoopback(hostname) ? [] : [platform.hostname],
+  ];
+  const expose = flags.expose ?? site?.expose;
+  const origins = await checked(
+    () => listOf(flags.api_cors).map((origin) => parseOrigin(origin, "--api_cors")),
+    "muon help api",
+  );
+  const { files, fallback } = await checked(
+    () => staticHandlers(flags.api_static, flags.api_static_fallback),
+    "--api_static dist --api_static_fallback index.html",
+  );
+  const handlers: GatewayHandler[] = web === undefined
+    ? [exposedMethods, ...files, openApiHandler({ auth: flags.api_auth }), docsPage]
+    : [...files];
+  if (flags.enable_rpc) handlers.unshift(rpc);
+  const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
+  const named = await handlerNamed(name, { mesh, clock, namespace, topics, expose, line });
+  handlers.push(
+    ...named.map((handler) => withPaths([`ALL /* (--api_handler ${name})`], handler)),
+    ...fallback,
+  );
+  const gateway = await checked(async () =>
+    await openGateway({
+      web,
+      mesh,
+      expose: expose ?? "",
+      expect: listOf(flags.api_expect),
+      authorize: await apiAuthorize(line, mesh),
+      cors: origins,
+      corsFlag: "--api_cors",
+      reconnectStreams: flags.api_reconnect_streams || undefined,
+      rate: flags.api_rate,
+      limits,
+      defaultTimeout: isProvider(policy) ? undefined : policy?.timeout ?? CALL_POLICY.timeout,
+      ...trustedProxies > 0 && { trustedProxies },
+      details: flags.api_details,
+      clock,
+      handlers,
+      log: line.log,
+    }, { hosts, refusesEmbedding: true }), "muon help api");
+  opened.push(gateway);
+  const proxies = ["http", "proxy", "web"].includes(name);
+  const ops = await openOps(line, {
+    mesh,
+    routeOf: routeNames(gateway, { proxies, namespace, app: site?.app }),
+  });
+  opened.push(ops);
+  const server = await serveGuarded(line, {
+    name: "api",
+    door: web === undefined ? "gateway" : "web",
+    address,
+    hosts,
+    origins,
+    // Each handler says which types it reads.
+    types: ["*"],
+    limits,
+    authFlag: "--api_auth",
+    authenticates: flags.api_auth !== undefined,
+    fetch: (request, peer) => gateway.fetch(request, { peer }),
+    // A `Request` has the real URL, and its `Response` gets all headers of the guard.
+    ...!proxies && !site?.app && { answer: (request, peer) => gateway.answer(request, peer) },
+    ...(proxies || site) && { upgrade: (request, peer) => gateway.upgrade(request, peer) },
+    sockets: gateway,
+    ops,
+  });
+  opened.push(server);
+  const drain = async (signal: AbortSignal): Promise<void> => {
+    await Promise.all([gateway.drain(signal), server.drain(signal)]);
+  };
+  return { url: server.url, gateway, drain };
+}
+
+/** A file wins over muon's own pages, but the fallback gets only what no other handler serves. */
+function staticHandlers(
+  folder: string | undefined,
+  fallback: string | undefined,
+): Readonly<Record<"files" | "fallback", readonly GatewayHandler[]>> {
+  if (folder === undefined) {
+    if (fallback !== undefined) throw new TypeError("--api_static_fallback needs the folder of --api_static");
+    return { files: [], fallback: [] };
+  }
+  return {
+    files: [staticFiles(folder)],
+    fallback: fallback === undefined ? [] : [staticFiles(folder, { fallback })],
+  };
+}
+
+/** What requests may have must pass the mesh. Lower limits are not for the responses and schemas of services. */
+function meshLimits(requests: Limits, given: Partial<Limits> | undefined): Limits {
+  const own = limitsOf(given);
+  const most = (name: "maxMessage" | "maxMetadata" | "maxDepth") => Math.max(own[name], requests[name]);
+  return {
+    ...own,
+    maxMessage: most("maxMessage"),
+    maxMetadata: most("maxMetadata"),
+    maxDepth: most("maxDepth"),
+  };
+}
+
+/** Reads `a=1,b=2`. A value that is no number stays a text, for the error. */
+function numbersIn(list: string | undefined): Readonly<Record<string, unknown>> {
+  return Object.fromEntries(
+    listOf(list).map((pair) => {
+      const [name = "", value = ""] = pair.split("=");
+      return [name, Number(value) || value];
+    }),
+  );
+}
+
+/** Go Micro's handlers, by the names of `--api_handler`. */
+async function handlerNamed(
+  name: string,
+  { mesh, clock, namespace, topics, expose, line: { options, log } }: {
+    readonly line: Pick<CommandLine, "options" | "log">;
+    readonly mesh: Mesh;
+    readonly clock: Clock;
+    readonly namespace: string | undefined;
+    readonly topics: string | undefined;
+    readonly expose: string | undefined;
+  },
+): Promise<readonly GatewayHandler[]> {
+  switch (name) {
+    case "rpc":
+      return namespace === undefined ? [] : [seedPaths(namespace)];
+    case "event": {
+      if (topics === undefined) {
+        throw wrongUse("Which topics may requests publish to?", "--api_topics 'webhooks,user.*'");
+      }
+      const { events } = await import("../../gateway/handlers/events.ts");
+      return [events({ mesh, clock, namespace, topics: listOf(topics) })];
+    }
+    case "http":
+    case "proxy":
+    case "web": {
+      const { proxy } = await import("../../gateway/handlers/proxy.ts");
+      return [
+        proxy({ exposure: exposureOf(expose), namespace, strip: name === "web", ca: options.tls?.ca, log }),
+      ];
+    }
+    case "api": {
+      const { seedApi } = await import("../../gateway/handlers/seed_api.ts");
+      return [seedApi(namespace ?? "go.micro.api")];
+    }
+    default:
+      throw wrongUse(
+        `--api_handler must be rpc, event, http, proxy, web or api: current value is ${JSON.stringify(name)}`,
+        "muon help api",
+      );
+  }
+}

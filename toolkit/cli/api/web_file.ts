@@ -1,0 +1,29 @@
+/**
+ * Loads the site that `--api_web` names.
+ *
+ * @module
+ */
+
+import { resolve } from "node:path";
+import { messageOf } from "../../../runtime/model/errors.ts";
+import type { Web } from "../../../runtime/rest/web.ts";
+import type { Platform } from "../../../runtime/system/platform.ts";
+import { CommandError, wrongUse } from "../command.ts";
+
+/**
+ * Returns the default export of a file, or its export `web`. The caller checks that the value is a site.
+ *
+ * @throws {CommandError} If the file is missing, or fails.
+ */
+export async function loadWeb(file: string, platform: Platform): Promise<Web> {
+  // Node itself runs neither decorators nor imports without an extension. A project that needs them has tsx.
+  if (platform.runtime === "node" && /\.[cm]?tsx?$/.test(file)) await platform.importModule?.("tsx");
+  const exports = await platform.importModule?.(resolve(file)).catch((cause) => {
+    const how = { status: "failed_precondition", next: `fix ${file}`, cause } as const;
+    throw new CommandError(`Cannot load ${file}: ${messageOf(cause)}`, how);
+  });
+  if (exports === undefined) {
+    throw wrongUse(`--api_web must be a file, and there is no ${file}`, "--api_web web.ts");
+  }
+  return (exports.web ?? exports.default ?? exports) as Web;
+}

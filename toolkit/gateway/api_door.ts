@@ -1,0 +1,252 @@
+/**
+ * A front door with handlers, calls by name and WebSockets: that of a gateway, and that of `web` in any process.
+ *
+ * @module
+ */
+
+import { subprotocols } from "../../runtime/system/protocol_router.ts";
+import { withPagePolicy } from "../serving/page_policy.ts";
+import {
+  type Answer,
+  type BareRequest,
+  type DoorPolicy,
+  FrontDoor,
+  isEventSource,
+  joinVary,
+  MuonError,
+  pageHeaders,
+  pathOfUrl,
+  type ProxyAnswer,
+  readFields,
+  readRequestBody,
+  refuse,
+  type RequestHead,
+  type RouteMatch,
+  ROUTES_ONLY,
+  textOf,
+  type Visit,
+  wrongMethod,
+} from "../serving/rest.ts";
+import { notAvailable } from "./absences.ts";
+import { isTagged } from "./by_name.ts";
+import { type GatewayHandler, pathsOfHandler, type Unrouted } from "./handler.ts";
+import { methodsWithoutRoutes } from "./handlers/exposed_methods.ts";
+import {
+  MethodCalls,
+  type MethodCallsOptions,
+  type NamedCall,
+  queryOf,
+  type Sender,
+} from "./method_calls.ts";
+import { type ExposedMethod, namePathOf } from "./routes.ts";
+
+/** Options of {@link ApiDoor}. */
+export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id"> {
+  /** Serve the requests that no route matches, tried in order. */
+  readonly handlers: readonly GatewayHandler[];
+  /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
+  readonly isWeb?: boolean;
+}
+
+/** What the code in front of an {@link ApiDoor} knows about a request. */
+export interface ApiArrival extends Sender, Pick<Unrouted, "environment"> {
+  /** Whether it asks for a WebSocket, and its host can open one. @default {false} */
+  readonly isUpgrade?: boolean;
+  /** Whether the request has passed the middleware of a method. @default {there is no middleware} */
+  readonly hasPassed?: (method: ExposedMethod) => boolean;
+  /** Called if neither a route nor a handler serves the request. */
+  readonly unserved?: () => void;
+}
+
+const ID = "muon.api";
+/** What is called if it is no method. */
+const NO_METHOD = { name: "", request: null, response: null, metadata: {} };
+/**
+ * What `web` changes in the policy of a download. The door has refused the pages that may not embed the file. Without a
+ * referrer, a form would have no `Origin`.
+ */
+const OWN_DOWNLOAD = { "cross-origin-resource-policy": "cross-origin", "referrer-policy": "same-origin" };
+
+/** Serves the methods of a backend, and handlers. */
+export class ApiDoor {
+  /** Responds to requests. */
+  readonly front: FrontDoor<ExposedMethod, ApiArrival>;
+  readonly calls: MethodCalls;
+  readonly #options: ApiDoorOptions;
+
+  constructor(options: ApiDoorOptions) {
+    this.#options = options;
+    this.calls = new MethodCalls(options);
+    this.front = new FrontDoor<ExposedMethod, ApiArrival>({
+      routes: {
+        match: (method, path, request) => this.match(method, path, request),
+        call: (visit, match) => this.#call(visit, match),
+      },
+      otherwise: async (visit) => await this.#askHandlers(visit) ?? this.#unserved(visit),
+    }, { ...options, id: ID });
+  }
+
+  /** All that the door serves now, as `GET /orders/:id`. */
+  get paths(): readonly string[] {
+    const { backend: { routes }, handlers } = this.#options;
+    const versions = routes.methods.flatMap((method) => method.versions ?? method);
+    const routed = versions.flatMap(({ route }) =>
+      route === undefined ? [] : `${route.method} ${route.path}`
+    );
+    return [...new Set([...routed, ...handlers.flatMap((handler) => pathsOfHandler(handler, routes))])];
+  }
+
+  /** Finds the method that gets a request before any handler. */
+  match(method: string, path: string, request: BareRequest): RouteMatch<ExposedMethod> | undefined {
+    const { backend, isWeb } = this.#options;
+    // The browser's client calls by name, and `/orders/cancel` must not be taken for the route `/orders/:id`.
+    if (isTagged(request)) return undefined;
+    return isWeb && wantsSocket(request) && this.streamAt(path) || backend.routes.match(method, path);
+  }
+
+  /** Finds the method that streams at a path. Its route may have any HTTP method: a WebSocket always begins with GET. */
+  streamAt(path: string): RouteMatch<ExposedMethod> | undefined {
+    const { backend: { routes }, isWeb } = this.#options;
+    const [, service = "", member = ""] = path.split("/");
+    const target = routes.find(service, member);
+    const hasName = target !== undefined &&
+      (!isWeb || target.route === undefined && namePathOf(target) === path);
+    const found = [
+      ...routes.methodsOf(path).map((method) => routes.match(method, path)!),
+      ...hasName ? [{ target, parameters: {} }] : [],
+    ];
+    return found.find((match) => match.target.method.metadata.stream === "true");
+  }
+
+  #call(visit: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>, named?: NamedCall): Answer {
+    if (!this.#options.isWeb) return this.calls.call(visit, match, named);
+    const { request } = visit;
+    const { target } = match;
+    const refusal = this.#refusalOfWeb(visit, target);
+    if (refusal !== undefined) return refuse(request, refusal, visit);
+    if (target.method.metadata.stream === "true" && wantsSocket(request)) {
+      return this.#openSocket(visit, match).catch((error) => refuse(request, error, visit));
+    }
+    const answer = this.calls.call(visit, match, named);
+    // A download may be HTML that a user has uploaded.
+    return target.download === undefined
+      ? answer
+      : Promise.resolve(answer).then((file) => withPagePolicy(file, OWN_DOWNLOAD));
+  }
+
+  #refusalOfWeb({ request, page, arrival }: Visit<ApiArrival>, method: ExposedMethod): MuonError | undefined {
+    if (page === "embedding" && !method.crossSite) {
+      return this.#options.cors.refusal(pageHeaders(request), ID);
+    }
+    if (arrival.hasPassed?.(method) !== false && request.headers.get(ROUTES_ONLY) === null) return undefined;
+    const detail = "this method is served only at its own path, behind the guards of that path";
+    return new MuonError("permission_denied", detail, { id: ID, notProcessed: true });
+  }
+
+  async #openSocket(visit: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>): Promise<ProxyAnswer> {
+    if (!visit.arrival.isUpgrade) {
+      throw new MuonError("unimplemented", "this server accepts no WebSockets", { id: ID });
+    }
+    const head = headOf(visit.request);
+    const { admitted, serve } = this.calls.socket(head, match, visit);
+    await admitted;
+    const offersJson = subprotocols(head.header("sec-websocket-protocol")).includes("json");
+    return {
+      status: 101,
+      headers: offersJson ? { "sec-websocket-protocol": "json" } : {},
+      body: null,
+      opened: serve,
+    };
+  }
+
+  async #askHandlers(visit: Visit<ApiArrival>): Promise<ProxyAnswer | undefined> {
+    const { request, path, headers, arrival } = visit;
+    // Files and proxies ignore an empty part of a path, but `//admin/a` has not passed a middleware for `/admin/*`.
+    if (arrival.hasPassed !== undefined && path.includes("//")) return undefined;
+    const unrouted = this.#unrouted(visit);
+    // The path of a page may look like the name of a method, and a reload must still show the page.
+    const wantsPage = request.method === "GET" &&
+      request.headers.get("accept")?.includes("text/html") === true;
+    const isLast = (handler: GatewayHandler): number =>
+      Number(wantsPage && handler === methodsWithoutRoutes && !unrouted.routes.named(path)?.download);
+    let answer: ProxyAnswer | undefined;
+    for (const handler of this.#options.handlers.toSorted((a, b) => isLast(a) - isLast(b))) {
+      answer = await handler(unrouted) ?? answer;
+      if (answer !== undefined && !(wantsPage && answer.status === 405 && answer.error !== undefined)) break;
+    }
+    if (answer === undefined) return undefined;
+    // A mix of two policies could allow what neither does, or what browsers refuse.
+    const own = answer.headers["access-control-allow-origin"] !== undefined;
+    const vary = headers && { vary: joinVary(answer.headers.vary, "origin") };
+    return { ...answer, headers: { ...!own && headers, ...answer.headers, ...vary } };
+  }
+
+  #unrouted(visit: Visit<ApiArrival>): Unrouted {
+    const { backend: { routes, catalog, absences }, clock, limits, errorAnswer, isWeb, cors } = this.#options;
+    const { path, page, arrival } = visit;
+    const upgrade = arrival.isUpgrade === true;
+    const request = this.calls.withToken(visit, upgrade || isEventSource(visit.request));
+    return {
+      request,
+      path,
+      upgrade,
+      routes,
+      catalog,
+      ...absences && { absences },
+      environment: arrival.environment,
+      hasOwnErrors: errorAnswer !== undefined,
+      clock,
+      limits,
+      query: () =>
+        readFields(queryOf(request.path ?? pathOfUrl(request.url)), limits)
+          .map(([name, value]) => [name, textOf(value, name)]),
+      body: () => readRequestBody(request, { clock, limits }),
+      call: (target, input) => {
+        const caller = input === undefined && isTagged(request) ? "browser" : "other";
+        return this.#call(visit, { target, parameters: {} }, { caller, input });
+      },
+      admit: async (name) => {
+        if (isWeb && page === "embedding") throw cors.refusal(pageHeaders(request), ID);
+        return await this.calls.admit(request, arrival, { record: { name }, method: NO_METHOD });
+      },
+    };
+  }
+
+  #unserved(visit: Visit<ApiArrival>): ProxyAnswer {
+    const { backend: { routes, absences }, isWeb } = this.#options;
+    const { request, path } = visit;
+    const tagged = isTagged(request);
+    // Any path may be a route of an expected service, except for a call by name of another service.
+    if (tagged ? absences?.awaited.has(path.split("/")[1]!) : absences?.awaited.size) {
+      throw notAvailable("a service");
+    }
+    const methods = tagged ? [] : routes.methodsOf(path);
+    if (methods.length > 0) return wrongMethod(visit, methods, ID);
+    if (!tagged) visit.arrival.unserved?.();
+    const forWeb = tagged
+      ? "; web needs the handler browserCalls, and the method needs a route or expose"
+      : "";
+    const hint = isWeb ? forWeb : "; /openapi.json has what is";
+    throw new MuonError("not_found", `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`, {
+      id: ID,
+    });
+  }
+}
+
+/** Whether a request asks for a WebSocket. */
+export function wantsSocket({ method, headers }: BareRequest): boolean {
+  return method === "GET" && headers.get("upgrade")?.toLowerCase() === "websocket";
+}
+
+/** Returns the response to an upgrade that is not for a WebSocket. Its body cannot be read: a method would get no input. */
+export function refuseUpgrade(request: BareRequest): ProxyAnswer | undefined {
+  if (wantsSocket(request)) return undefined;
+  return refuse(
+    request,
+    new MuonError("invalid_argument", "only a GET can upgrade, and only to a WebSocket", { id: ID }),
+  );
+}
+
+function headOf({ method, url, path = pathOfUrl(url), headers }: BareRequest): RequestHead {
+  return { method, path, header: (name) => headers.get(name), forEach: (told) => headers.forEach(told) };
+}

@@ -1,0 +1,21 @@
+/**
+ * The settings of a site, for one process, a gateway and the edge alike.
+ *
+ * ```ts
+ * import { browserCalls, defineWeb, openApiDocument, staticFiles } from "@muon/muon/web";
+ *
+ * const web = defineWeb({ hosts: ["shop.example"], handlers: [browserCalls, openApiDocument, staticFiles("dist")] });
+ * await run(Shop, { web, publicAddress: "127.0.0.1:8080" });
+ * ```
+ *
+ * @module
+ */
+
+export type { Web } from "../../../runtime/rest/web.ts";
+export { clientAddressOf } from "../../../runtime/system/peer_address.ts";
+export type { GatewayHandler, Unrouted } from "../handler.ts";
+export { browserCalls } from "../handlers/exposed_methods.ts";
+export { openApiDocument, openApiHandler, type OpenApiOptions } from "../handlers/openapi.ts";
+export { staticFiles, type StaticFilesOptions } from "../handlers/static_files.ts";
+export { defineWeb } from "./define.ts";
+export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";

@@ -1,0 +1,153 @@
+/**
+ * The preset that `web` selects. It is the same at a public port, at a gateway and on the edge.
+ *
+ * @module
+ */
+
+import { HTTP_METHODS } from "../../../runtime/model/http_route.ts";
+import { headAnswer } from "../../../runtime/rest/empty_answer.ts";
+import { pathsOf } from "../../../runtime/rest/hono_app.ts";
+import type { CorsOptions } from "../../../runtime/system/cors.ts";
+import {
+  type Answer,
+  type BareAnswer,
+  type BareRequest,
+  Cors,
+  joinVary,
+  pageHeaders,
+  pathOf,
+  pathOfUrl,
+  type ProxyAnswer,
+  responseOf,
+} from "../../serving/rest.ts";
+import { ApiDoor, type ApiDoorOptions } from "../api_door.ts";
+import { methodTimeouts } from "../browser_calls.ts";
+import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
+import { errorAnswerBy } from "./error_answer.ts";
+import { checkLastRoute } from "./hono.ts";
+import {
+  Middleware,
+  type MiddlewareOptions,
+  type SiteArrival,
+  type SiteResponse,
+  withBody,
+} from "./middleware.ts";
+import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
+
+/** What a process adds to the settings of a site. */
+export interface SiteOptions
+  extends
+    Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
+    Pick<MiddlewareOptions, "log" | "stopping">,
+    CorsOptions {}
+
+const HEALTH = "/healthz";
+const HEALTHY: BareAnswer = {
+  status: 200,
+  headers: { "content-type": "application/json", "cache-control": "no-store" },
+  body: '{"status":"ok"}',
+};
+
+/** Serves a site: its application, the methods of a backend, and its handlers. */
+export class Site {
+  readonly door: ApiDoor;
+  readonly #options: SiteOptions;
+  readonly #cors: Cors;
+  readonly #middleware: Middleware | undefined;
+  readonly #ownPaths: readonly string[];
+
+  /** @throws {TypeError} If the application has got a route after `defineWeb`. */
+  constructor(web: WebOptions, options: SiteOptions) {
+    const { app, metadata, errors, timeout = WEB_TIMEOUT } = web;
+    this.#options = options;
+    if (app !== undefined) checkLastRoute(app);
+    const cors = this.#cors = new Cors({
+      ...options,
+      origins: [...options.origins, ...web.cors ?? []],
+      hosts: [...options.hosts ?? [], ...web.hosts ?? []],
+      setting: "the option cors of defineWeb",
+      methods: HTTP_METHODS.join(", "),
+    });
+    const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
+    if (handlers.includes(browserCalls)) handlers.unshift(methodTimeouts(timeout));
+    this.door = new ApiDoor({
+      ...options,
+      cors,
+      hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.isOwnHost(host) },
+      handlers,
+      isWeb: true,
+      readsQueryToken: true,
+      reconnectStreams: options.reconnectStreams ?? true,
+      errorAnswer: errors && errorAnswerBy(errors, options.log),
+    });
+    this.#middleware = app && new Middleware(this.door, { ...options, app, metadata, handlers });
+    this.#ownPaths = pathsOf(app?.routes ?? []);
+  }
+
+  /** All that the site serves now, as `GET /orders/:id`. */
+  get paths(): readonly string[] {
+    return [...new Set([...this.#ownPaths, ...this.door.paths, `GET ${HEALTH}`])];
+  }
+
+  /** Whether a route of a method or of the application has exactly this path. */
+  declares(path: string): boolean {
+    return this.#options.backend.routes.match("GET", path)?.target.route?.path === path ||
+      this.#ownPaths.some((own) => own.endsWith(` ${path}`));
+  }
+
+  /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
+  answer(request: BareRequest, arrival: SiteArrival): Answer {
+    if (this.#middleware === undefined) {
+      return this.#health(request) ?? this.door.front.answer(request, arrival);
+    }
+    return this.respond(webRequestOf(request), arrival).then(answerOf);
+  }
+
+  /** Responds to a web `Request`. */
+  async respond(request: Request, arrival: SiteArrival): Promise<SiteResponse> {
+    const { front } = this.door;
+    const answer = this.#health(request) ??
+      (this.#middleware === undefined ? await front.answer(request, arrival) : front.refuseHost(request));
+    if (answer?.status === 101) return { response: responseOf({ ...answer, status: 204 }), upgrade: answer };
+    if (answer !== undefined) return { response: responseOf(answer) };
+    // Read now: Deno forgets the headers of a request that a route has upgraded.
+    const [origin, sent] = [request.headers.get("origin"), pageHeaders(request)];
+    const cors = origin !== null && this.#cors.pageOf(request.method, sent) === "allowed"
+      ? this.#cors.headers(origin, sent)
+      : undefined;
+    const { response, upgrade } = await this.#middleware!.respond(request, arrival);
+    return { response: cors === undefined ? response : withCors(response, cors), upgrade };
+  }
+
+  /** A load balancer has no password, and may ask by any name. */
+  #health(request: BareRequest): BareAnswer | undefined {
+    if (pathOf(request) !== HEALTH || this.declares(HEALTH)) return undefined;
+    return request.method === "GET" ? HEALTHY : request.method === "HEAD" ? headAnswer(HEALTHY) : undefined;
+  }
+}
+
+/** Lets an allowed page read what the application itself has responded, unless that has a policy of its own. */
+function withCors(response: Response, cors: BareAnswer["headers"]): Response {
+  if (response.status === 101 || response.headers.has("access-control-allow-origin")) return response;
+  const copy = new Response(response.body, response);
+  const vary = joinVary(response.headers.get("vary") ?? undefined, "origin");
+  for (const [name, value] of Object.entries({ ...cors, vary })) copy.headers.set(name, value);
+  return copy;
+}
+
+function webRequestOf(request: BareRequest): Request {
+  if (request instanceof Request) return request;
+  const { method, url, path = pathOfUrl(url) } = request;
+  const headers = new Headers();
+  request.headers.forEach((value, name) => headers.append(name, value));
+  const left = new AbortController();
+  request.signal.addEventListener("abort", () => left.abort(), { once: true });
+  const origin = URL.parse(`http://${headers.get("host") ?? ""}`)?.origin ?? "http://localhost";
+  const body = method === "GET" || method === "HEAD" ? null : request.body;
+  return withBody(origin + path, { method, headers, signal: left.signal }, body);
+}
+
+function answerOf({ response: { status, headers, body }, upgrade }: SiteResponse): ProxyAnswer {
+  const { "set-cookie": _, ...others } = Object.fromEntries(headers);
+  return { status, body, ...upgrade, headers: others, cookies: headers.getSetCookie() };
+}

@@ -1,0 +1,34 @@
+/**
+ * The headers that keep a page to its own files, and other pages away from it.
+ *
+ * @module
+ */
+
+import type { BareAnswer } from "./rest.ts";
+
+/**
+ * Headers of every response that has none of its own by that name: a page runs only its own files, and no other page can
+ * show it in a frame or read what it loads.
+ */
+export const PAGE_HEADERS: Readonly<Record<string, string>> = {
+  "content-security-policy":
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
+    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+  "cross-origin-opener-policy": "same-origin",
+  "cross-origin-resource-policy": "same-origin",
+  "referrer-policy": "no-referrer",
+  "x-content-type-options": "nosniff",
+};
+
+/** Headers of a response that browsers do not show as a page. */
+const DATA_HEADERS: Readonly<Record<string, string>> = {
+  "cross-origin-resource-policy": "same-origin",
+  "x-content-type-options": "nosniff",
+};
+
+/** Adds these headers to a response that lacks them. What is no page needs fewer headers. */
+export function withPagePolicy<T extends BareAnswer>(answer: T, changed?: BareAnswer["headers"]): T {
+  // Scripts also run in XML, such as SVG.
+  const isPage = /html|xml/i.test(answer.headers["content-type"] ?? "");
+  return { ...answer, headers: { ...isPage ? PAGE_HEADERS : DATA_HEADERS, ...changed, ...answer.headers } };
+}
