@@ -1,0 +1,130 @@
+/**
+ * Serves the same classes at each of muon's HTTP doors, on real ports.
+ *
+ * @module
+ */
+
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { edge } from "../../edge.ts";
+import { createService, type ServiceOptions, SILENT, system } from "../../mod.ts";
+import { createGateway } from "../../toolkit/gateway/mod.ts";
+import type { Web } from "../../toolkit/gateway/site/mod.ts";
+import { startMuon } from "./command.ts";
+import { type RawRequest, rawRequest, type RawResponse } from "./raw_http.ts";
+
+/** A running door. */
+export interface Door extends AsyncDisposable {
+  /** `host:port`. */
+  readonly address: string;
+  /** Sends a request such as `GET /orders`, with exactly the given headers. */
+  send(line: string, request?: RawRequest): Promise<RawResponse & { readonly text: string }>;
+}
+
+/** Options with which the services and the doors of one process find each other. */
+export const IN_PROCESS = {
+  registry: "memory",
+  broker: "memory",
+  settings: { kv: "memory" },
+  log: SILENT,
+} as const;
+
+/** Returns the door at an address. Disposing the door disposes its server. */
+export function doorAt(address: string, server?: AsyncDisposable): Door {
+  return {
+    address,
+    async send(line, request) {
+      const response = await rawRequest(address, line, request);
+      return { ...response, text: response.bytes.toString() };
+    },
+    [Symbol.asyncDispose]: async () => await server?.[Symbol.asyncDispose](),
+  };
+}
+
+/** Starts a service with a public port. */
+export async function publicDoor(
+  classes: readonly object[],
+  options: ServiceOptions = {},
+): Promise<Door & { readonly service: ReturnType<typeof createService> }> {
+  const service = createService({
+    ...IN_PROCESS,
+    publicAddress: "127.0.0.1:0",
+    stopTimeout: 200,
+    ...options,
+  });
+  for (const one of classes) service.handle(one as never);
+  await service.start();
+  return { ...doorAt(service.publicAddress!, service), service };
+}
+
+/** Starts `muon api` or `muon sidecar`. */
+export async function commandDoor(
+  name: "api" | "sidecar",
+  flags: string = "",
+): Promise<Door & { readonly output: string }> {
+  const muon = startMuon(`${name} --${name}_address 127.0.0.1:0 ${flags}`, { code: IN_PROCESS });
+  return { ...doorAt(await muon.printed(/http:\/\/([\d.:]+)/), muon), output: muon.output };
+}
+
+/** Serves a function that responds to requests. */
+export async function fetchDoor(fetch: (request: Request) => Promise<Response>): Promise<Door> {
+  const host = await (await system()).platform.serve({ exposed: true });
+  host.mount({ name: "fetch", matches: () => true, fetch: (request) => fetch(request) });
+  return doorAt(host.addresses[0]!, host);
+}
+
+/** Serves classes with `edge`. */
+export function edgeDoor(classes: readonly object[], options: object = {}): Promise<Door> {
+  return fetchDoor(edge(classes as never, { log: SILENT, ...options }).fetch);
+}
+
+/** The sites that a file for `--api_web` can export, by their index. */
+export const SITES: Web[] = [];
+
+/** Starts `muon api` with a site. */
+export async function apiDoor(web: Web, flags: string = ""): ReturnType<typeof commandDoor> {
+  const folder = await mkdtemp(join(tmpdir(), "muon-site-"));
+  const file = join(folder, "web.mjs");
+  const source = `import { SITES } from ${JSON.stringify(import.meta.url)};\nexport default SITES[${
+    SITES.push(web) - 1
+  }];`;
+  await writeFile(file, source);
+  return await commandDoor("api", `--api_web '${file}' ${flags}`).finally(() =>
+    rm(folder, { recursive: true })
+  );
+}
+
+/** One site at a public port, `muon api`, `createGateway` and `edge`. */
+export interface SiteDoors extends AsyncDisposable {
+  readonly doors: Readonly<Record<"public" | "api" | "gateway" | "edge", Door>>;
+  /** Runs a check at each door. A failure names its door. */
+  each(check: (door: Door, name: string) => Promise<void>): Promise<void>;
+}
+
+/** Serves classes with the same site at every door that takes `web`. */
+export async function siteDoors(classes: readonly object[], web: Web): Promise<SiteDoors> {
+  const own = await publicDoor(classes, { web });
+  const gateway = await createGateway({ mesh: own.service, web });
+  const doors = {
+    public: own,
+    api: await apiDoor(web, "--api_auth none"),
+    gateway: await fetchDoor(gateway.fetch),
+    edge: await edgeDoor(classes, { web }),
+  };
+  return {
+    doors,
+    async each(check) {
+      for (const [name, door] of Object.entries(doors)) {
+        await check(door, name).catch((cause) => {
+          throw new Error(`at the door "${name}": ${cause.stack ?? cause}`);
+        });
+      }
+    },
+    async [Symbol.asyncDispose]() {
+      for (const part of [doors.edge, doors.gateway, gateway, doors.api, own]) {
+        await part[Symbol.asyncDispose]();
+      }
+    },
+  };
+}
