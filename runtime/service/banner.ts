@@ -19,6 +19,8 @@ export interface Banner {
   readonly publicAddress?: string | undefined;
   /** What that port serves. @default {[]} */
   readonly publicPaths?: readonly string[];
+  /** Whether the service has the option `web`. @default {false} */
+  readonly hasWeb?: boolean;
   /** Protocols at `address`. */
   readonly protocols: readonly string[];
   /** The namespace, if there is one. */
@@ -42,6 +44,9 @@ export function banner(what: Banner): string {
     `muon: ${what.definitions.map(({ name, version }) => `${name} ${version}`).join(", ")}`,
     `  address   ${what.address} (${what.protocols.join(", ")})`,
     ...(what.publicAddress === undefined ? [] : [`  public    ${what.publicAddress} (routes alone)`]),
+    ...(what.hasWeb && what.publicAddress === undefined
+      ? ["  public    none: --public_address serves web here"]
+      : []),
     ...(what.publicPaths ?? []).map((path) => `            ${path}`),
     ...(what.namespace === undefined ? [] : [`  namespace ${what.namespace}`]),
     `  registry  ${what.registry}`,
@@ -70,6 +75,7 @@ export function bannerOf(parts: ServiceRuntime, options: ServiceOptions): string
     address: parts.address!,
     publicAddress: parts.publicAddress,
     publicPaths: parts.publicPaths,
+    hasWeb: options.web !== undefined,
     protocols: parts.protocols,
     namespace: options.namespace,
     registry: withAddress(registry.name, options.registryAddress),

@@ -208,16 +208,16 @@ export class Lifecycle {
     if (options.afterStart !== undefined && parts.readiness.failing !== undefined) {
       void parts.readiness.check();
     }
+    const hasBanner = line !== undefined && formatFor(system.platform, options.logFormat) === "text";
     phases.done("started", {
       services: [...new Set(handled.map(({ definition: { name, version } }) => `${name} ${version}`))],
       address: parts.address,
       ...(options.namespace === undefined ? {} : { namespace: options.namespace }),
       ...(parts.publicAddress === undefined ? {} : { public: parts.publicAddress }),
+      ...(parts.publicAddress === undefined || hasBanner ? {} : { paths: parts.publicPaths }),
     });
     // Only for people: with JSON logs, the line above has the same facts.
-    if (line !== undefined && formatFor(system.platform, options.logFormat) === "text") {
-      system.platform.writeError(bannerOf(parts, options));
-    }
+    if (hasBanner) system.platform.writeError(bannerOf(parts, options));
   }
 
   async #stop(): Promise<void> {

@@ -168,11 +168,6 @@ export class Ports {
       own(this.#host);
       for (const protocol of mounted.flatMap((one) => routesFirst(one, app))) this.#host.mount(protocol);
     }
-    if (options.web !== undefined && open === undefined) {
-      log.info(
-        "web has no port in this process: set --public_address, or serve it with muon api or muon dev",
-      );
-    }
     const listens = this.#host?.addresses[0] ?? this.#listeners[0]?.address;
     this.#address = options.advertise ??
       (listens === undefined ? undefined : advertisedAddress(listens, { platform, log }));

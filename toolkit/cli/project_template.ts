@@ -100,9 +100,10 @@ export const EDGE_TEMPLATE: Template = {
   manifests: (name, muon) => ({
     "worker.ts": `import { cloudflare } from "@muon/muon/cloudflare";
 import { ${namesOf(name).type} } from "./main.ts";
+import web from "./web.ts";
 
-// Strangers reach only the \`http\` routes. Other Workers reach all methods, through \`internal\`.
-const app = cloudflare(${namesOf(name).type}, { public: "routes" });
+// Strangers reach only what \`web\` serves. Other Workers reach all methods, through \`internal\`.
+const app = cloudflare(${namesOf(name).type}, { web });
 
 export default app;
 export const { internal, MuonObject } = app;
@@ -185,9 +186,9 @@ function namesOf(name: string): { readonly type: string; readonly handler: strin
 }
 
 /**
- * Returns a service of this name, its test, and the file with its namespace.
+ * Returns a service of this name, its test, its site, and the file with its namespace.
  *
- * @param options `route`: whether its method has an `http` route.
+ * @param options `route`: whether its method has an `http` route, as on the edge.
  */
 export function sourcesOf(name: string, { route = false }: { readonly route?: boolean } = {}): Files {
   const { type, handler } = namesOf(name);
@@ -196,6 +197,7 @@ export function sourcesOf(name: string, { route = false }: { readonly route?: bo
     "main.ts": `import { createService, Method, Service } from "@muon/muon";
 import * as z from "zod";
 import project from "./${PROJECT_FILE}" with { type: "json" };
+import web from "./web.ts";
 
 const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
@@ -211,7 +213,8 @@ export class ${type} {
 // A stream of a method with allow(…) ends when its token expires.
 const settings = { auth_expired_streams: "end" };
 
-if (import.meta.main) await createService({ namespace: project.namespace, settings }).handle(${type}).run();
+// With --public_address 127.0.0.1:8080, this process serves the site itself.
+if (import.meta.main) await createService({ namespace: project.namespace, settings, web }).handle(${type}).run();
 `,
     "main_test.ts": `import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -228,6 +231,26 @@ test("hello greets by name", async () => {
   assert.deepEqual(await client.hello({ name: "John" }), { greeting: "Hello John" });
 });
 `,
-    [PROJECT_FILE]: json({ namespace: namespaceOf(name) }),
+    "web.ts": siteOf(name, route),
+    [PROJECT_FILE]: json({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
   };
+}
+
+function siteOf(name: string, isForEdge: boolean): string {
+  const lines = [
+    ...isForEdge ? [] : ['import { docsPage } from "@muon/muon/gateway";'],
+    'import { browserCalls, defineWeb, openApiDocument } from "@muon/muon/web";',
+    "",
+    "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
+    "export default defineWeb({",
+    ...isForEdge ? [] : [
+      '  // Your domains, such as "shop.example". localhost needs no entry.',
+      "  hosts: [],",
+      "  // Methods with an `http` route are public. Name further methods here.",
+      `  expose: "${name}.hello",`,
+    ],
+    `  handlers: [browserCalls, openApiDocument${isForEdge ? "" : ", docsPage"}],`,
+    "});",
+  ];
+  return `${lines.join("\n")}\n`;
 }

@@ -31,6 +31,14 @@ import { loadWeb } from "./web_file.ts";
 /** The line of a command that has the gateway's flags. */
 export type ApiLine = CommandLine<typeof API_FLAGS>;
 
+/** Options of {@link serveApi}. */
+export interface ServeOptions {
+  /** The settings of the gateway. @default {the flags of the line} */
+  readonly flags?: ApiLine["flags"];
+  /** Whether the gateway is only for this machine, and refuses what comes through a proxy. @default {false} */
+  readonly isPrivate?: boolean;
+}
+
 /** A gateway at its port. Disposing it closes both. */
 export interface ApiServer extends GuardedServer {
   readonly gateway: ListedGateway;
@@ -39,16 +47,15 @@ export interface ApiServer extends GuardedServer {
 /**
  * Starts a gateway, and listens.
  *
- * @param flags Its settings. @default {the flags of the line}
  * @throws {CommandError} If a flag is wrong.
  */
-export async function serveApi(line: ApiLine, flags: ApiLine["flags"] = line.flags): Promise<ApiServer> {
+export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promise<ApiServer> {
   const opened: AsyncDisposable[] = [];
   const close = async (): Promise<void> => {
     for (const part of opened.splice(0).reverse()) await part[Symbol.asyncDispose]();
   };
   try {
-    return { ...await start(line, flags, opened), [Symbol.asyncDispose]: close };
+    return { ...await start(line, options, opened), [Symbol.asyncDispose]: close };
   } catch (error) {
     await close();
     throw error;
@@ -57,7 +64,7 @@ export async function serveApi(line: ApiLine, flags: ApiLine["flags"] = line.fla
 
 async function start(
   line: ApiLine,
-  flags: ApiLine["flags"],
+  { flags = line.flags, isPrivate = false }: ServeOptions,
   opened: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
   const { options: { tls, policy }, system: { clock, platform } } = line;
@@ -147,8 +154,8 @@ async function start(
     // Each handler says which types it reads.
     types: ["*"],
     limits,
-    authFlag: "--api_auth",
-    authenticates: flags.api_auth !== undefined,
+    authFlag: isPrivate ? null : "--api_auth",
+    authenticates: !isPrivate && flags.api_auth !== undefined,
     fetch: (request, peer) => gateway.fetch(request, { peer }),
     // A `Request` has the real URL, and its `Response` gets all headers of the guard.
     ...!proxies && !site?.app && { answer: (request, peer) => gateway.answer(request, peer) },

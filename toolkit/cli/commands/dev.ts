@@ -3,7 +3,7 @@ import { relative } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { isLoopback, parseAddress } from "../../process/command_line.ts";
-import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
+import { checked, defineCommand, interrupted, type Io, wrongUse } from "../command.ts";
 import { findEntries, NAME_ENTRIES, requireEntries } from "../dev/entries.ts";
 import type { DevServers } from "../dev/servers.ts";
 import { type DevEvent, NO_SERVICE, Supervisor } from "../dev/supervisor.ts";
@@ -13,6 +13,7 @@ import { writeNote } from "../errors.ts";
 import { projectFiles } from "../project_defaults.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
+import { API_FLAGS } from "../api/flags.ts";
 
 /** Pause after the files could not be read, in ms. */
 const RETRY = 100;
@@ -25,10 +26,12 @@ export default defineCommand({
   details: "Without a file it runs those below this folder that import run or createService from muon.\n" +
     'muon.json can name the files and flags instead: { "dev": { "files": ["services/*/main.ts"] } }\n' +
     "Arguments for the runtime stand after --.\n" +
-    "It also serves the page of muon web, and all methods as muon api does, to this machine alone.",
+    "It also serves the page of muon web, and the gateway of muon api, to this machine alone.\n" +
+    "Without --api_web or --expose, the gateway serves all methods.",
   flags: {
     no_web: { type: "boolean", help: "Serve neither the page nor the API" },
     web_address: { type: "string", help: "Address of the page, on loopback", default: "127.0.0.1:8082" },
+    ...API_FLAGS,
     api_address: { type: "string", help: "Address of the API, on loopback", default: "127.0.0.1:8080" },
   },
   needs: "mesh",
@@ -74,18 +77,27 @@ export default defineCommand({
     // Loaded after the services have started: they are what counts.
     await using servers = line.flags.no_web
       ? undefined
-      : await (await import("../dev/servers.ts")).startDevServers(line, addresses);
+      : await (await import("../dev/servers.ts")).startDevServers(line, {
+        web: addresses.web,
+        note: (text) => writeNote(io, text),
+        write: (text) => io.json ? io.err(text) : io.out(text),
+        report: (event) => void (io.signal.aborted || report(io, event, { isGuess: false })),
+      });
+    const site = servers?.site;
+    if (site !== undefined) {
+      await Promise.race([Promise.all([site.start(), workspace.track([site.file])]), interrupted(io)]);
+    }
     if (servers !== undefined) reportServers(io, servers);
     for (let changed: readonly string[] = [];;) {
       try {
         if (changed.length === 0) changed = await watcher.next(io.signal);
         const entries = await findEntries(named, note);
-        const affected = await workspace.affected(changed, entries);
+        const affected = await workspace.affected(changed, entries.concat(site?.file ?? []));
         changed = [];
         lastNote = undefined;
         for (const file of supervisor.files) if (!entries.includes(file)) supervisor.stop(file);
         // The next save must not wait for a start that hangs.
-        for (const file of affected) void supervisor.replace(file);
+        for (const file of affected) void (file === site?.file ? site.start() : supervisor.replace(file));
         await workspace.track(affected);
       } catch (error) {
         io.signal.throwIfAborted();
@@ -98,10 +110,12 @@ export default defineCommand({
 });
 
 /** Prints where the page and the API are. */
-function reportServers(io: Io, { web, api }: DevServers): void {
-  if (io.json) return io.out(`${jsonLine({ event: "serving", web, api })}\n`);
+function reportServers(io: Io, { web, api, paths }: DevServers): void {
+  if (io.json) return io.out(`${jsonLine({ event: "serving", web, api, ...paths && { paths } })}\n`);
   const { bold, dim } = styleOf(io);
-  io.out(`web  ${bold(web)}      api  ${bold(api)}  ${dim("(every method, this machine only)")}\n`);
+  const served = paths === undefined ? "every method, " : "";
+  io.out(`web  ${bold(web)}      api  ${bold(api)}  ${dim(`(${served}this machine only)`)}\n`);
+  for (const path of paths ?? []) io.out(`  ${dim(clean(path))}\n`);
 }
 
 /** Prints what happened. */

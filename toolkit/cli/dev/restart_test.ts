@@ -13,6 +13,7 @@ import { spawnOn } from "../../../tests/processes.ts";
 import { eventually } from "../../../tests/support/command.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 import { DebugPorts } from "./debug_ports.ts";
+import { rawRequest } from "../../../tests/support/raw_http.ts";
 
 const IMPORT = `import { createService } from "${pathToFileURL(join(ROOT, "mod.ts"))}";`;
 const word = (text: string) => `export const word = "${text}";`;
@@ -138,4 +139,45 @@ test("muon.json names files and flags, a syntax error names its file, and a save
 test("a guess that starts no service asks for the entry files", async (t) => {
   const { muon } = await dev(t, { "start.ts": `${IMPORT} export const start = () => createService();` });
   await muon.ready(/skipped {2}start\.ts.*\n.*name the entry files/);
+});
+
+const SHOP = `import { Method, run, Service } from "${pathToFileURL(join(ROOT, "mod.ts"))}";
+@Service("shop") class Shop { @Method() secret() {} }
+await run(Shop);`;
+
+/** Starts `muon dev` with a gateway, and returns a function that posts to that gateway. */
+async function devWithApi(t: TestContext, flags: object, files = {}) {
+  const settings = JSON.stringify({
+    dev: { web_address: "127.0.0.1:0", api_address: "127.0.0.1:0", ...flags },
+  });
+  const running = await dev(t, { "shop.ts": SHOP, "muon.json": settings, ...files });
+  const address = await eventually(() => /api +http:..(\S+)/.exec(running.muon.stdout)?.[1]);
+  return { ...running, post: (path, headers = {}) => rawRequest(address, `POST ${path}`, { headers }) };
+}
+
+test("every method is served only to hosts and pages on loopback", async (t) => {
+  const { muon, post } = await devWithApi(t, {
+    api_cors: ["http://localhost:5173", "https://app.example", "*"],
+    api_host: "shop.example",
+    api_auth: "none",
+  });
+  assert.equal((await post("/shop/secret", { origin: "http://localhost:5173" })).status, 204);
+  assert.equal((await post("/shop/secret", { origin: "https://app.example" })).status, 403);
+  assert.equal((await post("/shop/secret", { host: "shop.example" })).status, 403);
+  assert.equal((await post("/shop/secret", { "x-forwarded-for": "192.0.2.1" })).status, 401);
+  assert.match(muon.stderr, /ignores --api_host shop.example/);
+});
+
+test("a site is served as in production, and restarts alone when its imports change", async (t) => {
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+    import { word } from "./word.ts";
+    export default defineWeb({ handlers: [({ path }) => path === "/" ? { status: 200, headers: {}, body: word } : undefined] });`;
+  const { muon, post, write, ready } = await devWithApi(t, { api_web: "web.ts" }, { "web.ts": web });
+  assert.equal(String((await post("/")).bytes), "old");
+  assert.equal((await post("/shop/secret")).status, 404);
+  await write("word.ts", `${word("")} throw new Error("a typo");`);
+  await eventually(() => /a typo[^]*failed +web.ts/.test(muon.stderr));
+  await write("word.ts", word("new"));
+  await ready(3);
+  assert.equal(String((await post("/")).bytes), "new");
 });

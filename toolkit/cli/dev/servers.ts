@@ -1,19 +1,18 @@
 /**
- * What `muon dev` serves beside the services: the page of `muon web`, and a gateway with every method.
+ * What `muon dev` serves beside the services: the page of `muon web`, and the gateway of `muon api`.
  *
  * @module
  */
 
-import type { CommandLine } from "../../process/command_line.ts";
-import { exposureOf } from "../../inspect/exposure.ts";
-import { createGateway } from "../../gateway/gateway.ts";
-import { docsPage } from "../../gateway/handlers/docs_page.ts";
-import { exposedMethods } from "../../gateway/handlers/exposed_methods.ts";
-import { openApiDocument } from "../../gateway/handlers/openapi.ts";
-import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
+import { resolve } from "node:path";
+import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
+import { serveGuarded } from "../../serving/guarded_server.ts";
 import { Monitor } from "../../web/monitor.ts";
 import { webServer } from "../../web/server.ts";
-import type { COMMON_FLAGS } from "../command.ts";
+import type { API_FLAGS } from "../api/flags.ts";
+import { type ApiLine, serveApi } from "../api/serve.ts";
+import { type COMMON_FLAGS, listOf } from "../command.ts";
+import { SiteProcess, type SiteProcessOptions } from "./site_process.ts";
 
 /** The servers of `muon dev`. Disposing them closes their ports. */
 export interface DevServers extends AsyncDisposable {
@@ -21,12 +20,29 @@ export interface DevServers extends AsyncDisposable {
   readonly web: string;
   /** Address of the gateway. */
   readonly api: string;
+  /** The gateway, if `--api_web` is set. The caller starts it. */
+  readonly site: SiteProcess | undefined;
+  /** What the gateway serves; `undefined`: every method. */
+  readonly paths: readonly string[] | undefined;
 }
 
-/** Starts them. Only this machine can reach them: the gateway serves every method to everyone. */
+/** Options of {@link startDevServers}. */
+export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "report"> {
+  /** Address of the page. */
+  readonly web: string;
+  /** Tells the user about a setting that is ignored. */
+  readonly note: (text: string) => void;
+}
+
+/** Whether no flag says what the gateway serves, so that it serves every method. */
+function servesEveryMethod({ api_web: site, expose }: ApiLine["flags"]): boolean {
+  return site === undefined && expose === undefined;
+}
+
+/** Starts the servers. */
 export async function startDevServers(
-  line: CommandLine<typeof COMMON_FLAGS>,
-  addresses: { readonly web: string; readonly api: string },
+  line: CommandLine<typeof COMMON_FLAGS & typeof API_FLAGS>,
+  options: DevServersOptions,
 ): Promise<DevServers> {
   const opened: AsyncDisposable[] = [];
   const open = <T extends AsyncDisposable>(part: T): T => {
@@ -36,46 +52,86 @@ export async function startDevServers(
   const close = async () => {
     for (const part of opened.splice(0)) await part[Symbol.asyncDispose]();
   };
+  // The page starts after the gateway, whose flags say how the shared mesh is opened.
+  const servePage = async (): Promise<string> => {
+    const page = webServer({ line, monitor: open(new Monitor(line)) });
+    const { url } = open(
+      await serveAt(
+        options.web,
+        (address) => serveGuarded(line, { name: "web", address, authFlag: null, fetch: page }),
+      ),
+    );
+    return url;
+  };
   try {
-    const monitor = open(new Monitor(line));
-    const gateway = open(
-      await createGateway({
-        mesh: await line.mesh(),
-        expose: exposureOf("*"),
-        details: true,
-        clock: line.system.clock,
-        handlers: [exposedMethods, openApiDocument, docsPage],
-      }),
-    );
-    const page = webServer({ line, monitor });
-    const web = await serveAt(
-      addresses.web,
-      (address) => serveGuarded(line, { name: "web", address, authFlag: null, fetch: page }),
-    );
-    open(web);
-    const api = await serveAt(addresses.api, (address) =>
-      serveGuarded(line, {
-        name: "api",
-        address,
-        types: ["*"],
-        authFlag: null,
-        fetch: (request, peer) => gateway.fetch(request, { peer }),
-        answer: (request, peer) => gateway.answer(request, peer),
-        sockets: gateway,
-      }));
-    open(api);
-    return { web: web.url, api: api.url, [Symbol.asyncDispose]: close };
+    const isForAll = servesEveryMethod(line.flags);
+    const flags = isForAll ? forEveryMethod(line.flags, options.note) : line.flags;
+    if (flags.api_web === undefined) {
+      const { url: api, gateway } = open(
+        await serveAt(
+          flags.api_address,
+          (address) => serveApi(line, { flags: { ...flags, api_address: address }, isPrivate: isForAll }),
+        ),
+      );
+      return {
+        web: await servePage(),
+        api,
+        site: undefined,
+        paths: isForAll ? undefined : gateway.paths,
+        [Symbol.asyncDispose]: close,
+      };
+    }
+    // Each process of the site must get the same port.
+    const address = await serveAt(flags.api_address, async (wanted) => {
+      await using host = await line.system.platform.serve(parseAddress(wanted));
+      return host.addresses[0]!;
+    });
+    const how = {
+      ...options,
+      flags: { ...flags, api_address: address },
+      env: line.variables,
+      runtimeArgs: line.afterDashes,
+    };
+    const site = open(new SiteProcess(resolve(flags.api_web), how));
+    return {
+      web: await servePage(),
+      api: `http://${address}`,
+      site,
+      get paths(): readonly string[] {
+        return site.paths;
+      },
+      [Symbol.asyncDispose]: close,
+    };
   } catch (error) {
     await close();
     throw error;
   }
 }
 
+/** Variables may have the hosts and pages of production, which must not reach private methods. */
+function forEveryMethod(flags: ApiLine["flags"], note: (text: string) => void): ApiLine["flags"] {
+  const onLoopback = (flag: "api_host" | "api_cors"): string =>
+    listOf(flags[flag]).filter((entry) => {
+      const hostname = flag === "api_host"
+        ? entry
+        : URL.parse(entry)?.hostname.replace(/^\[(.*)\]$/, "$1") ?? "";
+      const isLocal = isLoopback(hostname) || hostname.endsWith(".localhost");
+      if (!isLocal) {
+        note(`dev serves every method, so it ignores --${flag} ${entry}; add --api_web or --expose`);
+      }
+      return isLocal;
+    }).join();
+  return {
+    ...flags,
+    expose: "*",
+    api_details: true,
+    api_host: onLoopback("api_host"),
+    api_cors: onLoopback("api_cors"),
+  };
+}
+
 /** Listens on a port, or on a free one if another program has it: a second `muon dev`, perhaps. */
-async function serveAt(
-  address: string,
-  serve: (address: string) => Promise<GuardedServer>,
-): Promise<GuardedServer> {
+async function serveAt<T>(address: string, serve: (address: string) => Promise<T>): Promise<T> {
   try {
     return await serve(address);
   } catch (error) {

@@ -28,8 +28,10 @@ export interface ProcessOptions {
   readonly env: Readonly<Record<string, string>>;
   /** Arguments of the runtime. */
   readonly runtimeArgs: readonly string[];
-  /** Where its stdout goes: 1, or 2 for stderr. */
-  readonly output: 1 | 2;
+  /** Where its stdout goes: 1, 2 for stderr, or to {@link ServiceProcess.stdout}. */
+  readonly output: 1 | 2 | "pipe";
+  /** Arguments of the program. @default {[]} */
+  readonly args?: readonly string[];
 }
 
 /** Runs an entry file on the runtime of this process. */
@@ -47,11 +49,11 @@ export class ServiceProcess {
   readonly #child: ChildProcess;
   #isStopping = false;
 
-  constructor(file: string, { env, runtimeArgs, output }: ProcessOptions) {
+  constructor(file: string, { env, runtimeArgs, output, args = [] }: ProcessOptions) {
     this.file = file;
     const own = { MUON_SERVER_ID: this.id, ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) } };
     const child = this.#child = stoppable((variables) =>
-      spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file], {
+      spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file, ...args], {
         env: { [TRACE_PAYLOADS]: "true", ...process.env, ...env, ...RUNTIME_VARIABLES, ...variables, ...own },
         stdio: ["ignore", output, "pipe"],
       })
@@ -72,6 +74,11 @@ export class ServiceProcess {
       child.once("exit", () => setTimeout(end, LAST_OUTPUT));
       child.once("close", end);
     });
+  }
+
+  /** Its stdout, if the option `output` is `pipe`. */
+  get stdout(): ChildProcess["stdout"] {
+    return this.#child.stdout;
   }
 
   /** Its process id. */

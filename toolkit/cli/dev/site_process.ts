@@ -1,0 +1,111 @@
+/**
+ * Runs `muon api --api_web FILE` for `muon dev`. The site is code of the project, and only a new process loads changed
+ * modules.
+ *
+ * @module
+ */
+
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import process from "node:process";
+import { createInterface } from "node:readline";
+import { API_FLAGS } from "../api/flags.ts";
+import type { ApiLine } from "../api/serve.ts";
+import { ServiceProcess } from "./service_process.ts";
+import type { DevEvent } from "./supervisor.ts";
+import { isInstalled } from "./paths.ts";
+import { findPackage } from "./program.ts";
+
+/** Options of {@link SiteProcess}. */
+export interface SiteProcessOptions {
+  /** The flags of the gateway, with a fixed port. */
+  readonly flags: ApiLine["flags"];
+  /** Variables beside those of this process. */
+  readonly env: Readonly<Record<string, string>>;
+  /** Arguments of the runtime, as the services get them. */
+  readonly runtimeArgs: readonly string[];
+  /** Gets what the site itself prints. */
+  readonly write: (text: string) => void;
+  /** Called when a start has succeeded or failed, and when the process ends by itself. */
+  readonly report: (event: DevEvent) => void;
+}
+
+/** How long the calls of a gateway may go on when it is replaced, in ms. A page's live stream would never end. */
+const LAST_CALLS = 300;
+
+/** The gateway of a site, in a process of its own. Disposing it ends the process. */
+export class SiteProcess implements AsyncDisposable {
+  /** The file that exports the site. */
+  readonly file: string;
+  /** What the gateway has served at its last start. */
+  paths: readonly string[] = [];
+  readonly #options: SiteProcessOptions;
+  #process: ServiceProcess | undefined;
+  /** Counts the starts, so that only the latest start goes on. */
+  #turn = 0;
+
+  constructor(file: string, options: SiteProcessOptions) {
+    this.file = file;
+    this.#options = options;
+  }
+
+  /** Starts the gateway, in place of the running gateway. Resolves when it listens, or has failed. */
+  async start(): Promise<void> {
+    const { file } = this;
+    const { flags, env, runtimeArgs, write, report } = this.#options;
+    const turn = ++this.#turn;
+    await this.#process?.endWithin(LAST_CALLS);
+    if (turn !== this.#turn) return;
+    const given = Object.entries(flags).filter(([name, value]) => name in API_FLAGS && value !== undefined);
+    const args = ["api", "--json", ...given.map(([name, value]) => `--${name}=${value}`)];
+    const started = this.#process = new ServiceProcess(commandFor(file), {
+      env,
+      args,
+      runtimeArgs: forCommand(runtimeArgs),
+      output: "pipe",
+    });
+    await new Promise<void>((resolve) => {
+      createInterface({ input: started.stdout! }).on("line", (line) => {
+        if (!/^\{"url":"[^"]+","routes":/.test(line)) return write(`${line}\n`);
+        this.paths = JSON.parse(line).paths;
+        report({
+          event: "ready",
+          file,
+          id: started.id,
+          pid: started.pid,
+          ms: Math.round(performance.now() - started.startedAt),
+        });
+        resolve();
+      });
+      void started.ended.then((detail) => {
+        if (turn === this.#turn) report({ event: "failed", file, detail, running: false });
+        resolve();
+      });
+    });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#turn++;
+    await this.#process?.endWithin(LAST_CALLS);
+  }
+}
+
+/** Returns the file of the command. The site needs the copy of muon that it imports, even if a global `muon` runs. */
+function commandFor(site: string): string {
+  const { Deno: deno } = globalThis as { readonly Deno?: { readonly mainModule: string } };
+  if (deno !== undefined) return deno.mainModule;
+  const manifest = findPackage("@muon/muon/package.json", site);
+  if (manifest === undefined || !isInstalled(manifest)) return process.argv[1]!;
+  return join(manifest, "..", createRequire(site)(manifest).bin.muon);
+}
+
+/** A debugger's port belongs to a service. Deno would look for its configuration beside muon, and not in the project. */
+function forCommand(runtimeArgs: readonly string[]): readonly string[] {
+  const needsConfig = "Deno" in globalThis && !runtimeArgs.some((one) => /^(?:-c|--config)\b/.test(one));
+  const config = needsConfig ? ["deno.json", "deno.jsonc"].find((name) => existsSync(name)) : undefined;
+  return [
+    ...runtimeArgs.filter((one) => !one.startsWith("--inspect")),
+    ...config ? [`--config=${config}`] : [],
+  ];
+}
