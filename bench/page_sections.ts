@@ -228,26 +228,18 @@ same consistency, and the ring with calls of a service that has a \`Map\`. A \`f
   }],
 };
 
-function bySize(measure: string): Row[] {
-  return LIST_STORES.flatMap((store) =>
-    SIZES.flatMap((size) => rows(`lists_${store}`, measure, { [`${store}, ${size}`]: [size] }))
-  );
-}
-
 const lists: Section = {
   title: "Lists in tables",
   tables: [{
     text:
-      `Queries with \`has\` in a table of articles with 300 bytes and three tags. A page is the newest 20 rows. A rare tag is
-in 20 rows, and a common tag in a tenth of all rows. Only SQLite and PostgreSQL have an index of the list.`,
-    head: "page of a rare tag, ms",
-    rows: bySize("rare"),
-  }, {
-    head: "page of a common tag, ms",
-    rows: bySize("common"),
-  }, {
-    head: "count of a common tag, ms",
-    rows: bySize("count"),
+      `A query with \`has\` for the newest 20 articles with a tag. A rare tag is in 20 rows, and a common tag in a tenth of all
+rows. The ratio compares with a table of 10,000 rows. Only SQLite and PostgreSQL have an index of the list.`,
+    head: "time with 100,000 rows, ms",
+    rows: ["rare", "common"].flatMap((tag) =>
+      LIST_STORES.flatMap((store) =>
+        rows(`lists_${store}`, tag, { [`${store}: ${tag} tag`]: [SIZES[1]!, SIZES[0]!] })
+      )
+    ),
   }],
 };
 

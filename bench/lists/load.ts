@@ -1,7 +1,7 @@
 /**
  * Fills a table with articles of 300 bytes and three tags, and measures queries with `has`.
  *
- *   load.ts memory|sqlite|postgres|mariadb|mysql
+ *   load.ts memory|sqlite|postgres|mariadb
  */
 import { join } from "node:path";
 import process from "node:process";

@@ -9,8 +9,8 @@ const SHARES = { "10,000 rows": 0.1, "100,000 rows": 1 } as const;
 
 /** The names of the variants. */
 export const SIZES: readonly string[] = Object.keys(SHARES);
-/** The stores that are measured. */
-export const LIST_STORES = ["memory", "sqlite", "postgres", "mariadb", "mysql"] as const;
+/** The stores that are measured. MySQL has the driver of MariaDB, and takes twice as long to fill. */
+export const LIST_STORES = ["memory", "sqlite", "postgres", "mariadb"] as const;
 
 export default LIST_STORES.map((store): Question => {
   const hasServer = store !== "memory" && store !== "sqlite";
