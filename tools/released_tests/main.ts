@@ -2,11 +2,11 @@
  * Runs the unedited tests of the last release against the current source, on Bun. The last line is `N passed, N failed`.
  *
  * ```
- * deno task test:released [--servers] [--jobs=4] [--timeout=600] [part of a path]…
+ * deno task test:released [--servers] [--edited] [--jobs=4] [--timeout=600] [part of a path]…
  * ```
  *
  * selection.ts says which files run, and accepted.ts lists the tests that may fail. Tests that need a server or another
- * program run only with `--servers`.
+ * program run only with `--servers`. `--edited` leaves out the files that `test:all` runs unchanged.
  *
  * @module
  */
@@ -25,7 +25,7 @@ import { Output } from "../test_output.ts";
 import type { TestFile } from "../test_plan.ts";
 import { ownState } from "../test_state.ts";
 import { ACCEPTED } from "./accepted.ts";
-import { publicTestsIn } from "./selection.ts";
+import { isUnedited, publicTestsIn } from "./selection.ts";
 import { replaceSource } from "./tree.ts";
 import { unacceptedFailures } from "./verdict.ts";
 
@@ -47,13 +47,17 @@ async function main(): Promise<boolean> {
     allowPositionals: true,
     options: {
       servers: { type: "boolean", default: false },
+      edited: { type: "boolean", default: false },
       jobs: { type: "string", default: String(Math.min(availableParallelism() * 2, 8)) },
       timeout: { type: "string", default: "600" },
     },
   });
   const jobs = asCount("jobs", flags.jobs);
   const timeout = asCount("timeout", flags.timeout) * 1000;
-  const files = await prepare(parts.map((part) => fromRoot(part, ROOT)));
+  const files: TestFile[] = [];
+  for (const file of await prepare(parts.map((part) => fromRoot(part, ROOT)))) {
+    if (!(flags.edited && await isUnedited(file.path, root, ROOT))) files.push(file);
+  }
 
   // The release's own runner sets the variables that its tests read.
   const { killAll, runFile }: typeof import("../test_file.ts") = await import(

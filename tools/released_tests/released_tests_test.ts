@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { publicTestsIn } from "./selection.ts";
+import { isUnedited, publicTestsIn } from "./selection.ts";
 import { replaceSource } from "./tree.ts";
 import { unacceptedFailures } from "./verdict.ts";
 
@@ -88,4 +88,23 @@ test("an entry accepts one failure in one file, and must go when its test passes
   assert.deepEqual(left({ failed: ["adds"], file: "b_test.ts" }), ["adds"]);
   assert.match(left({ failed: [] }).join(), /^did not fail.*: adds$/);
   assert.deepEqual(left({ failed: [], missing: ["redis"] }), []);
+});
+
+test("a test counts as unedited only if all that it can expect is unchanged", async () => {
+  const files = {
+    "tests/same_test.ts": 'import { a } from "../mod.ts";',
+    "tests/helped_test.ts": 'import { a } from "./support/a.ts";',
+    "tests/fixture_test.ts": 'read(join(ROOT, "tests/fixtures/a.json"));',
+  };
+  const withText = (text) => ({
+    ...files,
+    "mod.ts": text,
+    "tests/support/a.ts": text,
+    "tests/edited_test.ts": text,
+  });
+  const release = treeOf({ ...withText("// old"), "tests/deleted_test.ts": "// old" });
+  const checkout = treeOf(withText("// new"));
+  for (const name of ["same", "helped", "fixture", "edited", "deleted"]) {
+    assert.equal(await isUnedited(`tests/${name}_test.ts`, release, checkout), name === "same", name);
+  }
 });

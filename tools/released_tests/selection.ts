@@ -13,6 +13,9 @@ import { entriesIn, isOfTests } from "./tree.ts";
 /** Tests of the project's own tools, and tests that take hours. */
 const LEFT_OUT = /^(bench|tools)\/|_long_test\.ts$/;
 
+/** The ways in which a test reaches a file that it does not import statically. */
+const FINDS_FILES = /\bROOT\b|\bimport\.meta\b|\bimport\(/;
+
 /** A test that imports this file starts programs, which use the package as users do. */
 const PROCESSES = "tests/processes.ts";
 
@@ -35,6 +38,23 @@ export async function publicTestsIn(root: string): Promise<TestFile[]> {
     for (const file of reached) for (const imported of imports.get(file) ?? []) reached.add(imported);
     return !installs && reached.values().some(isPublic);
   });
+}
+
+/**
+ * Whether the tests of a checkout already run a test file of a release: neither the file nor a helper that it imports was
+ * edited, and none of them finds other files of the project, such as fixtures or pages, by a path.
+ */
+export async function isUnedited(path: string, release: string, checkout: string): Promise<boolean> {
+  const reached = new Set([path]);
+  for (const file of reached) {
+    const read = (root: string): Promise<string> => readFile(join(root, file), "utf8").catch(() => "");
+    const text = await read(release);
+    if (text !== await read(checkout) || FINDS_FILES.test(text)) return false;
+    // The tools start servers and runtimes, and expect nothing.
+    const helpers = importsOf(file, text).filter((one) => isOfTests(one) && !one.startsWith("tools/"));
+    for (const helper of helpers) reached.add(helper);
+  }
+  return true;
 }
 
 function importsOf(path: string, text: string): string[] {
