@@ -111,3 +111,9 @@ test("a write between the start of a process and the first look at its import is
   await watcher.add({ files: [file], folders: [] }, Date.now() - 60_000);
   assert.deepEqual(await watcher.next(AbortSignal.timeout(20_000)), [file]);
 });
+
+test("a sibling package is watched although only a computed import loads it", async (t) => {
+  const files = { "users/main.ts": "await import(process.argv[2]);" };
+  const { save } = await project(t, { cwd: "users", services: ["users"], files });
+  assert.deepEqual(await save("shared/mod.ts"), ["users"]);
+});
