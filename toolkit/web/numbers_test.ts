@@ -107,3 +107,12 @@ describe("requests", () => {
     assert.ok(shown.every(({ id }) => id !== "t1"));
   });
 });
+
+test("the mistakes of callers count as errors neither of an endpoint nor of a link", () => {
+  const { endpoints, calls } = readStats({
+    endpoints: { "A.B": { requests: 9, errors: 5 }, "A.C": { requests: 1, errors: 1 } },
+    mistakes: { "A.B": 3 },
+    traffic: { calls: [{ service: "b", endpoint: "B.C", requests: 9, errors: 7, mistakes: 4 }] },
+  });
+  assert.deepEqual([...endpoints.values(), ...calls].map(({ errors }) => errors), [2, 1, 3]);
+});

@@ -51,7 +51,7 @@ export function Spark({ points, of = RATE, label }) {
   const start = (KEPT - points.length) / (KEPT - 1) * 120;
   return html`
     <svg class=${`spark ${
-      of === ERRORS ? "broken" : ""
+      of === ERRORS && highest(points, of) > 0 ? "broken" : ""
     }`} viewBox="0 -1 120 32" preserveAspectRatio="none" role="img"
       aria-label=${label}>
       ${of !== P99 && html`<path class="area" d=${`${line}L120 30L${start} 30Z`} />`}
