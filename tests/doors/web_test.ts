@@ -215,6 +215,17 @@ test("errors chooses the status and the body, except for the typed client", asyn
   });
 });
 
+test("errors can read the headers of the request", async () => {
+  await using site = await serve({
+    errors: ({ header }) => ({ body: { language: header("Accept-Language") } }),
+  });
+  await site.each(async (door) => {
+    const headers = { "accept-language": "fr" };
+    assert.equal((await door.send("POST /fail", { headers })).text, '{"language":"fr"}');
+    assert.equal((await door.send("POST /fail")).text, "{}");
+  });
+});
+
 test("services of one process share a door, and a gateway lists every path", async () => {
   @Service("a")
   class A {

@@ -35,6 +35,7 @@ export function errorAnswerBy(
         issues: issuesOf(error),
         method,
         path,
+        header: (name) => request.headers.get(name.toLowerCase()) ?? undefined,
       });
       if (chosen === undefined) return answer;
       return method === "HEAD" ? headAnswer(answerOf(chosen, answer)) : answerOf(chosen, answer);

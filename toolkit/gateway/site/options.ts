@@ -77,6 +77,8 @@ export interface RouteError {
   readonly method: string;
   /** Path of the request, without its query. */
   readonly path: string;
+  /** Returns a header of the request, such as `accept-language`. */
+  readonly header: (name: string) => string | undefined;
 }
 
 /** The response for an error. */
