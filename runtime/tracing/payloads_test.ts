@@ -58,7 +58,10 @@ test("the latest 500 calls keep their payloads, and a login's bare text is redac
   const payloads = new Payloads();
   const spans = Array.from({ length: 501 }, (_, at) => ({ id: String(at).padStart(16, "0") }));
   for (const [at, { id }] of spans.entries()) {
-    const tap = payloads.tap(json().bind(), ["A.Get", "A.Get", "A.Login"][at] ?? "A.NewToken");
+    const tap = payloads.tap(
+      json().bind(),
+      ["A.Get", "A.Author", "A.Login", "A.Authenticate"][at] ?? "A.NewToken",
+    );
     assert.equal(tap.decode(tap.encode("text")), "text");
     tap.keepFor({ traceparent: `00-${"1".repeat(32)}-${id}-01` });
   }
