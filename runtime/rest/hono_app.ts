@@ -24,6 +24,9 @@ interface HandlesErrors {
   onError?(handler: ErrorHandler): unknown;
 }
 
+/** The path of a webhook may be its secret, and lists of paths go into logs. */
+const LIKE_A_SECRET = /(?<=\/)(?=[^/]*\d)\w[\w:-]{19,}/g;
+
 /** The log for each request, by its `c.env`: several services may share an application. */
 export const LOGS: WeakMap<object, Logger> = new WeakMap();
 
@@ -47,7 +50,7 @@ export function logErrors(app: object, fresh: object): void {
 /** Returns the routes that are no middleware, as `GET /hello`. */
 export function pathsOf(routes: readonly AppRoute[]): readonly string[] {
   const served = routes.filter((route) => route.method !== "ALL" || !isMiddleware(route));
-  return [...new Set(served.map(({ method, path }) => `${method} ${path}`))];
+  return [...new Set(served.map(({ method, path }) => `${method} ${path.replace(LIKE_A_SECRET, "…")}`))];
 }
 
 /** Returns the patterns of the middleware that matches a route such as `GET /users/:id`. */

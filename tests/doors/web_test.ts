@@ -237,7 +237,10 @@ test("services of one process share a door, and a gateway lists every path", asy
     @Method()
     set() {}
   }
-  const app = new Hono().use((_, next) => next()).get("/healthz", (c) => c.text("own"));
+  const app = new Hono().use((_, next) => next()).get("/healthz", (c) => c.text("own")).post(
+    "/hooks/8f14e45fceea167a5a36dedd",
+    (c) => c.text("ok"),
+  );
   const web = defineWeb({ app, expose: "b", handlers: [browserCalls] });
   await using site = await siteDoors([A, B], web);
   await site.each(async (door) => {
@@ -247,6 +250,7 @@ test("services of one process share a door, and a gateway lists every path", asy
   await using gateway = await createGateway({ mesh: site.doors.public.service, web });
   assert.deepEqual(gateway.paths, [
     "GET /healthz",
+    "POST /hooks/…",
     "GET /a",
     "GET /.well-known/muon/timeout",
     "POST /b/set",
