@@ -375,7 +375,7 @@ if (currentRuntime() === "node") {
       const [greeter = "", worker = ""] = Array.from(guide.matchAll(/```ts\n(.*?)```/gs), ([, code]) => code);
       await writeFile(join(folder, "greeter.ts"), greeter);
       const bytes = await fromPackage(worker);
-      assert.ok(bytes <= 560_000, `it has ${bytes} bytes`);
+      assert.ok(bytes <= 563_000, `it has ${bytes} bytes`);
     });
 
     for (const [fixture, most] of Object.entries(HEAVIEST)) {

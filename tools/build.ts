@@ -53,14 +53,12 @@ const BROWSER = ["toolkit/browser/mod.js", "toolkit/browser/queries.js"];
 
 /** Is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");
-/** Its routers are bundled, so that the routes of methods match alike whichever release of Hono a project has. */
+/** Its router is bundled, so that the routes of methods match alike whichever release of Hono a project has. */
 const HONO = join(ROOT, "node_modules", "hono");
 
 /** The modules of other packages that the build contains. */
 const BUNDLED: Record<string, string> = {
   "cbor-x/encode": join(CBOR_X, "encode.js"),
-  "hono/router/reg-exp-router": join(HONO, "dist", "router", "reg-exp-router", "index.js"),
-  "hono/router/smart-router": join(HONO, "dist", "router", "smart-router", "index.js"),
   "hono/router/trie-router": join(HONO, "dist", "router", "trie-router", "index.js"),
   "hono/utils/mime": join(HONO, "dist", "utils", "mime.js"),
 };

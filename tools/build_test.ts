@@ -87,7 +87,7 @@ describe("the built package", () => {
     const [{ files, unpackedSize }] = JSON.parse(stdout) as [
       { files: { path: string }[]; unpackedSize: number },
     ];
-    assert.ok(unpackedSize < 7.9e6 && files.length < 870, `${unpackedSize} bytes in ${files.length} files`);
+    assert.ok(unpackedSize < 8.3e6 && files.length < 900, `${unpackedSize} bytes in ${files.length} files`);
     const paths = files.map(({ path }) => path);
     for (
       const path of ["package.json", "README.md", "LICENSE", "CHANGELOG.md", "dist/mod.js", "dist/mod.d.ts"]

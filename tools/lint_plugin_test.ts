@@ -133,6 +133,11 @@ import { auth } from "../os/auth/auth.ts";
 import { files } from "../adapters/node/files.ts"; //! floors
 setTimeout(run, 1, auth, files);
 `,
+  "toolkit/gateway/door.ts": `
+export type { Usage } from "../web/model.ts"; //! floors
+export { wrongUse } from "../cli/command.ts"; //! floors
+export { OptionError } from "../process/option_error.ts";
+`,
   "decorators/service.ts": `
 import type { Server } from "../runtime/server/server.ts";
 import { run } from "../mod.ts"; //! floors

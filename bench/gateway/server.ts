@@ -42,6 +42,7 @@ if (process.argv[2] === "service") {
   const gateway = await createGateway({ mesh });
   const { url } = await serveGuarded({ system: await system(), options: {} }, {
     name: "api",
+    door: "gateway",
     address: "127.0.0.1:0",
     fetch: (request, peer) => gateway.fetch(request, { peer }),
     answer: (request, peer) => gateway.answer(request, peer),

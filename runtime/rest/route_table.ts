@@ -4,8 +4,6 @@
  * @module
  */
 
-import { RegExpRouter } from "hono/router/reg-exp-router";
-import { SmartRouter } from "hono/router/smart-router";
 import { TrieRouter } from "hono/router/trie-router";
 import { HTTP_METHODS, type HttpRoute } from "../model/http_route.ts";
 
@@ -28,7 +26,7 @@ export interface RouteMatch<T> {
  * ```
  */
 export class RouteTable<T> {
-  readonly #router = new SmartRouter<T>({ routers: [new RegExpRouter(), new TrieRouter()] });
+  readonly #router = new TrieRouter<T>();
 
   constructor(routes: Iterable<{ readonly route: HttpRoute; readonly target: T }>) {
     for (const { route: { method, path }, target } of [...routes].sort(byPrecedence)) {
@@ -38,13 +36,12 @@ export class RouteTable<T> {
 
   /** Returns what serves a request. `path` has no query. */
   match(method: string, path: string): RouteMatch<T> | undefined {
-    const [[first], stash] = this.#router.match(method, path);
+    const [[first]] = this.#router.match(method, path);
     if (first === undefined) return undefined;
     const [target, found] = first;
     const parameters: Record<string, string> = {};
     for (const name in found) {
-      const at = found[name]!;
-      const value = decoded(typeof at === "number" ? stash![at]! : at);
+      const value = decoded(found[name] as string);
       if (value === undefined) return undefined;
       parameters[name] = value;
     }

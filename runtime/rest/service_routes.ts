@@ -18,7 +18,7 @@ import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
 import { ID } from "./errors.ts";
 import { RestServer, type RestTarget, routeOptions, ROUTES_ONLY } from "./rest_server.ts";
-import { RouteTable, sameRequests } from "./route_table.ts";
+import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
 import { type DoorPolicy, FrontDoor, routeMethod, wrongMethod } from "./front_door.ts";
 
 /** The longest delay of a timer, in ms. */
@@ -95,9 +95,21 @@ export function serviceRoutes(
   const table = new RouteTable(routes);
   const server = new RestServer({ clock, limits, accept, reconnectStreams });
   const cors = new Cors({ ...pages, methods: HTTP_METHODS.join(", ") });
+  // A host first asks whether a request matches, and then passes the same request on.
+  let last: {
+    readonly method: string;
+    readonly path: string;
+    readonly found: RouteMatch<RestTarget> | undefined;
+  } | undefined;
+  const match = (method: string, path: string): RouteMatch<RestTarget> | undefined => {
+    if (last?.path !== path || last.method !== method) {
+      last = { method, path, found: table.match(method, path) };
+    }
+    return last.found;
+  };
   const door = new FrontDoor<RestTarget>({
     routes: {
-      match: (method, path) => table.match(method, path),
+      match,
       call: ({ request, arrival: { peer }, page, headers }, match) =>
         server.answer(requestWithCookieToken(request, page), { peer, match, headers }),
     },
@@ -116,7 +128,7 @@ export function serviceRoutes(
     name: "rest",
     matches: (head) =>
       isForMethods(head) &&
-      table.match(routeMethod(head.method, (name) => head.header(name)), head.path.split("?", 1)[0]!) !==
+      match(routeMethod(head.method, (name) => head.header(name)), head.path.split("?", 1)[0]!) !==
         undefined,
     fetch,
     answer: (request, peer) => door.answer(request, { peer }),

@@ -84,6 +84,16 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     kind: "text of a message",
     reason: "The golden files of the release cannot have the texts of newer errors.",
   },
+  ...Object.entries({
+    api: "muon api also lists its further paths. In JSON, they are a new member.",
+    sidecar: "The sidecar lists its paths.",
+    new: "The list of a new project's files also has web.ts.",
+  }).map(([name, reason]): AcceptedFailure => ({
+    file: "toolkit/cli/golden_test.ts",
+    test: `the commands in golden/${name}.txt print what it shows`,
+    kind: "text of a message",
+    reason,
+  })),
   {
     file: "toolkit/web/page_test.ts",
     test: "the bundled page has at most 40 kB, compressed",
