@@ -71,6 +71,18 @@ export function createService<const F extends OwnFlags = Record<never, never>>(
 }
 
 /**
+ * Runs a service, or a list of services, with the options of {@link createService}.
+ *
+ * @example
+ * ```ts
+ * await run([Users, Orders], { web });
+ * ```
+ */
+export function run<const T, const F extends OwnFlags = Record<never, never>>(
+  services: T extends readonly unknown[] ? { [K in keyof T]: Runnable<T[K]> } : Runnable<T>,
+  options: ServiceOptions<F>,
+): Promise<void>;
+/**
  * Runs services until SIGINT or SIGTERM. It reads the command line, listens, and registers the services. The first signal
  * stops them gracefully: calls in progress finish first. A second signal ends the process at once.
  *
@@ -81,10 +93,15 @@ export function createService<const F extends OwnFlags = Record<never, never>>(
  * if (import.meta.main) await run(Greeter);
  * ```
  */
-export async function run<const T extends readonly unknown[]>(
+export function run<const T extends readonly unknown[]>(
   ...services: { [K in keyof T]: Runnable<T[K]> }
-): Promise<void> {
-  const service = new ServiceCore(assembler, {});
+): Promise<void>;
+export async function run(...args: readonly unknown[]): Promise<void> {
+  // A service is a class or its instance, so a plain object can only be the options.
+  const hasOptions = args.length > 1 && args.at(-1)?.constructor === Object;
+  const service = new ServiceCore(assembler, hasOptions ? args.at(-1) as ServiceOptions : {});
+  const services = (hasOptions ? args.slice(0, -1) : args)
+    .flatMap((target) => target?.constructor === Array ? target : [target]);
   for (const target of services) service.handle(target as object);
   await service.run();
 }
