@@ -14,6 +14,7 @@ import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { binaryOf, currentRuntime, ROOT, type Runtime } from "../tools/runtimes.ts";
 import { spawnOn, spawnProgram } from "./processes.ts";
+import { assertStaticSite, writeStaticSite } from "./support/static_site.ts";
 
 const exec = promisify(execFile);
 const runtime = currentRuntime();
@@ -132,6 +133,27 @@ for (const [kind, make] of Object.entries(KINDS[runtime])) {
         assert.equal(await service.stop("SIGTERM"), 0, service.stderr);
       });
     }
+  });
+}
+
+if (runtime === "bun") {
+  test("a binary serves the files that it contains", async () => {
+    await writeStaticSite(join(folder, "dist"));
+    const script = join(ROOT, "tests", "fixtures", "static_site.ts");
+    const binary = join(folder, "site");
+    await exec(binaryOf("bun"), [
+      "build",
+      "--compile",
+      ...EXTERNAL,
+      "--asset=dist",
+      script,
+      "--outfile",
+      binary,
+    ], { cwd: folder });
+    await rm(join(folder, "dist"), { recursive: true });
+    await using site = spawnProgram(binary, { cwd: folder });
+    const [, url] = await site.ready(/(http:\S+)\n/);
+    await assertStaticSite(url);
   });
 }
 

@@ -1,9 +1,13 @@
 // test: once
 import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { z } from "zod";
 import { Method, Service, Subscribe } from "../../edge.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
+import { assertStaticSite, writeStaticSite } from "../../tests/support/static_site.ts";
 import { Every, kv } from "../mod.ts";
 import { cloudflare } from "./mod.ts";
 
@@ -155,4 +159,21 @@ describe("the first request", () => {
     await assert.rejects(first(subscriber("placed", { from: "first" })), /does not keep events/);
     await assert.rejects(first(subscriber("placed", { timeout: 3_600_000 })), /at most 840000 ms/);
   });
+});
+
+test("staticFiles serves the assets of a Worker, and says which settings they need", async () => {
+  await using stack = new AsyncDisposableStack();
+  const directory = await mkdtemp(join(tmpdir(), "muon-assets-"));
+  stack.defer(() => rm(directory, { recursive: true }));
+  await writeStaticSite(directory);
+  const start = async (assetConfig: object) => {
+    const routerConfig = { has_user_worker: true, invoke_user_worker_ahead_of_assets: true };
+    const assets = { directory, binding: "ASSETS", routerConfig, assetConfig };
+    return stack.use(await startWorkers([{ name: "site", main: "tests/fixtures/static_site.ts", assets }]));
+  };
+  await assertStaticSite((await start({ html_handling: "none" })).url);
+
+  const response = await fetch((await start({})).url);
+  assert.equal(response.status, 500);
+  assert.match(await response.text(), /html_handling/);
 });

@@ -14,6 +14,9 @@ interface Assets {
   fetch(url: string, init: RequestInit): Promise<Response>;
 }
 
+/** Cloudflare's header for a file without a rule in `_headers`. A file behind a middleware's guard is not public. */
+const DEFAULT_CACHING = "public, max-age=0, must-revalidate";
+
 /** Returns the folder behind a binding. muon chooses the file of a path, so the binding must not choose another. */
 export function assetsFolder(binding: string): Folder {
   const advice =
@@ -25,7 +28,11 @@ export function assetsFolder(binding: string): Folder {
     if (response?.status === 404) return await response.body?.cancel() ?? undefined;
     if (response === undefined || response.headers.has("location")) throw refusal("internal", advice);
     const { status } = response;
-    const headers = Object.fromEntries(response.headers);
+    const headers: Record<string, string> = {
+      "accept-ranges": "bytes",
+      ...Object.fromEntries(response.headers),
+    };
+    if (headers["cache-control"] === DEFAULT_CACHING) delete headers["cache-control"];
     // The binding does not tell the size, which a range needs. An asset has at most 25 MiB.
     const needsSize = request.headers.get("range") !== null || request.method === "HEAD";
     const body = needsSize ? new Uint8Array(await response.arrayBuffer()) : response.body;
