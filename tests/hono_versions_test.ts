@@ -12,9 +12,12 @@ import { blockWith, Project } from "./support/project.ts";
 const TSC = join(ROOT, "node_modules", "typescript", "bin", "tsc");
 
 const PROGRAM = `
-import { createService, jsonLogger, Method, type RouteEnv, Service } from "@muon/muon";
+import { type Context, createService, jsonLogger, Method, type RouteEnv, Service } from "@muon/muon";
 import { edge } from "@muon/muon/edge";
+import { createClient } from "@muon/muon/browser";
+import { browserCalls, defineWeb } from "@muon/muon/web";
 import { Hono } from "hono";
+import { bearerAuth } from "hono/bearer-auth";
 import { cors } from "hono/cors";
 import { HTTPException } from "hono/http-exception";
 import { z } from "zod";
@@ -24,6 +27,11 @@ class Shop {
   @Method({ input: z.object({ id: z.string() }), output: z.string(), http: "GET /c++/:id" })
   item({ id }: { id: string }) {
     return id;
+  }
+
+  @Method({ input: z.object({ text: z.string() }), output: z.string(), http: "POST /admin/notes" })
+  note({ text }: { text: string }, ctx: Context) {
+    return text + " by " + ctx.metadata.get("user");
   }
 }
 
@@ -51,6 +59,32 @@ await service.stop();
 // The router of Hono 4.0 does not match this path.
 const item = await edge([Shop], { log }).fetch(new Request("https://shop.example/c++/7"));
 console.log(await item.text());
+
+const app = new Hono<{ Variables: { user: string } }>()
+  .use("*", cors())
+  .use("/admin/*", bearerAuth({ token: "staff" }), async (c, next) => {
+    await c.req.json();
+    c.set("user", "ada");
+    await next();
+  })
+  .route("/web", routes())
+  .notFound((c) => c.text("no such page", 404));
+const web = defineWeb({ app, metadata: { user: (c) => c.get("user") }, handlers: [browserCalls] });
+const site = createService({ registry: "memory", broker: "memory", publicAddress: "127.0.0.1:0", log, web }).handle(Shop);
+await site.start();
+const url = "http://" + site.publicAddress;
+for (const path of ["/web/peer", "/web/refused", "/web/broken", "/c++/7", "/missing"]) {
+  const response = await fetch(url + path);
+  console.log(response.status + " " + response.headers.get("access-control-allow-origin"), await response.text());
+}
+console.log("logged: " + lines.filter((line) => line.includes("a route failed")).length);
+for (const token of ["staff", "guest"]) {
+  const headers = { authorization: "Bearer " + token, "content-type": "application/json" };
+  const response = await fetch(url + "/admin/notes", { method: "POST", headers, body: '{"text":"REST"}' });
+  const typed = await createClient<Shop>("shop", { url, token }).note({ text: "typed" }).catch((error) => error.status);
+  console.log(response.status + " " + await response.text(), typed);
+}
+await site.stop();
 `;
 
 /** Uses the members that Hono 5 has removed. */
@@ -65,23 +99,31 @@ const service = createService({ name: "site", registry: "memory", broker: "memor
     app.basePath("/v1").mount("/old", legacy);
     app.use("/items/*", (_, next) => next());
     app.get("/items/:id", ({ req }) => new Response(req.routePath + " " + req.matchedRoutes.map(({ path }) => path)));
+    app.notFound((context) => context.json(context.req.matchedRoutes, 404));
     const { addEventListener } = globalThis;
     globalThis.addEventListener = (_, listener) => fired = listener;
     app.fire();
     globalThis.addEventListener = addEventListener;
   });
 await service.start();
-for (const path of ["/old/a", "/old", "/slash/", "/v1/old/b", "/items/7"]) {
+for (const path of ["/old/a", "/old", "/slash/", "/v1/old/b", "/items/7", "/missing"]) {
   console.log(await (await fetch("http://" + service.address + path)).text());
 }
 const response = await new Promise((respondWith) => fired({ request: new Request("http://localhost/old/c"), respondWith }));
 console.log(await response.text());
 await service.stop();
 `;
-const OF_HONO_4 = "/a object\n/ object\n/ number\n/b object\n/items/:id /items/*,/items/:id\n/c undefined\n";
+const OF_HONO_4 =
+  "/a object\n/ object\n/ number\n/b object\n/items/:id /items/*,/items/:id\n[]\n/c undefined\n";
 
 const OF_ROUTES = "200 * string\n418 * tea\n500 * Internal Server Error\n";
-const EXPECTED = `${OF_ROUTES}${OF_ROUTES}logged: 2\n"7"\n`;
+const OF_WEB = `${OF_ROUTES}200 * "7"
+404 * no such page
+logged: 3
+200 "REST by ada" typed by ada
+401 Unauthorized unauthenticated
+`;
+const EXPECTED = `${OF_ROUTES}${OF_ROUTES}logged: 2\n"7"\n${OF_WEB}`;
 
 for (
   const [version, install, run] of [
