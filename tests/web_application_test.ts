@@ -3,12 +3,11 @@
 // test: installs
 // test: posix
 import assert from "node:assert/strict";
-import { mkdir, readFile } from "node:fs/promises";
-import { join } from "node:path";
 import { test } from "node:test";
-import type { Page } from "puppeteer-core";
+import type { Browser, Page } from "puppeteer-core";
 import { ownSystem } from "../testing/conformance/own_adapter.ts";
 import { without } from "../tools/programs.ts";
+import { freePorts } from "../tools/servers/server.ts";
 import { launchChromium } from "./support/chromium.ts";
 import { blockWith, Project } from "./support/project.ts";
 
@@ -32,31 +31,41 @@ function firstMessage(page: Page, url: string): Promise<unknown> {
   })`);
 }
 
+const MUON = "node node_modules/@muon/muon/dist/bin/muon.mjs";
+const VITE = "node node_modules/vite/bin/vite.js";
+
 test("a user logs in and out, and no other page can use the cookie", {
   skip: without("chromium"),
   timeout: 180_000,
 }, async () => {
   await using project = await Project.of("greeter");
-  await project.link(["jose", "zod"]);
-  await mkdir(join(project.folder, "public"));
-  await project.write("notes.ts", await block("// notes.ts"));
-  await project.write("page.js", await block("// page.js"));
-  await project.write("public/index.html", await block("<title>"));
-  const [bundle, serve] = (await block("--api_static")).split("\n");
-  await project.sh(bundle!.replace("npx ", ""));
-  await using service = project.start("bun notes.ts");
-  await service.ready(/muon: notes/);
-  const home = join(project.folder, "node_modules/@muon/muon");
-  const { bin } = JSON.parse(await readFile(join(home, "package.json"), "utf8"));
-  await using api = project.start(
-    `${
-      serve!.replace("muon", `node ${join(home, bin.muon)}`)
-    } --api_address 127.0.0.1:0 --api_static_fallback index.html`,
-  );
-  await api.ready(/muon api on http:\S+\n/);
-  const url = /http:\S+/.exec(api.stdout)![0].replace("127.0.0.1", "localhost");
+  await project.link(["jose", "zod", "vite"]);
+  for (const file of ["notes.ts", "page.js", "web.ts", "server.ts"]) {
+    await project.write(file, await block(`// ${file}`));
+  }
+  await project.write("index.html", await block("<title>"));
+  await project.sh(`${VITE} build`);
   await using stack = new AsyncDisposableStack();
-  const browser = stack.adopt(await launchChromium(), (opened) => opened.close());
+  const chromium = stack.adopt(await launchChromium(), (opened) => opened.close());
+  const [ownPort, vitePort, apiPort] = await freePorts(3);
+  await using service = project.start(`bun server.ts --public_address 127.0.0.1:${ownPort}`);
+  await service.ready(/muon: notes/);
+  await visit(chromium, `http://localhost:${ownPort}`);
+
+  await project.write("vite.config.js", (await block("// vite.config.js")).replace("8080", String(ownPort)));
+  await using vite = project.start(`${VITE} --host 127.0.0.1 --port ${vitePort}`);
+  await vite.ready(/Local:/);
+  await visit(chromium, `http://localhost:${vitePort}`);
+
+  const withoutWeb =
+    "--expose notes --api_static dist --api_static_fallback index.html --api_auth auth:,none";
+  await using api = project.start(`${MUON} api ${withoutWeb} --api_address 127.0.0.1:${apiPort}`);
+  await api.ready(/muon api on/);
+  await visit(chromium, `http://localhost:${apiPort}`);
+});
+
+async function visit(chromium: Browser, url: string): Promise<void> {
+  const browser = await chromium.createBrowserContext();
   const page = await browser.newPage();
   const greeting = "Hello ada. The first note of ada";
 
@@ -97,4 +106,4 @@ test("a user logs in and out, and no other page can use the cookie", {
   await shows(page, "Please log in");
   await logIn(page, "k3Jd9xQ2");
   await shows(page, greeting);
-});
+}
