@@ -1,8 +1,7 @@
 /** curl calls a service's own port, its public port and `muon api` through nginx. */
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
-import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -10,7 +9,8 @@ import { promisify } from "node:util";
 import { z } from "zod";
 import { type Context, createService, Method, Service, SILENT } from "../mod.ts";
 import { pathOf, without } from "../tools/programs.ts";
-import { eventually, startMuon } from "./support/command.ts";
+import { startMuon } from "./support/command.ts";
+import { startNginx } from "./support/nginx.ts";
 
 const PAGE = "https://app.example";
 /** nginx loses only some of the responses of a server that closes too early. */
@@ -62,27 +62,10 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
       location /${name}/ { proxy_pass http://${address}/; }
       location /kept/${name}/ { proxy_pass http://${address}/; proxy_http_version 1.1; proxy_set_header Connection ""; }
       location /cached/${name}/ { proxy_pass http://${address}/; proxy_cache all; }`);
-    const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) =>
-      `${name}_temp_path ${name};`
-    );
-    writeFileSync(
-      join(folder, "nginx.conf"),
-      `daemon off; master_process off; pid pid; events {}
-      http {
-        access_log off; client_max_body_size 50m; proxy_cache_path cache keys_zone=all:1m; ${paths.join(" ")}
-        server { listen unix:${folder}/socket; ${locations.join("")} }
-      }`,
-    );
     writeFileSync(join(folder, "large"), new Uint8Array(20_000_000));
-    const nginx = spawn(pathOf("nginx"), ["-p", folder, "-c", "nginx.conf", "-e", "log"], {
-      stdio: "ignore",
-    });
-    const exited = once(nginx, "exit");
-    stack.defer(async () => {
-      nginx.kill("SIGKILL");
-      await exited;
-    });
-    await eventually(() => existsSync(join(folder, "pid")));
+    const http = `client_max_body_size 50m; proxy_cache_path cache keys_zone=all:1m;
+      server { listen unix:${folder}/socket; ${locations.join("")} }`;
+    stack.use(await startNginx(folder, http));
   });
   after(() => stack.disposeAsync());
 

@@ -8,6 +8,6 @@ import { type Browser, launch } from "puppeteer-core";
 import { pathOf } from "../../tools/programs.ts";
 
 /** Starts Chromium without a window. Close it after use. */
-export function launchChromium(): Promise<Browser> {
-  return launch({ executablePath: pathOf("chromium"), args: ["--no-sandbox", "--disable-gpu"] });
+export function launchChromium(flags: readonly string[] = []): Promise<Browser> {
+  return launch({ executablePath: pathOf("chromium"), args: ["--no-sandbox", "--disable-gpu", ...flags] });
 }
