@@ -343,6 +343,7 @@ if (currentRuntime() === "node") {
         alias: {
           "@muon/muon": join(folder, "muon", "mod.js"),
           "@muon/muon/edge": join(folder, "muon", "edge.js"),
+          "@muon/muon/web": join(folder, "muon", "toolkit", "gateway", "site", "mod.js"),
           zod: join(ROOT, "node_modules", "zod", "index.js"),
         },
         bundle: true,
@@ -376,6 +377,8 @@ if (currentRuntime() === "node") {
       await writeFile(join(folder, "greeter.ts"), greeter);
       const bytes = await fromPackage(worker);
       assert.ok(bytes <= 563_000, `it has ${bytes} bytes`);
+      const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
+      assert.ok(site - bytes < 50_000, `web adds ${site - bytes} bytes`);
     });
 
     for (const [fixture, most] of Object.entries(HEAVIEST)) {

@@ -25,6 +25,8 @@ export const EDGE_CHUNKS: readonly string[] = [
   "os/kv/bucket.js",
   "os/sync/every.js",
   "os/workflow/workflow.js",
+  "toolkit/gateway/handlers/openapi.js",
+  "toolkit/gateway/handlers/static_files.js",
 ];
 
 /** What bundles have: that of `leanEdge`, one with calls, one with all parts of `edge`, and one with a store. */

@@ -139,15 +139,17 @@ test("middleware sees a typed call once, as a request to its route", async () =>
   await using site = await serve(app);
   await site.each(async (door) => {
     const shop = clientAt(door);
-    const input = { id: "a/b", at: new Date(0), tags: ["x", "y"] };
+    const input = { id: "a/b", at: new Date(0), tags: ["x", { y: 1 }] };
     seen.length = 0;
     assert.deepEqual(await shop.user(input), input);
     await shop.wipe({ all: true });
     await shop.hook({ data: Uint8Array.of(65), n: 1 });
+    await assert.rejects(shop.hook({ data: "text" }), { status: "invalid_argument" });
     assert.deepEqual(seen, [
-      "GET /users/a%2Fb?at=1970-01-01T00%3A00%3A00.000Z&tags=x&tags=y&muon-typed-call=1 ",
+      "GET /users/a%2Fb?at=1970-01-01T00%3A00%3A00.000Z&tags=x&tags=%7B%22y%22%3A1%7D&muon-typed-call=1 ",
       'POST /admin/wipe {"all":true}',
       "POST /hook?n=1 A",
+      "POST /hook text",
     ]);
     await assert.rejects(shop.user({ id: "boss" }), { status: "permission_denied", detail: "not yours" });
     for (const id of ["me", "..", ".", "", undefined, null, ["boss"]]) {
@@ -178,6 +180,8 @@ test("a typed call fails if a middleware changes its method or its body", async 
 test("headers, cookies and values of a middleware are added, and a client cannot forge the values", async () => {
   const app = new Hono().use(secureHeaders(), cors({ origin: "https://app.example" }), (c, next) => {
     setCookie(c, "middleware", "1");
+    c.header("vary", "accept-language");
+    c.header("x-env", `${typeof c.env.peer.address} ${c.env.stopping.aborted}`);
     c.set("user", c.req.query("login"));
     return next();
   });
@@ -187,7 +191,8 @@ test("headers, cookies and values of a middleware are added, and a client cannot
     assert.equal(text, '{"user":"Zoë"}');
     assert.deepEqual(headers.getSetCookie(), ["middleware=1; Path=/", "method=1"]);
     assert.equal(headers.get("x-frame-options"), "SAMEORIGIN");
-    assert.match(headers.get("vary"), /authorization/);
+    assert.match(headers.get("vary"), /accept-language.*authorization/);
+    assert.equal(headers.get("x-env"), "string false");
     assert.equal((await door.send("GET /users/me", { headers: { user: "boss" } })).text, "{}");
   });
 });

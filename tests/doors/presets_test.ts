@@ -92,7 +92,7 @@ function clientOf(name) {
   const call = (member, ...rest) => post(hasRoutes ? `/${member}` : named(member), ...rest);
   const seen = async (headers) => JSON.parse((await call("seen", headers)).text);
   const download = (headers) => hasRoutes ? get("/file", headers) : call("file", headers);
-  return { get, post, named, call, seen, download };
+  return { send: doors[name].send, get, post, named, call, seen, download };
 }
 
 const pageAt = (host) => ({ host, origin: `https://${host}`, "sec-fetch-site": "same-origin" });
@@ -209,6 +209,14 @@ const ROWS = {
   "a method's HTML has a strict policy": [
     async (d) => (await d.download()).headers.has("content-security-policy"),
     [false, false, true, false, true],
+  ],
+  "a preflight for another method of a route": [
+    (d) => d.send("OPTIONS /file", { headers: { "access-control-request-method": "PUT" } }),
+    [404, 405, 204, 405, 204],
+  ],
+  "a GET that names another method": [
+    (d) => d.get("/form", { "access-control-request-method": "POST" }),
+    [404, 405, 405, 405, 404],
   ],
   "/healthz": [(d) => d.get("/healthz"), [200, 404, 200, 200, 200]],
 };

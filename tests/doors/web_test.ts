@@ -162,6 +162,10 @@ test("one route admits a foreign form, without the token", async () => {
       door.send(`POST ${path}`, { headers: { cookie: `${COOKIE.cookie}; state=1`, ...headers } });
     const { text, headers } = await post("/callback", FORM);
     assert.deepEqual([text, headers.get("access-control-allow-credentials")], ['{"cookie":"state=1"}', null]);
+    const asked = await door.send("OPTIONS /callback", {
+      headers: { ...FORM, "access-control-request-method": "POST" },
+    });
+    assert.deepEqual([asked.status, asked.headers.get("access-control-allow-origin")], [204, "*"]);
     assert.match((await post("/callback", {})).text, /Bearer abc/);
     for (const path of ["/fail", "/shop/callback"]) {
       assert.ok([403, 404].includes((await post(path, FORM)).status), path);

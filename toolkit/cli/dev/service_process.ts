@@ -61,8 +61,8 @@ export class ServiceProcess {
     this.portTaken = new Promise((resolve) => {
       let text = "";
       child.stderr?.on("data", (chunk: Uint8Array) => {
-        child.stderr.pause();
-        process.stderr.write(chunk, () => child.stderr.resume());
+        child.stderr!.pause();
+        process.stderr.write(chunk, () => child.stderr!.resume());
         text = text.slice(-OVERLAP) + chunk;
         if (PORT_TAKEN.test(text)) resolve();
         if (this.#isStopping && HELD_BY_DEBUGGER.test(text)) this.kill();

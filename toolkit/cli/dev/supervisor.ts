@@ -146,7 +146,9 @@ export class Supervisor implements AsyncDisposable {
     });
     this.#alive.add(next);
     void next.ended.then(() => this.#alive.delete(next));
-    if (overlaps) void next.portTaken.then(() => signal.aborted || this.#replaceWithoutOverlap(file));
+    if (overlaps) {
+      void next.portTaken.then(() => signal.aborted ? undefined : this.#replaceWithoutOverlap(file));
+    }
     const nodeOf = await this.#untilMayServe(next, start).catch((error) => {
       next.stop();
       throw error;
