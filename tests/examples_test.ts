@@ -4,6 +4,7 @@
  * directory of the test's own.
  */
 // test: installs
+// test: slow, on node
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,5 @@
 // test: installs
+// test: slow, on deno
 /** jayson, a client of JSON-RPC, calls a service with its default options. */
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";

@@ -1,5 +1,6 @@
 /** The gossip registry in one ring with members of hashicorp/memberlist v0.5.4. */
 // test: installs
+// test: slow, on bun
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { greeter } from "../../testing/conformance/registry.ts";

@@ -1,4 +1,5 @@
 // test: installs
+// test: slow, on bun
 import { testWithGoMicro } from "./registries.ts";
 
 testWithGoMicro("etcd");
