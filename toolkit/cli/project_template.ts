@@ -83,7 +83,8 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
       "deno.json": json({
         links: [path],
         imports: { ...(isClone ? {} : { "@muon/muon": `npm:@muon/muon@${VERSION}` }), zod: `npm:zod@${ZOD}` },
-        nodeModulesDir: "auto",
+        // With "auto", each process copies a linked package anew, while the other processes read that copy.
+        nodeModulesDir: isClone ? "auto" : "manual",
         exclude: ["vendor"],
         tasks: {
           start: "deno run -A main.ts",

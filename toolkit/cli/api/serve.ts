@@ -27,6 +27,7 @@ import { type GatewayHandler, withPaths } from "../../gateway/handler.ts";
 import { settingsOf } from "../../gateway/site/define.ts";
 import type { API_FLAGS } from "./flags.ts";
 import { loadWeb } from "./web_file.ts";
+import { whenPortIsFree } from "./handover.ts";
 
 /** The line of a command that has the gateway's flags. */
 export type ApiLine = CommandLine<typeof API_FLAGS>;
@@ -37,6 +38,8 @@ export interface ServeOptions {
   readonly flags?: ApiLine["flags"];
   /** Whether the gateway is only for this machine, and refuses what comes through a proxy. @default {false} */
   readonly isPrivate?: boolean;
+  /** Asks another process to give up the port. @default {a port that is taken is an error} */
+  readonly claimPort?: (() => void) | undefined;
 }
 
 /** A gateway at its port. Disposing it closes both. */
@@ -64,7 +67,7 @@ export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promi
 
 async function start(
   line: ApiLine,
-  { flags = line.flags, isPrivate = false }: ServeOptions,
+  { flags = line.flags, isPrivate = false, claimPort }: ServeOptions,
   opened: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
   const { options: { tls, policy }, system: { clock, platform } } = line;
@@ -145,24 +148,27 @@ async function start(
     routeOf: routeNames(gateway, { proxies, namespace, app: site?.app }),
   });
   opened.push(ops);
-  const server = await serveGuarded(line, {
-    name: "api",
-    door: web === undefined ? "gateway" : "web",
-    address,
-    hosts,
-    origins,
-    // Each handler says which types it reads.
-    types: ["*"],
-    limits,
-    authFlag: isPrivate ? null : "--api_auth",
-    authenticates: !isPrivate && flags.api_auth !== undefined,
-    fetch: (request, peer) => gateway.fetch(request, { peer }),
-    // A `Request` has the real URL, and its `Response` gets all headers of the guard.
-    ...!proxies && !site?.app && { answer: (request, peer) => gateway.answer(request, peer) },
-    ...(proxies || site) && { upgrade: (request, peer) => gateway.upgrade(request, peer) },
-    sockets: gateway,
-    ops,
-  });
+  const listen = (): Promise<GuardedServer> =>
+    serveGuarded(line, {
+      name: "api",
+      door: web === undefined ? "gateway" : "web",
+      address,
+      hosts,
+      origins,
+      // Each handler says which types it reads.
+      types: ["*"],
+      limits,
+      authFlag: isPrivate ? null : "--api_auth",
+      authenticates: !isPrivate && flags.api_auth !== undefined,
+      fetch: (request, peer) => gateway.fetch(request, { peer }),
+      // A `Request` has the real URL, and its `Response` gets all headers of the guard.
+      ...!proxies && !site?.app && { answer: (request, peer) => gateway.answer(request, peer) },
+      ...(proxies || site) && { upgrade: (request, peer) => gateway.upgrade(request, peer) },
+      sockets: gateway,
+      ops,
+    });
+  claimPort?.();
+  const server = await (claimPort === undefined ? listen() : whenPortIsFree(listen));
   opened.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
     await Promise.all([gateway.drain(signal), server.drain(signal)]);

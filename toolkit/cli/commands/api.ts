@@ -8,6 +8,7 @@ import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import { serveApi } from "../api/serve.ts";
+import { HANDOVER, newsLine } from "../api/handover.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
 const DRAIN = 10_000;
@@ -36,7 +37,9 @@ export default defineCommand({
       throw wrongUse(`api takes no name, and ${extra} was given`, `muon api --expose ${extra}`);
     }
     const { flags } = line;
-    await using api = await serveApi(line);
+    const isForDev = line.system.platform.env(HANDOVER) !== undefined;
+    const claimPort = isForDev ? () => io.out(newsLine({ state: "loaded" })) : undefined;
+    await using api = await serveApi(line, { claimPort });
     const { gateway } = api;
     const unmatched = listOf(flags.expose).filter((pattern) => !matchesAny(pattern, gateway.catalog.records));
     for (const pattern of unmatched) {
@@ -47,7 +50,8 @@ export default defineCommand({
       writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
     }
     io.endWithin?.(DRAIN + 1_000);
-    report(io, { url: api.url, gateway, isWaiting: awaited.length > 0 });
+    if (isForDev) io.out(newsLine({ state: "ready", paths: gateway.paths }));
+    else report(io, { url: api.url, gateway, isWaiting: awaited.length > 0 });
     await interrupted(io).catch(() => {});
     await api.drain(AbortSignal.timeout(DRAIN));
     throw io.signal.reason;

@@ -177,6 +177,8 @@ test("a site is served as in production, and restarts alone when its imports cha
   assert.equal((await post("/shop/secret")).status, 404);
   await write("word.ts", `${word("")} throw new Error("a typo");`);
   await eventually(() => /a typo[^]*failed +web.ts/.test(muon.stderr));
+  assert.equal(String((await post("/")).bytes), "old");
+  assert.doesNotMatch(muon.stderr, /"next":/);
   await write("word.ts", word("new"));
   await ready(3);
   assert.equal(String((await post("/")).bytes), "new");

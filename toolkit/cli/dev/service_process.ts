@@ -86,6 +86,11 @@ export class ServiceProcess {
     return this.#child.pid!;
   }
 
+  /** Whether the process was asked to stop. */
+  get isStopping(): boolean {
+    return this.#isStopping;
+  }
+
   /** Whether the process has ended with exit code 0. */
   get hasSucceeded(): boolean {
     return this.#child.exitCode === 0;

@@ -16,6 +16,7 @@ import { ServiceProcess } from "./service_process.ts";
 import type { DevEvent } from "./supervisor.ts";
 import { isInstalled } from "./paths.ts";
 import { findPackage } from "./program.ts";
+import { type GatewayNews, HANDOVER, NEWS_MARK } from "../api/handover.ts";
 
 /** Options of {@link SiteProcess}. */
 export interface SiteProcessOptions {
@@ -41,53 +42,61 @@ export class SiteProcess implements AsyncDisposable {
   /** What the gateway has served at its last start. */
   paths: readonly string[] = [];
   readonly #options: SiteProcessOptions;
-  #process: ServiceProcess | undefined;
-  /** Counts the starts, so that only the latest start goes on. */
-  #turn = 0;
+  /** The processes that run: the gateway that serves, and those that start. */
+  readonly #processes = new Set<ServiceProcess>();
+  #serving: ServiceProcess | undefined;
 
   constructor(file: string, options: SiteProcessOptions) {
     this.file = file;
     this.#options = options;
   }
 
-  /** Starts the gateway, in place of the running gateway. Resolves when it listens, or has failed. */
+  /** Starts a gateway, which replaces the running gateway once its site has loaded. Resolves when it listens, or has failed. */
   async start(): Promise<void> {
     const { file } = this;
     const { flags, env, runtimeArgs, write, report } = this.#options;
-    const turn = ++this.#turn;
-    await this.#process?.endWithin(LAST_CALLS);
-    if (turn !== this.#turn) return;
+    void this.#endAllBut(this.#serving);
     const given = Object.entries(flags).filter(([name, value]) => name in API_FLAGS && value !== undefined);
-    const args = ["api", "--json", ...given.map(([name, value]) => `--${name}=${value}`)];
-    const started = this.#process = new ServiceProcess(commandFor(file), {
-      env,
-      args,
+    const started = new ServiceProcess(commandFor(file), {
+      env: { ...env, [HANDOVER]: "true" },
+      args: ["api", ...given.map(([name, value]) => `--${name}=${value}`)],
       runtimeArgs: forCommand(runtimeArgs),
       output: "pipe",
     });
+    this.#processes.add(started);
     await new Promise<void>((resolve) => {
       createInterface({ input: started.stdout! }).on("line", (line) => {
-        if (!/^\{"url":"[^"]+","routes":/.test(line)) return write(`${line}\n`);
-        this.paths = JSON.parse(line).paths;
-        report({
-          event: "ready",
-          file,
-          id: started.id,
-          pid: started.pid,
-          ms: Math.round(performance.now() - started.startedAt),
-        });
+        if (!line.startsWith(NEWS_MARK)) return write(`${line}\n`);
+        if (started.isStopping) return;
+        const news: GatewayNews = JSON.parse(line.slice(NEWS_MARK.length));
+        if (news.state === "loaded") {
+          this.#serving = started;
+          return void this.#endAllBut(started);
+        }
+        this.paths = news.paths;
+        const ms = Math.round(performance.now() - started.startedAt);
+        report({ event: "ready", file, id: started.id, pid: started.pid, ms });
         resolve();
       });
       void started.ended.then((detail) => {
-        if (turn === this.#turn) report({ event: "failed", file, detail, running: false });
+        this.#processes.delete(started);
+        if (this.#serving === started) this.#serving = undefined;
+        if (!started.isStopping) {
+          report({ event: "failed", file, detail, running: this.#serving !== undefined });
+        }
         resolve();
       });
     });
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.#turn++;
-    await this.#process?.endWithin(LAST_CALLS);
+  async #endAllBut(kept: ServiceProcess | undefined): Promise<void> {
+    await Promise.all(
+      [...this.#processes].filter((one) => one !== kept).map((one) => one.endWithin(LAST_CALLS)),
+    );
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#endAllBut(undefined);
   }
 }
 

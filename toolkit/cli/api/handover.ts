@@ -1,0 +1,38 @@
+/**
+ * How the gateway of `muon dev` takes the port from its predecessor, which serves until the new site has loaded.
+ *
+ * @module
+ */
+
+/** The variable that `muon dev` sets for its gateway. That gateway prints each {@link GatewayNews} as a line. */
+export const HANDOVER = "MUON_API_HANDOVER";
+
+/** Begins such a line. The site may print lines of its own. */
+export const NEWS_MARK = "muon-gateway ";
+
+/** The site has loaded and needs the port, or the gateway listens. */
+export type GatewayNews = { readonly state: "loaded" } | {
+  readonly state: "ready";
+  readonly paths: readonly string[];
+};
+
+/** How long the predecessor may keep the port, and the pause between two tries, in ms. */
+const PATIENCE = 5_000;
+const PAUSE = 10;
+
+/** Returns the line for news. */
+export function newsLine(news: GatewayNews): string {
+  return `${NEWS_MARK}${JSON.stringify(news)}\n`;
+}
+
+/** Listens as soon as the port is free. */
+export async function whenPortIsFree<T>(listen: () => Promise<T>): Promise<T> {
+  for (let waited = 0;; waited += PAUSE) {
+    try {
+      return await listen();
+    } catch (error) {
+      if (waited >= PATIENCE || !/in use/.test(String(error))) throw error;
+      await new Promise((resolve) => setTimeout(resolve, PAUSE));
+    }
+  }
+}
