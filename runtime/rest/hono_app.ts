@@ -55,14 +55,19 @@ export function pathsOf(routes: readonly AppRoute[]): readonly string[] {
 
 /** Returns the patterns of the middleware that matches a route such as `GET /users/:id`. */
 export function middlewareFor(route: string, routes: readonly AppRoute[]): readonly string[] {
+  return patternsFor(route, routes.filter(isMiddleware));
+}
+
+/** Returns the patterns of the entries that match a route. */
+export function patternsFor(route: string, routes: readonly AppRoute[]): readonly string[] {
   // Not the application's router, which takes no further routes after its first match.
   const router = new TrieRouter<string>();
-  for (const { method, path } of routes.filter(isMiddleware)) router.add(method, path, path);
+  for (const { method, path } of routes) router.add(method, path, path);
   const [method, path] = route.split(" ");
   return [...new Set(router.match(method!, path!)[0].map(([pattern]) => pattern))];
 }
 
 /** A middleware takes `next`. Hono's own tools tell it by this rule, too. */
-function isMiddleware({ handler }: AppRoute): boolean {
+export function isMiddleware({ handler }: AppRoute): boolean {
   return handler?.length > 1;
 }

@@ -42,6 +42,8 @@ export interface RequestParts {
   readonly body?: RequestBody | undefined;
   /** The input, if a handler has made it from the request. It replaces the other parts. */
   readonly known?: unknown;
+  /** Whether a field must not have different values in the path, the query and the body. @default {false} */
+  readonly refusesConflicts?: boolean | undefined;
 }
 
 /**
@@ -57,7 +59,7 @@ export interface RequestParts {
  */
 export function inputOf(
   target: InputTarget,
-  { path = {}, query = "", onlyFields = false, body, known }: RequestParts,
+  { path = {}, query = "", onlyFields = false, body, known, refusesConflicts }: RequestParts,
   limits: Required<Limits> = LIMITS,
 ): Uint8Array {
   const shape = Shape.of(target.input);
@@ -71,15 +73,16 @@ export function inputOf(
   if (isWhole && !needsCheck && body?.bytes.length && isJson(body.contentType)) return body.bytes;
   const inQuery = query === "" ? [] : readFields(query, limits);
   const how = { shape, limits };
+  const merging = { shape, refusesConflicts };
   // The tag of a union may be in another part of the request than the fields whose types it decides.
   const hasTags = shape.contains(isTagged);
-  const inUrl = hasTags ? merged(objectOf(inQuery, how), objectOf(parameters, how), shape) as Fields : {};
+  const inUrl = hasTags ? merged(objectOf(inQuery, how), objectOf(parameters, how), how) as Fields : {};
   const forBody = { shape, limits, elsewhere: inUrl };
   let input = target.body === undefined ? body && decodeBody(body, forBody) : undefined;
   const forUrl = {
     shape,
     limits,
-    elsewhere: hasTags && isPlain(input) ? merged(input, inUrl, shape) : inUrl,
+    elsewhere: hasTags && isPlain(input) ? merged(input, inUrl, how) : inUrl,
   };
   if (query !== "") {
     const fields = objectOf(inQuery, forUrl);
@@ -87,14 +90,14 @@ export function inputOf(
     if (onlyFields || isNoObject) {
       for (const name of Object.keys(fields)) if (!shape.fields.has(name)) delete fields[name];
     }
-    input = merged(input, fields, shape);
+    input = merged(input, fields, merging);
   }
   if (body !== undefined && target.body !== undefined) {
     const forField = { shape: shape.narrowed(inUrl).field(target.body) ?? Shape.ANY, limits };
     const value = target.bodyIsValue ? bodyValue(body, forField) : bodyField(body, forField);
-    if (value !== undefined) input = merged(input, { [shape.nameOf(target.body)]: value }, shape);
+    if (value !== undefined) input = merged(input, { [shape.nameOf(target.body)]: value }, merging);
   }
-  if (parameters.length > 0) input = merged(input, objectOf(parameters, forUrl), shape);
+  if (parameters.length > 0) input = merged(input, objectOf(parameters, forUrl), merging);
   return checked(input === undefined ? {} : input, how);
 }
 
@@ -133,7 +136,11 @@ export function jsonIn({ bytes }: RequestBody, { limits }: Reading): unknown {
 }
 
 /** Adds fields to an input. Objects that both have are merged. */
-function merged(input: unknown, fields: Fields, shape: Shape): unknown {
+function merged(
+  input: unknown,
+  fields: Fields,
+  { shape, refusesConflicts }: Pick<Reading, "shape"> & Pick<RequestParts, "refusesConflicts">,
+): unknown {
   const [first] = Object.keys(fields);
   if (input === undefined || first === undefined) return input === undefined ? fields : input;
   if (!isObject(input)) {
@@ -148,7 +155,15 @@ function merged(input: unknown, fields: Fields, shape: Shape): unknown {
   for (const [name, value] of Object.entries(fields)) {
     const before = all.get(name);
     const both = isPlain(before) && isPlain(value);
-    all.set(name, both ? merged(before, value, shape.field(name) ?? shape.others ?? Shape.ANY) : value);
+    if (refusesConflicts && !both && before !== undefined && before !== value) {
+      throw wrongField(name, "has two values in the path, the query and the body");
+    }
+    all.set(
+      name,
+      both
+        ? merged(before, value, { shape: shape.field(name) ?? shape.others ?? Shape.ANY, refusesConflicts })
+        : value,
+    );
   }
   return Object.fromEntries(all);
 }

@@ -69,6 +69,8 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly accept: (call: HttpCall, target: T) => void;
   /** Whether an `EventSource` connects again after muon has ended its stream. @default {false} */
   readonly reconnectStreams?: boolean | undefined;
+  /** Whether a field must not have different values in the path, the query and the body. @default {false} */
+  readonly refusesConflicts?: boolean | undefined;
 }
 
 /** What is known about a request, beside its own headers. */
@@ -167,7 +169,7 @@ export class RestServer<T extends RestTarget> {
         readonly match: RouteMatch<T>;
       },
   ): Promise<BareAnswer> | BareAnswer {
-    const { clock } = this.#options;
+    const { clock, refusesConflicts } = this.#options;
     const limits = this.#limits;
     const { maxMessage, maxMetadata, window } = limits;
     const given = new CallHeaders(request.headers);
@@ -186,7 +188,13 @@ export class RestServer<T extends RestTarget> {
     const inputWith = (body: RequestBody) =>
       inputOf(
         target,
-        { path: parameters, query, body: contentType ? { ...body, contentType } : body, known },
+        {
+          path: parameters,
+          query,
+          body: contentType ? { ...body, contentType } : body,
+          known,
+          refusesConflicts,
+        },
         limits,
       );
     const waits = known === undefined && hasBody(request);

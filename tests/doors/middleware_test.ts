@@ -17,12 +17,13 @@ import { edge } from "../../edge.ts";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { cached, once as onlyOnce } from "../../os/mod.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
-import { exposedMethods, rpc } from "../../toolkit/gateway/mod.ts";
+import { createGateway, exposedMethods, rpc } from "../../toolkit/gateway/mod.ts";
 import { browserCalls, defineWeb } from "../../toolkit/gateway/site/mod.ts";
 import { eventually } from "../support/command.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
 const ran = [];
+const openFeeds = new Set();
 
 @Service("shop")
 class Shop {
@@ -30,6 +31,18 @@ class Shop {
   wipe() {
     ran.push("wipe");
     return "wiped";
+  }
+
+  @Method({
+    input: z.object({
+      org: z.string(),
+      to: z.object({ org: z.string(), name: z.string() }).partial().optional(),
+    }),
+    output: z.string(),
+    http: "DELETE /members",
+  })
+  remove({ org }) {
+    return org;
   }
 
   @Method({ output: z.string() })
@@ -61,6 +74,7 @@ class Shop {
 
   @Method({ output: z.string(), http: "GET /admin/feed" })
   async *feed(_, { signal }: Context) {
+    openFeeds.add(signal);
     yield "first";
     if (!signal.aborted) await once(signal, "abort");
     ran.push("feed ended");
@@ -348,4 +362,129 @@ test("without web, the start names each route that a middleware does not cover",
     .app(new Hono().post("/hook", guard()));
   await service.start();
   assert.deepEqual(routes, ["POST /admin/wipe", "POST /hook", "GET /admin/feed", "POST /admin/chat"]);
+});
+
+test("a stream whose response a middleware discards is canceled", async () => {
+  let late;
+  const app = new Hono().use(async (c, next) => {
+    const how = c.req.header("how");
+    if (how === "late") return late = next, c.text("too slow", 504);
+    await next();
+    if (how === "throw") throw new Error("broken");
+    const piped = how === "replace" ? undefined : c.res.body.pipeThrough(new TransformStream());
+    c.res = new Response(how === "keep" ? piped : how === "empty" ? null : "other");
+  });
+  await using site = await serve(app);
+  await site.each(async (door) => {
+    for (const how of ["throw", "replace", "locked", "empty", "late", "keep"]) {
+      openFeeds.clear();
+      const leave = new AbortController();
+      const response = await fetch(`http://${door.address}/admin/feed`, {
+        headers: { how },
+        signal: leave.signal,
+      });
+      if (how === "keep") {
+        assert.match(Buffer.from((await response.body.getReader().read()).value).toString(), /first/);
+        assert.deepEqual([...openFeeds].map(({ aborted }) => aborted), [false]);
+        leave.abort();
+      } else await response.text();
+      if (how === "late") await late();
+      await eventually(() => [...openFeeds].every(({ aborted }) => aborted));
+    }
+  });
+});
+
+test("the URL cannot replace a field of the body that a middleware has checked", async () => {
+  await using site = await serve(new Hono());
+  await site.each(async (door) => {
+    const send = (query) =>
+      fetch(`http://${door.address}/members?${query}`, {
+        method: "DELETE",
+        headers: JSON_TYPE,
+        body: '{"org":"mine","to":{"org":"mine"}}',
+      });
+    for (const query of ["org=other", "to[org]=other"]) {
+      assert.match(await (await send(query)).text(), /"code":400.*org has two values/);
+    }
+    for (const query of ["org=mine", "page=2", "to[name]=ada"]) assert.equal((await send(query)).status, 200);
+  });
+});
+
+test("a guard on the query of a DELETE sees the fields of a typed call", async () => {
+  await using site = await serve(
+    new Hono().use((c, next) => c.req.query("org") === "mine" ? next() : c.text("no", 403)),
+  );
+  await site.each(async (door) => {
+    await assert.rejects(clientAt(door).remove({ org: "other" }), { status: "permission_denied" });
+    assert.equal(await clientAt(door).remove({ org: "mine" }), "mine");
+  });
+});
+
+test("the preflight of a page in cors needs no password, and its request does", async () => {
+  const origin = "https://app.example";
+  await using site = await serve(new Hono().use(guard()), { cors: [origin] });
+  await site.each(async (door) => {
+    const headers = {
+      origin,
+      "access-control-request-method": "POST",
+      "access-control-request-headers": "authorization",
+    };
+    for (const path of ["/admin/wipe", "/shop/wipe"]) {
+      const preflight = await door.send(`OPTIONS ${path}`, { headers });
+      assert.equal(preflight.status, 204);
+      assert.equal((await door.send(`POST ${path}`, { headers })).status, 401);
+      assert.equal((await door.send(`OPTIONS ${path}`, { headers: { origin } })).status, 401);
+    }
+  });
+});
+
+test("app.request reaches a method with c.env, and says so without it", async () => {
+  const app = new Hono();
+  app.get("/page", (c) => app.request("/users/7", {}, c.env));
+  await using site = await serve(app);
+  await site.each(async (door) => assert.equal((await door.send("GET /page")).text, '{"id":"7"}'));
+  assert.match(await (await app.request("/users/7")).text(), /c\.env/);
+});
+
+test("the start warns about settings that do not do what they seem to do", async () => {
+  const warningsOf = async (options) => {
+    const warnings = [];
+    const log = {
+      ...SILENT,
+      enabled: () => true,
+      debug() {},
+      info() {},
+      error() {},
+      with: () => log,
+      child: () => log,
+      warn: (_, fields) => warnings.push(Object.values(fields).join(" ")),
+    };
+    const web = defineWeb({ handlers: [browserCalls], ...options });
+    await using own = await publicDoor([Shop], { web, log });
+    await using _ = await createGateway({ mesh: own.service, web, log });
+    return warnings;
+  };
+  const twice = (warning) => [warning, warning];
+  assert.deepEqual(
+    await warningsOf({ app: new Hono().use("/shop/wipe", guard()) }),
+    twice("POST /admin/wipe /shop/wipe"),
+  );
+  assert.deepEqual(
+    await warningsOf({ app: new Hono().get("/admin/*", (c) => c.text("page")) }),
+    twice("GET /admin/feed /admin/*"),
+  );
+  assert.deepEqual(await warningsOf({ expose: "shop,!shop.typo" }), ["!shop.typo"]);
+  const app = new Hono().use(guard()).use("/shop/unrouted", guard()).get("/users/me", (c) => c.text("mine"));
+  assert.deepEqual(await warningsOf({ app, expose: "shop" }), []);
+  assert.throws(() => defineWeb({ handlers: [cors()] }), /middleware belongs in "app"/);
+});
+
+test("the error of a handler is logged, and stays inside", async () => {
+  const errors = [];
+  const log = { ...SILENT, error: (_, { error }) => errors.push(error.message) };
+  const web = defineWeb({ handlers: [() => Promise.reject(new Error("secret"))] });
+  await using own = await publicDoor([Shop]);
+  await using gateway = await createGateway({ mesh: own.service, web, log });
+  assert.match(await (await gateway.fetch(new Request("http://localhost/"))).text(), /internal error/);
+  assert.deepEqual(errors, ["secret"]);
 });

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Logger } from "../../runtime/system/log.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
 import { withPagePolicy } from "../serving/page_policy.ts";
 import {
@@ -46,6 +47,8 @@ export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id
   readonly handlers: readonly GatewayHandler[];
   /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
   readonly isWeb?: boolean;
+  /** Gets the errors of handlers whose text the client does not get. @default {none} */
+  readonly log?: Logger;
 }
 
 /** What the code in front of an {@link ApiDoor} knows about a request. */
@@ -82,7 +85,13 @@ export class ApiDoor {
         match: (method, path, request) => this.match(method, path, request),
         call: (visit, match) => this.#call(visit, match),
       },
-      otherwise: async (visit) => await this.#askHandlers(visit) ?? this.#unserved(visit),
+      otherwise: async (visit) =>
+        await this.#askHandlers(visit).catch((error) => {
+          if (!(error instanceof MuonError)) {
+            options.log?.error("a handler failed", { path: visit.path, error });
+          }
+          throw error;
+        }) ?? this.#unserved(visit),
     }, { ...options, id: ID });
   }
 

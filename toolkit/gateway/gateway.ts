@@ -136,7 +136,6 @@ export async function openGateway(
     cors: origins = [],
     log = SILENT,
     details = false,
-    changed,
   } = options;
   const { authorize, rate = web?.rate, trustedProxies = web?.trustedProxies ?? 0, reconnectStreams } =
     options;
@@ -145,6 +144,10 @@ export async function openGateway(
   const limits = limitsOf(options.limits);
   const exposure = typeof expose === "object" ? expose : exposureOf(expose);
   const timeout = web && (web.timeout ?? WEB_TIMEOUT);
+  const changed = (routes: Routes): void => {
+    site?.checkRoutes();
+    options.changed?.(routes);
+  };
   const backend = new MeshBackend({ mesh, clock, log, limits, details, timeout, exposure, expect, changed });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
   const shared = { backend, admission, clock, limits, reconnectStreams };

@@ -45,6 +45,8 @@ export interface MethodCallsOptions {
   readonly readsQueryToken: boolean;
   /** Whether an `EventSource` connects again after muon has ended its stream. @default {false} */
   readonly reconnectStreams?: boolean | undefined;
+  /** Whether a field must not have different values in the path, the query and the body. @default {false} */
+  readonly refusesConflicts?: boolean | undefined;
 }
 
 /** Who has sent a request. */
@@ -78,8 +80,9 @@ export class MethodCalls {
   readonly #browserServer: RestServer<ExposedMethod>;
 
   constructor(options: MethodCallsOptions) {
-    const { clock, limits, backend: { accept }, reconnectStreams } = this.#options = options;
-    this.#server = new RestServer({ clock, limits, accept, reconnectStreams });
+    const { clock, limits, backend: { accept }, reconnectStreams, refusesConflicts } = this.#options =
+      options;
+    this.#server = new RestServer({ clock, limits, accept, reconnectStreams, refusesConflicts });
     this.#browserServer = new RestServer({ clock, limits: withRoomForBase64(limits), accept });
   }
 

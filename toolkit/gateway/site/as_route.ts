@@ -43,7 +43,14 @@ export function asRoute(target: ExposedMethod, input: unknown, routes: Pick<Rout
     throw refusal("invalid_argument", `${method} ${path.slice(0, 200)} is the route of another method`);
   }
   if (method === "GET") return { method, path: path + queryWith(fields.set(TYPED_CALL, 1)) };
-  if (target.body === undefined) return { method, path, body: jsonBody(input ?? {}) };
+  if (target.body === undefined) {
+    // Clients send the fields of a DELETE in either place.
+    return {
+      method,
+      path: method === "DELETE" ? path + queryWith(fields) : path,
+      body: jsonBody(input ?? {}),
+    };
+  }
   const body = rawBody(take(target.body), shape.field(target.body));
   return { method, path: path + queryWith(fields), body };
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Context } from "hono";
 import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
 import {
   checkWeb,
@@ -13,7 +14,7 @@ import {
   type Web,
 } from "../../../runtime/rest/web.ts";
 import { DESTINATIONS } from "../../../runtime/server/shortcuts.ts";
-import { exposureOf } from "../../inspect/exposure.ts";
+import { exposureOf, matchesAny } from "../../inspect/exposure.ts";
 import { limitsOf } from "../../serving/rest.ts";
 import { Admission, PROXY_HEADERS } from "../admission.ts";
 import { refuseUpgrade, wantsSocket } from "../api_door.ts";
@@ -40,9 +41,9 @@ const DIRECT: Passed = { address: "", without: PROXY_HEADERS, added: {} };
  * export default defineWeb({ hosts: ["shop.example"], app, handlers: [browserCalls, staticFiles("dist")] });
  * ```
  */
-export function defineWeb(options: WebOptions = {}): Web {
-  checkWebOptions(options);
-  const settings = { ...options };
+export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
+  const settings = { ...options } as WebOptions;
+  checkWebOptions(settings);
   if (settings.app !== undefined) addLastRoute(settings.app);
   const web = {} as Web;
   // Not enumerable: `{ ...web, hosts }` must fail, and not ignore `hosts`.
@@ -75,6 +76,11 @@ function openDoor(
     ? { admit: () => DIRECT }
     : new Admission({ rate, trustedProxies }, options.clock);
   const site = new Site(web, { ...options, limits, backend, admission, handlers: [] });
+  site.checkRoutes();
+  for (const pattern of expose?.match(/[^\s,]+/g) ?? []) {
+    if (matchesAny(pattern, backend.catalog.records)) continue;
+    options.log.warn("a pattern in expose matches no method of this process", { pattern });
+  }
   return {
     name: "web",
     paths: site.paths,

@@ -21,7 +21,7 @@ const routeCounts = new WeakMap<HonoApp, number>();
 export function addLastRoute(app: HonoApp): void {
   if (routeCounts.has(app)) return;
   const handler = (context: Context): Response | Promise<Response> =>
-    context.env?.[LAST_ROUTE]?.(context) ?? context.notFound();
+    context.env?.[LAST_ROUTE]?.(context) ?? withoutDoor(context);
   // Not `app.all`, which would only get the paths below the application's `basePath`.
   (app.router as Hono["router"]).add("ALL", "/*", [handler, {
     basePath: "/",
@@ -31,6 +31,11 @@ export function addLastRoute(app: HonoApp): void {
   }]);
   routeCounts.set(app, app.routes.length);
   logErrors(app, Reflect.construct(app.constructor, []));
+}
+
+async function withoutDoor(context: Context): Promise<Response> {
+  return await ownNotFound(context) ??
+    context.text("404 Not Found: app.request reaches methods only with c.env as its third argument", 404);
 }
 
 /** @throws {TypeError} If a route or a middleware comes after the last route, so that it would never run. */

@@ -29,6 +29,7 @@ import { type ExposedMethod, namePathOf } from "../routes.ts";
 import { asRoute, TYPED_CALL } from "./as_route.ts";
 import { corsOf, ownNotFound, respondWith, runApp } from "./hono.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
+import { OpenStreams } from "./open_streams.ts";
 
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
@@ -82,6 +83,7 @@ export class Middleware {
       return { response: responseOf(refuse(sent, error)) };
     }
     let answer: ProxyAnswer | undefined;
+    const streams = new OpenStreams();
     const lastRoute = async (context: Context): Promise<Response> => {
       const passed = context.req.raw;
       let isUnserved = false;
@@ -92,6 +94,7 @@ export class Middleware {
         hasPassed: (method) => this.#isFor(method, passed),
         unserved: () => isUnserved = true,
       });
+      if (answer.body instanceof ReadableStream) answer = { ...answer, body: streams.add(answer.body) };
       // A `Response` cannot have the status 101.
       return isUnserved && await ownNotFound(context) ||
         respondWith(context, answer.status === 101 ? { ...answer, status: 204, body: null } : answer);
@@ -99,6 +102,10 @@ export class Middleware {
     const { environment, peer, waitUntil = (work) => this.#logFailure(work) } = arrival;
     const bindings = { peer, stopping, ...environment };
     const response = await runApp(app, passage.shown, { bindings, waitUntil, log, lastRoute })
+      .then((final) => streams.until(final), (error) => {
+        streams.end();
+        throw error;
+      })
       .finally(() => void passage.spare?.body?.cancel().catch(() => {}));
     if (tagged && response.status >= 300 && response.status !== answer?.status) {
       return { response: await forTypedClient(response, answer === undefined) };

@@ -15,8 +15,8 @@ import { methodPatterns } from "../../inspect/exposure.ts";
 import type { GatewayHandler } from "../handler.ts";
 import { parseRate } from "../rate_limit.ts";
 
-/** Options of `defineWeb`. */
-export interface WebOptions {
+/** Options of `defineWeb`. `C` is the context of its application. */
+export interface WebOptions<C = Context> {
   /**
    * The site's names, without scheme and port: `shop.example`, or `*.shop.example` for its subdomains. A request for
    * another name gets 403. `localhost` and IP addresses need no entry.
@@ -31,14 +31,16 @@ export interface WebOptions {
   /** How long a call may take, in ms, unless its method has a `timeout` or sends a stream. @default {30_000} */
   readonly timeout?: number | undefined;
   /** A Hono application. The methods and `handlers` become its last route, behind its middleware. @default {none} */
-  readonly app?: HonoApp | undefined;
+  readonly app?: HonoApp<C> | undefined;
   /**
    * Passes what a middleware has found out to the methods, as `{ user: (c) => c.get("user")?.id }`. A client's header of
    * such a name is always dropped.
    *
    * @default {{}}
    */
-  readonly metadata?: Readonly<Record<string, (context: Context) => string | null | undefined>> | undefined;
+  readonly metadata?:
+    | Readonly<Record<string, (context: NoInfer<C>) => string | null | undefined>>
+    | undefined;
   /** Serve what no route matches, in order: `[browserCalls, openApiDocument, staticFiles("dist")]`. @default {[]} */
   readonly handlers?: readonly GatewayHandler[] | undefined;
   /** Chooses the response for an error; `undefined` keeps muon's. The typed client always gets muon's. @default {none} */
@@ -50,11 +52,13 @@ export interface WebOptions {
 }
 
 /** A Hono application with any bindings, variables and routes. */
-export interface HonoApp {
+export interface HonoApp<C = Context> {
   /** Its routes and its middleware. */
   readonly routes: readonly AppRoute[];
   /** Its router. */
   readonly router: object;
+  /** Sets the response for other paths. */
+  notFound(handler: (context: C) => never): unknown;
   /** Responds to a request. */
   fetch(request: Request, ...rest: never[]): Response | Promise<Response>;
 }
@@ -130,6 +134,11 @@ export function checkWebOptions(options: WebOptions): void {
     }
   }
   const { cors = [], expose = "", rate, app, metadata } = options;
+  if (options.handlers?.some(({ length }) => length > 1)) {
+    throw new TypeError(
+      'Option "handlers" of defineWeb has a function that takes next: middleware belongs in "app"',
+    );
+  }
   for (const origin of cors) parseOrigin(origin);
   methodPatterns(expose, "expose");
   if (rate !== undefined) parseRate(rate, "rate");

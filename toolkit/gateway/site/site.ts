@@ -6,7 +6,7 @@
 
 import { HTTP_METHODS } from "../../../runtime/model/http_route.ts";
 import { headAnswer } from "../../../runtime/rest/empty_answer.ts";
-import { pathsOf } from "../../../runtime/rest/hono_app.ts";
+import { type AppRoute, pathsOf } from "../../../runtime/rest/hono_app.ts";
 import type { CorsOptions } from "../../../runtime/system/cors.ts";
 import {
   type Answer,
@@ -33,6 +33,7 @@ import {
   withBody,
 } from "./middleware.ts";
 import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
+import { surprises } from "./surprises.ts";
 
 /** What a process adds to the settings of a site. */
 export interface SiteOptions
@@ -54,7 +55,9 @@ export class Site {
   readonly #options: SiteOptions;
   readonly #cors: Cors;
   readonly #middleware: Middleware | undefined;
+  readonly #ownRoutes: readonly AppRoute[];
   readonly #ownPaths: readonly string[];
+  readonly #warned = new Set<string>();
 
   /** @throws {TypeError} If the application has got a route after `defineWeb`. */
   constructor(web: WebOptions, options: SiteOptions) {
@@ -76,12 +79,23 @@ export class Site {
       hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.isOwnHost(host) },
       handlers,
       isWeb: true,
+      refusesConflicts: app !== undefined,
       readsQueryToken: true,
       reconnectStreams: options.reconnectStreams ?? true,
       errorAnswer: errors && errorAnswerBy(errors, options.log),
     });
     this.#middleware = app && new Middleware(this.door, { ...options, app, metadata, handlers });
-    this.#ownPaths = pathsOf(app?.routes ?? []);
+    this.#ownRoutes = app?.routes ?? [];
+    this.#ownPaths = pathsOf(this.#ownRoutes);
+  }
+
+  /** Warns once about each pattern of the application that does not do to the current methods what it seems to do. */
+  checkRoutes(): void {
+    const { backend, log } = this.#options;
+    for (const { message, route, pattern } of surprises(this.#ownRoutes, backend.routes.methods)) {
+      if (!this.#warned.has(route + pattern)) log.warn(message, { route, pattern });
+      this.#warned.add(route + pattern);
+    }
   }
 
   /** All that the site serves now, as `GET /orders/:id`. */
@@ -115,6 +129,12 @@ export class Site {
     const cors = origin !== null && this.#cors.pageOf(request.method, sent) === "allowed"
       ? this.#cors.headers(origin, sent)
       : undefined;
+    if (
+      cors !== undefined && request.method === "OPTIONS" && sent.get("access-control-request-method") !== null
+    ) {
+      // A preflight has no credentials, so it would not pass a guard.
+      return { response: responseOf(await front.answer(request, arrival)) };
+    }
     const { response, upgrade } = await this.#middleware!.respond(request, arrival);
     return { response: cors === undefined ? response : withCors(response, cors), upgrade };
   }
