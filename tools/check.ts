@@ -14,9 +14,9 @@ import { filesIn } from "./files.ts";
 import { ROOT } from "./runtimes.ts";
 import { deno, step, tsc } from "./steps.ts";
 
-// The checkout lacks the packages of this example. `tests/billing/example_test.ts` checks its types.
-const BILLING = join(ROOT, "examples", "billing");
-const files = (await filesIn(ROOT)).filter((file) => !file.startsWith(BILLING));
+// The checkout lacks the packages of these examples. `tests/billing/` and `tests/conduit/` check their types.
+const PROJECTS = ["billing", "conduit"].map((name) => join(ROOT, "examples", name));
+const files = (await filesIn(ROOT)).filter((file) => !PROJECTS.some((folder) => file.startsWith(folder)));
 const sources: string[] = [];
 for (const file of files.filter((file) => file.endsWith(".ts"))) {
   if (!file.endsWith("_test.ts") || /^\s*\/\/ @ts-expect-error/m.test(await readFile(file, "utf8"))) {

@@ -1,0 +1,28 @@
+import { ErrorData } from "@conduit/shared";
+import type { ErrorResponse, RouteError } from "@muon/muon/web";
+
+/** Gives an error the form that RealWorld's clients expect: `{ "errors": { "email": ["is invalid"] } }`. */
+export function realWorldError({ issues, type, data, status, detail, header }: RouteError): ErrorResponse {
+  if (issues.length > 0) {
+    return { status: 422, body: { errors: messagesByField(issues) } };
+  }
+  if (type !== undefined) {
+    return errorAbout(ErrorData.parse(data).field, detail);
+  }
+  if (status !== "unauthenticated") return errorAbout("body", detail);
+  return errorAbout("token", header("authorization") ? detail : "is missing");
+}
+
+function errorAbout(field: string, message: string): ErrorResponse {
+  return { body: { errors: { [field]: [message] } } };
+}
+
+function messagesByField(issues: RouteError["issues"]): Record<string, string[]> {
+  const messages = new Map<string, string[]>();
+  for (const { path, message } of issues) {
+    const field = path.split(".").at(-1)!;
+    const earlier = messages.get(field) ?? [];
+    messages.set(field, [...earlier, message]);
+  }
+  return Object.fromEntries(messages);
+}

@@ -1,0 +1,5 @@
+export * from "./access.ts";
+export * from "./errors.ts";
+export * from "./options.ts";
+export * from "./schemas.ts";
+export * from "./topics.ts";
