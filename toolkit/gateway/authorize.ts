@@ -18,7 +18,9 @@ import type { Exposure } from "../inspect/exposure.ts";
 import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";
 import { rememberHeaders } from "./sent_headers.ts";
 import type { TokenOptions, TokenVerifier } from "./tokens.ts";
-import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
+import { type Account, ANONYMOUS, checkSameAccount } from "./accounts.ts";
+
+export type { Account };
 
 /** What is known about a request before its caller is. */
 export interface AuthorizeRequest {
@@ -37,22 +39,6 @@ export interface AuthorizeRequest {
    * @default {the request is new}
    */
   readonly admitted?: Account | undefined;
-}
-
-/** Who calls. */
-export interface Account {
-  /** Its name. The called service gets it as the metadata `muon-account`. */
-  readonly name: string;
-  /** Its scopes, for rules. @default {none} */
-  readonly scopes?: readonly string[];
-  /** The claims of its verified token. Events of the handler `event` carry them. @default {it has no token} */
-  readonly claims?: Readonly<Record<string, unknown>>;
-  /** What its key may use, as the file has it. @default {it has no key} */
-  readonly patterns?: readonly string[];
-  /** Further metadata for the called service. @default {none} */
-  readonly metadata?: Readonly<Record<string, string>>;
-  /** Headers that the called service must not get, such as one with a key. @default {none} */
-  readonly secrets?: readonly string[];
 }
 
 /** What is called, for rules that name services and methods. */

@@ -5,18 +5,19 @@
  */
 
 import { keeps, weaknessOf } from "../../os/store/abilities.ts";
-import type { DbField } from "../../os/store/db.ts";
 import { LOCKS } from "../../os/store/fence.ts";
 import type { Kv, KvDumped, KvStep } from "../../os/store/kv.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
-import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { onInterruption } from "./interruption.ts";
 import { groupOf } from "./selection.ts";
+import type { Copied, OpenStore, Source, TransferContext, TransferOptions } from "./transfer_types.ts";
 import { checkUniqueFields, uniqueFieldsOf } from "./unique_fields.ts";
+
+export type { Copied, OpenStore, Source, TransferContext, TransferOptions };
 
 /** The keys with which a store's revision is learned. */
 const PROBES = "muon.probe/";
@@ -28,51 +29,6 @@ const BATCH = { writes: 128, bytes: 8 * 2 ** 20 } as const;
 const PATIENCE = 60_000;
 /** Most stores count in µs since 1970. A target that is behind by no more than this is waited for. */
 const CLOCKS = { since: 1e15, skew: 5_000_000, pause: 150 } as const;
-
-/** An entry on its way. */
-export interface Copied {
-  /** Its key. */
-  readonly key: string;
-  /** Its value. */
-  readonly value: Uint8Array;
-  /** The revision that it had. */
-  readonly revision: number;
-  /** When it expires, in ms since the epoch; `undefined`: never. */
-  readonly expires: number | undefined;
-}
-
-/** A store or a backup. */
-export interface Source {
-  /** Reads its entries, each time anew. */
-  entries(): AsyncIterable<Copied>;
-  /** Returns a revision above all fencing tokens that it has granted. */
-  revision(): Promise<number>;
-  /** Returns the unique fields of its tables. Known after its entries were read. @default {none} */
-  unique?(): Promise<readonly DbField[]>;
-  /**
-   * Whether it stands for the bucket of a key, so that a transfer may refuse or delete that key in the target. Known after
-   * its entries were read. @default {it stands for all buckets}
-   */
-  readonly covers?: ((key: string) => boolean) | undefined;
-}
-
-/** An open store. */
-export interface OpenStore {
-  /** The store. */
-  readonly kv: Kv;
-  /** Its URL without the password. */
-  readonly url: string;
-}
-
-/** What all steps need. */
-export interface TransferContext {
-  /** Clock and ids. */
-  readonly system: Pick<System, "clock" | "entropy">;
-  /** Ends the transfer. */
-  readonly signal: AbortSignal;
-  /** Told what people should know. */
-  readonly note: (text: string) => void;
-}
 
 /**
  * Returns the entries of a store, without locks: their holders' tokens would not be valid in another store.
@@ -111,16 +67,6 @@ export function storeSource(
         return highest;
       }),
   };
-}
-
-/** Options of {@link transfer}. */
-export interface TransferOptions extends TransferContext {
-  /** What to do if the target has entries: refuse, overwrite those with the same keys, or also delete all others. */
-  readonly existing: "refuse" | "overwrite" | "replace";
-  /** Whether the target may grant lower fencing tokens than the source has. */
-  readonly allowLowerTokens: boolean;
-  /** Told how many entries are written, of how many. */
-  readonly progress: (done: number, total: number) => void;
 }
 
 /** What {@link transfer} has done, in entries. */

@@ -10,7 +10,7 @@ import { bucketOf, type Kv, type KvEntry } from "../../os/store/kv.ts";
 import { fieldOf } from "../../os/store/memory_search.ts";
 import { notUniqueError } from "../../os/store/unique.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { OpenStore, Source, TransferContext, TransferOptions } from "./transfer.ts";
+import type { OpenStore, Source, TransferContext, TransferOptions } from "./transfer_types.ts";
 
 /** Returns the unique fields of a store. */
 export async function uniqueFieldsOf(kv: Kv & Partial<Db>): Promise<readonly DbField[]> {

@@ -1,0 +1,64 @@
+/**
+ * The source, the target and the options of a restore or a copy.
+ *
+ * @module
+ */
+
+import type { DbField } from "../../os/store/db.ts";
+import type { Kv } from "../../os/store/kv.ts";
+import type { System } from "../../runtime/system/platform.ts";
+
+/** An entry on its way. */
+export interface Copied {
+  /** Its key. */
+  readonly key: string;
+  /** Its value. */
+  readonly value: Uint8Array;
+  /** The revision that it had. */
+  readonly revision: number;
+  /** When it expires, in ms since the epoch; `undefined`: never. */
+  readonly expires: number | undefined;
+}
+
+/** A store or a backup. */
+export interface Source {
+  /** Reads its entries, each time anew. */
+  entries(): AsyncIterable<Copied>;
+  /** Returns a revision above all fencing tokens that it has granted. */
+  revision(): Promise<number>;
+  /** Returns the unique fields of its tables. Known after its entries were read. @default {none} */
+  unique?(): Promise<readonly DbField[]>;
+  /**
+   * Whether it stands for the bucket of a key, so that a transfer may refuse or delete that key in the target. Known after
+   * its entries were read. @default {it stands for all buckets}
+   */
+  readonly covers?: ((key: string) => boolean) | undefined;
+}
+
+/** An open store. */
+export interface OpenStore {
+  /** The store. */
+  readonly kv: Kv;
+  /** Its URL without the password. */
+  readonly url: string;
+}
+
+/** What all steps need. */
+export interface TransferContext {
+  /** Clock and ids. */
+  readonly system: Pick<System, "clock" | "entropy">;
+  /** Ends the transfer. */
+  readonly signal: AbortSignal;
+  /** Told what people should know. */
+  readonly note: (text: string) => void;
+}
+
+/** Options of `transfer`. */
+export interface TransferOptions extends TransferContext {
+  /** What to do if the target has entries: refuse, overwrite those with the same keys, or also delete all others. */
+  readonly existing: "refuse" | "overwrite" | "replace";
+  /** Whether the target may grant lower fencing tokens than the source has. */
+  readonly allowLowerTokens: boolean;
+  /** Told how many entries are written, of how many. */
+  readonly progress: (done: number, total: number) => void;
+}
