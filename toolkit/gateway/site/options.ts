@@ -58,7 +58,7 @@ export interface HonoApp<C = Context> {
   /** Its router. */
   readonly router: object;
   /** Sets the response for other paths. */
-  notFound(handler: (context: C) => never): unknown;
+  notFound?(handler: (context: C) => never): unknown;
   /** Responds to a request. */
   fetch(request: Request, ...rest: never[]): Response | Promise<Response>;
 }
