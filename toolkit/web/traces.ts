@@ -70,6 +70,8 @@ export class Traces {
       ...failed.slice(0, NEWS.failed),
       ...slow.slice(0, NEWS.slow),
       ...fresh.slice(0, NEWS.latest),
+      // A developer looks for one particular call.
+      ...fresh.filter((id) => this.#all.get(id)!.some(({ hasPayload }) => hasPayload)).slice(0, FIRST),
     ];
     for (const id of chosen) this.#shown.add(id);
     return [...new Set([...known, ...chosen])].map((id) => this.#trace(id));
