@@ -203,6 +203,7 @@ export class ApiDoor {
       catalog,
       ...absences && { absences },
       environment: arrival.environment,
+      isWeb,
       hasOwnErrors: errorAnswer !== undefined,
       clock,
       limits,

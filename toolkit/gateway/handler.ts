@@ -30,6 +30,8 @@ export interface Unrouted {
   readonly environment?: Readonly<Record<string, unknown>> | undefined;
   /** Whether errors have a form that the site has chosen. @default {false} */
   readonly hasOwnErrors?: boolean;
+  /** Whether the door serves a site of `defineWeb`. @default {false} */
+  readonly isWeb?: boolean | undefined;
   /** The clock of the gateway. */
   readonly clock: Clock;
   /** Limits of the gateway. */

@@ -14,6 +14,7 @@ import { projectFiles } from "../project_defaults.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "../api/flags.ts";
+import { runtimeHint } from "../dev/program.ts";
 
 /** Pause after the files could not be read, in ms. */
 const RETRY = 100;
@@ -146,4 +147,6 @@ function report(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolea
   const rest = event.event === "failed" && event.running ? "; the old process keeps running" : "";
   io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${rest}\n`);
   io.err(`    → fix ${clean(broken ?? file)} and save it to start it again\n`);
+  const hint = event.event === "failed" && broken === undefined ? runtimeHint(event.file) : undefined;
+  if (hint !== undefined) io.err(`    → ${clean(hint)}\n`);
 }

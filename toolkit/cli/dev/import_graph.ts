@@ -6,15 +6,16 @@
  */
 
 import { execFile } from "node:child_process";
-import { existsSync } from "node:fs";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { BuildFailure, Plugin } from "esbuild";
-import { foldersAbove, isInside, isInstalled, realPath } from "./paths.ts";
-import { findPackage } from "./program.ts";
+import { isInside, isInstalled, realPath } from "./paths.ts";
+import { findPackage, RUNTIME_VARIABLES, tsconfigOfTsx } from "./program.ts";
 
 /** What an entry file imports, also indirectly. */
 export interface ImportGraph {
@@ -133,17 +134,31 @@ async function askBun(search: Search): Promise<Outcome> {
     throw: false,
   });
   const error = logs.find(({ name, level }) => name === "BuildMessage" && level === "error");
+  if (!success && error === undefined) return await askNewBun(search);
   return { isComplete: success, broken: error?.position?.file };
+}
+
+/** A process of Bun remembers that a package was missing, even after the package has been built or installed. */
+async function askNewBun({ entry, runtimeArgs, visit }: Search): Promise<Outcome> {
+  const folder = await mkdtemp(join(tmpdir(), "muon-imports-"));
+  const metafile = join(folder, "imports.json");
+  const conditions = valuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
+  const flags = ["--target=bun", "--external=@muon/muon", `--outdir=${folder}`, `--metafile=${metafile}`];
+  try {
+    await promisify(execFile)(process.execPath, ["build", entry, ...flags, ...conditions], {
+      env: { ...process.env, ...RUNTIME_VARIABLES },
+    });
+    for (const file of Object.keys(JSON.parse(await readFile(metafile, "utf8")).inputs)) visit(resolve(file));
+    return { isComplete: true };
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
 }
 
 async function askEsbuild(search: Search): Promise<Outcome> {
   const { entry, runtimeArgs } = search;
   const { build }: typeof import("esbuild") = createRequire(findPackage("tsx", entry) ?? entry)("esbuild");
-  // tsx takes the `paths` of the working directory for all files.
-  const tsconfig = process.env.TSX_TSCONFIG_PATH ??
-    foldersAbove(resolve("tsconfig.json")).map((folder) => join(folder, "tsconfig.json")).find((path) =>
-      existsSync(path)
-    );
+  const tsconfig = tsconfigOfTsx();
   const { errors } = await build({
     entryPoints: [entry],
     absWorkingDir: process.cwd(),

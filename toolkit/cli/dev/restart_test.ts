@@ -3,7 +3,7 @@
 // test: posix
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -59,7 +59,7 @@ async function dev(t: TestContext, files: Record<string, string>, runtimeArgs: s
     eventually(() => muon.stdout.match(/^ready/gm)?.length === count).catch(() =>
       assert.fail(muon.stdout + muon.stderr)
     );
-  return { muon, write, ready };
+  return { muon, cwd, write, ready };
 }
 
 const FIXED = {
@@ -152,7 +152,11 @@ async function devWithApi(t: TestContext, flags: object, files = {}) {
   });
   const running = await dev(t, { "shop.ts": SHOP, "muon.json": settings, ...files });
   const address = await eventually(() => /api +http:..(\S+)/.exec(running.muon.stdout)?.[1]);
-  return { ...running, post: (path, headers = {}) => rawRequest(address, `POST ${path}`, { headers }) };
+  return {
+    ...running,
+    address,
+    post: (path, headers = {}) => rawRequest(address, `POST ${path}`, { headers }),
+  };
 }
 
 test("every method is served only to hosts and pages on loopback", async (t) => {
@@ -182,4 +186,29 @@ test("a site is served as in production, and restarts alone when its imports cha
   await write("word.ts", word("new"));
   await ready(3);
   assert.equal(String((await post("/")).bytes), "new");
+});
+
+test("a site starts before its page is built, and /docs does not hide that page", async (t) => {
+  const from = (path) => pathToFileURL(join(ROOT, "toolkit/gateway", path));
+  const web = `import { defineWeb, staticFiles } from "${from("site/mod.ts")}"; import { docsPage } from "${
+    from("mod.ts")
+  }";
+    export default defineWeb({ handlers: [docsPage, staticFiles("dist", { fallback: "index.html" })] });`;
+  const { muon, cwd, address, write } = await devWithApi(t, { api_web: "web.ts" }, { "web.ts": web });
+  await muon.ready(/files of dist, which is not built yet/);
+  await mkdir(join(cwd, "dist"));
+  await write("dist/index.html", "home");
+  assert.equal(
+    String((await rawRequest(address, "GET /", { headers: { accept: "text/html" } })).bytes),
+    "home",
+  );
+});
+
+test("an edit of .env restarts a service with the new values", async (t) => {
+  const files = { ".env": "TEA=green", "main.ts": service({}, "console.log(`tea is ${process.env.TEA}`);") };
+  const { muon, write, ready } = await dev(t, files, currentRuntime() === "bun" ? [] : ["--env-file=.env"]);
+  await ready(1);
+  await write(".env", "TEA=black");
+  await ready(2);
+  assert.match(muon.stdout, /tea is green[^]*tea is black/);
 });

@@ -12,6 +12,8 @@ import { TRACE_PAYLOADS } from "../../../runtime/model/span.ts";
 import { PARENT_TERMINAL } from "../../../runtime/system/parent_terminal.ts";
 import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
+import { inheritedVariables } from "./env_files.ts";
+import { UNDER_DEV } from "../../gateway/static/folder.ts";
 
 /** How muon, the runtimes and their debuggers say that a port is taken. */
 const PORT_TAKEN = /EADDRINUSE|AddrInUse|(?:address is|address already|port \d+) in use/i;
@@ -51,10 +53,21 @@ export class ServiceProcess {
 
   constructor(file: string, { env, runtimeArgs, output, args = [] }: ProcessOptions) {
     this.file = file;
-    const own = { MUON_SERVER_ID: this.id, ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) } };
+    const own = {
+      MUON_SERVER_ID: this.id,
+      [UNDER_DEV]: "true",
+      ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) },
+    };
     const child = this.#child = stoppable((variables) =>
       spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file, ...args], {
-        env: { [TRACE_PAYLOADS]: "true", ...process.env, ...env, ...RUNTIME_VARIABLES, ...variables, ...own },
+        env: {
+          [TRACE_PAYLOADS]: "true",
+          ...inheritedVariables(),
+          ...env,
+          ...RUNTIME_VARIABLES,
+          ...variables,
+          ...own,
+        },
         stdio: ["ignore", output, "pipe"],
       })
     );

@@ -5,11 +5,12 @@
  */
 
 import { readFile } from "node:fs/promises";
-import { basename } from "node:path";
+import { basename, resolve } from "node:path";
 import { type ImportGraph, importGraph, SCRIPT } from "./import_graph.ts";
 import { PAGE_MARKER, withoutPages } from "./pages.ts";
 import { isInside, linkedPackages, packageOf, realPath } from "./paths.ts";
 import type { Watcher } from "./watcher.ts";
+import { ENV_FILES } from "./env_files.ts";
 
 /** Hints that a file loads code which no import graph shows. A wrong match only costs a restart. */
 const LOADS_CODE = /\b(?:import|require)\((?!\s*["'][^"']*["']\s*[,)])|\b(?:Worker|fork|createRequire)\(/;
@@ -100,5 +101,6 @@ async function dependenciesOf(entry: string, runtimeArgs: readonly string[]): Pr
   }
   const imported = [...graph.files].flatMap((file) => packageOf(file) ?? []);
   const declared = graph.isComplete && !mayLoadMore ? [] : linkedPackages(entry);
-  return { ...graph, mayLoadMore, packages: new Set([...imported, ...declared]) };
+  const files = new Set([...graph.files, ...ENV_FILES.map((name) => resolve(name))]);
+  return { ...graph, files, mayLoadMore, packages: new Set([...imported, ...declared]) };
 }

@@ -8,6 +8,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { importGraph } from "./import_graph.ts";
 import { Watcher } from "./watcher.ts";
 import { Workspace } from "./workspace.ts";
+import { currentRuntime } from "../../../tools/runtimes.ts";
+import { runtimeHint } from "./program.ts";
 
 const manifest = (name: string, dependencies = {}) =>
   JSON.stringify({ name, version: "1.0.0", type: "module", exports: "./mod.ts", dependencies });
@@ -116,4 +118,24 @@ test("a sibling package is watched although only a computed import loads it", as
   const files = { "users/main.ts": "await import(process.argv[2]);" };
   const { save } = await project(t, { cwd: "users", services: ["users"], files });
   assert.deepEqual(await save("shared/mod.ts"), ["users"]);
+});
+
+test("a package that is built after a failed start is watched", async (t) => {
+  const files = { "shared/package.json": manifest("shared").replace("mod.ts", "dist/mod.js") };
+  const { root, entries } = await project(t, { files });
+  const built = join(root, "shared", "dist", "mod.js");
+  await mkdir(dirname(built));
+  await writeFile(built, "console.log(1);");
+  const graph = await importGraph(entries[0]);
+  assert.deepEqual([graph.isComplete, graph.files.has(built)], [true, true]);
+});
+
+test("on Node, a failed start names a tsconfig.json whose paths tsx does not read", async (t) => {
+  const { entries } = await project(t, {
+    files: { "users/tsconfig.json": `{ "compilerOptions": { "paths": {} } }` },
+  });
+  assert.deepEqual(entries.map((entry) => /tsconfig/.test(runtimeHint(entry))), [
+    currentRuntime() === "node",
+    false,
+  ]);
 });

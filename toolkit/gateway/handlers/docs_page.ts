@@ -9,9 +9,10 @@ import { pageFile } from "../../serving/page_files.ts";
 import { type GatewayHandler, withPaths } from "../handler.ts";
 
 /** Serves `/docs`, with its files. `/` leads there, if no method has that route. */
-export const docsPage: GatewayHandler = withPaths(["GET /docs"], async ({ request, path }) => {
+export const docsPage: GatewayHandler = withPaths(["GET /docs"], async ({ request, path, isWeb }) => {
   if (request.method !== "GET" && request.method !== "HEAD") return undefined;
-  if (path === "/" && request.headers.get("accept")?.includes("text/html") === true) {
+  // A site has a home page of its own.
+  if (!isWeb && path === "/" && request.headers.get("accept")?.includes("text/html") === true) {
     return answer(303, { location: "docs" });
   }
   const file = await fileAt(path);

@@ -8,7 +8,7 @@ import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { type BareAnswer, type BareRequest, pathOfUrl } from "../../serving/rest.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { assetsFolder } from "../static/assets_folder.ts";
-import { diskFolder, statsOf } from "../static/disk_folder.ts";
+import { checkFolder, diskFolder, mayComeLater, statsOf } from "../static/disk_folder.ts";
 import { type Folder, FORBIDDEN_NAME } from "../static/folder.ts";
 
 /** Options of {@link staticFiles}. */
@@ -34,7 +34,7 @@ const HEADERS: Readonly<Record<string, string>> = {
  * Creates a handler that serves the files of a folder to everybody, without asking `authorize`. It leaves out hidden
  * files, and links that lead out of the folder.
  *
- * @throws {TypeError} If the folder or the fallback does not exist.
+ * @throws {TypeError} If the folder or the fallback does not exist, except under `muon dev`.
  *
  * @example
  * ```ts
@@ -46,30 +46,34 @@ export function staticFiles(
   { fallback, binding = "ASSETS" }: StaticFilesOptions = {},
 ): GatewayHandler {
   const isWorkerd = globalThis.navigator?.userAgent === "Cloudflare-Workers";
-  if (!isWorkerd && (folder === "" || !statsOf(folder)?.isDirectory())) {
-    throw new TypeError(`Cannot serve the files of ${JSON.stringify(folder)}: there is no such folder`);
-  }
   const fallbackNames = fallback === undefined ? undefined : namesIn(fallback);
-  const hasFallback = fallbackNames && (isWorkerd || statsOf(folder, ...fallbackNames)?.isFile());
+  const isPending = !isWorkerd && folder !== "" && mayComeLater(folder, ...fallbackNames ?? []);
+  if (!isWorkerd && !isPending) checkFolder(folder);
+  const hasFallback = fallbackNames &&
+    (isWorkerd || isPending || statsOf(folder, ...fallbackNames)?.isFile());
   if (fallback !== undefined && !hasFallback) {
     throw new TypeError(
       `The fallback must be a file in ${folder}, as ${INDEX}: current value is ${JSON.stringify(fallback)}`,
     );
   }
   const files = isWorkerd ? assetsFolder(binding) : diskFolder(folder);
-  return withPaths([`GET /* (files of ${folder})`], async (asked) => {
-    const { request: { method, headers }, upgrade } = asked;
-    if (upgrade || (method !== "GET" && method !== "HEAD")) return undefined;
-    const own = await fileAt(files, asked);
-    const takesFallback = own === undefined && fallbackNames && headers.get("accept")?.includes("text/html");
-    const file = takesFallback ? await files(fallbackNames, asked) : own;
-    if (file === undefined) return undefined;
-    const answer = {
-      ...file,
-      headers: { ...HEADERS, ...file.headers, ...takesFallback && { vary: "accept" } },
-    };
-    return method === "HEAD" ? headAnswer(answer) : answer;
-  });
+  return withPaths(
+    [`GET /* (files of ${folder}${isPending ? ", which is not built yet" : ""})`],
+    async (asked) => {
+      const { request: { method, headers }, upgrade } = asked;
+      if (upgrade || (method !== "GET" && method !== "HEAD")) return undefined;
+      const own = await fileAt(files, asked);
+      const takesFallback = own === undefined && fallbackNames &&
+        headers.get("accept")?.includes("text/html");
+      const file = takesFallback ? await files(fallbackNames, asked) : own;
+      if (file === undefined) return undefined;
+      const answer = {
+        ...file,
+        headers: { ...HEADERS, ...file.headers, ...takesFallback && { vary: "accept" } },
+      };
+      return method === "HEAD" ? headAnswer(answer) : answer;
+    },
+  );
 }
 
 /** For `/about`, tries `about`, `about/index.html` and `about.html`. */

@@ -5,7 +5,7 @@
  * import { browserCalls, defineWeb, openApiDocument, staticFiles } from "@muon/muon/web";
  *
  * const web = defineWeb({ hosts: ["shop.example"], handlers: [browserCalls, openApiDocument, staticFiles("dist")] });
- * await createService({ web, publicAddress: "127.0.0.1:8080" }).handle(Shop).run();
+ * await run(Shop, { web, publicAddress: "127.0.0.1:8080" });
  * ```
  *
  * @module

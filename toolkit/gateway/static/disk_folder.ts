@@ -9,7 +9,7 @@ import { getMimeType, mimes } from "hono/utils/mime";
 import type { Stats } from "node:fs";
 import { withConditions } from "../../../runtime/rest/conditional.ts";
 import { type ByteRange, withRange } from "../../../runtime/rest/ranges.ts";
-import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
+import { type Folder, FORBIDDEN_NAME, UNDER_DEV } from "./folder.ts";
 
 /** A file that may be served. */
 interface Entry {
@@ -52,6 +52,20 @@ const { process, Bun: bun } = globalThis as unknown as {
 export function statsOf(...parts: readonly string[]): Stats | undefined {
   const path = process.getBuiltinModule("node:path").join(...parts);
   return process.getBuiltinModule("node:fs").statSync(path, { throwIfNoEntry: false });
+}
+
+/** Whether a path is missing under `muon dev`, where a bundler usually serves the page. */
+export function mayComeLater(...parts: readonly string[]): boolean {
+  return statsOf(...parts) === undefined && process.env[UNDER_DEV] !== undefined;
+}
+
+/** @throws {TypeError} If a folder does not exist. */
+export function checkFolder(folder: string): void {
+  if (folder !== "" && statsOf(folder)?.isDirectory()) return;
+  const hint = EMBEDDED.test(folder)
+    ? ". --asset keeps only the last name of a folder, so call staticFiles in a file right beside that folder"
+    : "";
+  throw new TypeError(`Cannot serve the files of ${JSON.stringify(folder)}: there is no such folder${hint}`);
 }
 
 /** Opens a folder. It leaves out links that lead out of the folder. */
