@@ -21,7 +21,7 @@ import { outputWriter, surviveLostOutput } from "./output_writer.ts";
 import { ownAddress } from "./own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
 import { stateDirectory } from "./state_directory.ts";
-import { PARENT_TERMINAL } from "../../runtime/system/parent_terminal.ts";
+import { PARENT_TERMINAL } from "../../runtime/system/log.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "./tls_check.ts";
 import { containRejections } from "./unhandled_rejections.ts";

@@ -4,8 +4,7 @@
  * @module
  */
 
-import { once } from "node:events";
-import { type AddressInfo, createServer } from "node:net";
+import type { AddressInfo } from "node:net";
 import process from "node:process";
 import { StartError } from "../../runtime/system/start_error.ts";
 
@@ -22,6 +21,8 @@ export async function checkPortSharing(): Promise<void> {
     );
   // macOS accepts the option, but gives all connections to one process.
   if (process.platform !== "linux") throw refusal(`that needs Linux, and this system is ${process.platform}`);
+  const { once } = process.getBuiltinModule("node:events");
+  const { createServer } = process.getBuiltinModule("node:net");
   const servers = [createServer(), createServer()];
   try {
     let port = 0;

@@ -7,7 +7,7 @@
  */
 
 import { TRACE_PAYLOADS } from "../model/span.ts";
-import { PARENT_TERMINAL } from "../system/parent_terminal.ts";
+import { PARENT_TERMINAL } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { distance } from "../util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";

@@ -34,7 +34,7 @@ export function declareRoutes(services: readonly ServiceDefinition[]): boolean {
 
 /** Returns the routes that the endpoints of services declare, as `GET /users/:id`. */
 export function routesOf(services: readonly ServiceDefinition[]): readonly string[] {
-  return services.flatMap(({ endpoints }) => endpoints.flatMap(({ http }) => http ?? []));
+  return services.flatMap(({ endpoints }) => endpoints.flatMap(({ http }): string | string[] => http ?? []));
 }
 
 /** Key of an endpoint's metadata that has the option {@link HttpOptions.body}. */

@@ -146,7 +146,7 @@ function hostsOf(cors: Cors, origins: readonly string[]): DoorPolicy["hosts"] {
   if (origins.includes("*")) return undefined;
   const named = new Cors({
     origins: [],
-    hosts: origins.flatMap((origin) => URL.parse(origin)?.hostname || []),
+    hosts: origins.flatMap((origin): string | string[] => URL.parse(origin)?.hostname || []),
   });
   return {
     setting: "--server_cors https://NAME",

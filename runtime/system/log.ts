@@ -36,6 +36,12 @@ export {
 } from "./logger.ts";
 export { redact, redactFields } from "./redact.ts";
 
+/**
+ * The variable with the process id of a parent that copies its child's stderr to a terminal, as `muon dev` does.
+ * Grandchildren inherit the variable, but have another parent.
+ */
+export const PARENT_TERMINAL = "MUON_PARENT_TERMINAL";
+
 const BARE = /^[^\s"=\p{C}]+$/u;
 // Line breaks could fake a second log line, and escape sequences could control the terminal.
 const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}]+/gu;

@@ -9,7 +9,7 @@ import { randomUUID } from "node:crypto";
 import process from "node:process";
 import { isatty } from "node:tty";
 import { TRACE_PAYLOADS } from "../../../runtime/model/span.ts";
-import { PARENT_TERMINAL } from "../../../runtime/system/parent_terminal.ts";
+import { PARENT_TERMINAL } from "../../../runtime/system/log.ts";
 import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
 import { inheritedVariables } from "./env_files.ts";
