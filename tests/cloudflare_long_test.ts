@@ -105,7 +105,7 @@ test("muon new --edge makes a project that wrangler runs, and so it does the tic
   const [, url] = await start(hello.cwd).ready(READY);
   assert.deepEqual(await (await fetch(`${url}/hello/John`)).json(), { greeting: "Hello John" });
   const call = { method: "POST", headers: JSON_TYPE, body: '{"name":"John"}' };
-  assert.equal((await fetch(`${url}/hello.Hello/Hello`, call)).status, 403);
+  assert.equal((await fetch(`${url}/hello.Hello/Hello`, call)).status, 404);
 
   const tickets = start(project.folder);
   await bookAt((await tickets.ready(READY))[1]!);

@@ -82,7 +82,13 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
     manifests: (_, { path, isClone }) => ({
       "deno.json": json({
         links: [path],
-        imports: { ...(isClone ? {} : { "@muon/muon": `npm:@muon/muon@${VERSION}` }), zod: `npm:zod@${ZOD}` },
+        imports: {
+          ...(isClone ? {} : {
+            "@muon/muon": `npm:@muon/muon@${VERSION}`,
+            "@types/node": `npm:@types/node@${NODE_TYPES["@types/node"]}`,
+          }),
+          zod: `npm:zod@${ZOD}`,
+        },
         // With "auto", each process copies a linked package anew, while the other processes read that copy.
         nodeModulesDir: isClone ? "auto" : "manual",
         exclude: ["vendor"],
