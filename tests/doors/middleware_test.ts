@@ -9,6 +9,7 @@ import { compress } from "hono/compress";
 import { contextStorage, getContext } from "hono/context-storage";
 import { setCookie } from "hono/cookie";
 import { cors } from "hono/cors";
+import { etag } from "hono/etag";
 import { methodOverride } from "hono/method-override";
 import { secureHeaders } from "hono/secure-headers";
 import { WebSocket } from "ws";
@@ -43,6 +44,11 @@ class Shop {
   })
   remove({ org }) {
     return org;
+  }
+
+  @Method({ output: z.int(), http: "GET /count" })
+  async *count() {
+    yield* [1, 2];
   }
 
   @Method({ output: z.string() })
@@ -487,4 +493,32 @@ test("the error of a handler is logged, and stays inside", async () => {
   await using gateway = await createGateway({ mesh: own.service, web, log });
   assert.match(await (await gateway.fetch(new Request("http://localhost/"))).text(), /internal error/);
   assert.deepEqual(errors, ["secret"]);
+});
+
+test("a stream that ends arrives whole, also through a middleware that reads it", async () => {
+  await using site = await serve(new Hono().use(etag()));
+  await site.each(async (door) =>
+    assert.deepEqual(await Array.fromAsync(await clientAt(door).count()), [1, 2])
+  );
+});
+
+test("a refusal after the method says that the method has run, and opens no WebSocket", async () => {
+  await using site = await serve(new Hono().use(async (c, next) => {
+    await next();
+    c.res = c.text("no", 403);
+  }));
+  await site.each(async (door) => {
+    await assert.rejects(clientAt(door).wipe(), { status: "permission_denied", notProcessed: false });
+  });
+  for (const { address } of [site.doors.public, site.doors.api]) {
+    await assert.rejects(once(new WebSocket(`ws://${address}/admin/chat`), "open"));
+  }
+});
+
+test("a typed call fails if a middleware changes its URL, which the method would not see", async () => {
+  await using site = await serve(new Hono().use((c, next) => {
+    c.req.raw = new Request(`${c.req.url}&tenant=mine`, c.req.raw);
+    return next();
+  }));
+  await site.each((door) => assert.rejects(clientAt(door).user({ id: "7" }), { status: "internal" }));
 });
