@@ -1,3 +1,4 @@
+// test: slow, on bun
 import { system as machine } from "../../../mod.ts";
 import { testRegistry } from "../../../testing/conformance/registry.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";

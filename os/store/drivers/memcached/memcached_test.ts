@@ -1,3 +1,4 @@
+// test: slow, on deno
 /** The store `memcached`, on Debian's server. */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
