@@ -1,8 +1,8 @@
 /**
  * The unique fields of the stores that use SQL. The database itself refuses a duplicate, whichever process writes.
  *
- * An index does not know the time, so an expired row keeps its value until the row is removed. Whoever needs the value
- * removes that row.
+ * An index does not know the time, so an expired row keeps its value until the row is removed. A writer that needs
+ * the value removes that row.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * What stands behind a door with handlers: the services of a mesh, or those of this process.
+ * The services that a door calls: those of a mesh, or those of this process.
  *
  * @module
  */
