@@ -45,7 +45,7 @@ export interface ReadOptions {
   /** The user's own flags. @default {{}} */
   readonly own?: OwnFlags;
   /** Matches the names of own flags that `MUON_*` and `MICRO_*` set, too. @default {none} */
-  readonly ownVariables?: RegExp | undefined;
+  readonly ownVariables?: Pick<RegExp, "test"> | undefined;
   /** Plugins that can be chosen by name. */
   readonly catalog: PluginCatalog;
   /** Options passed in code. @default {{}} */

@@ -85,6 +85,8 @@ export interface Command<F extends OwnFlags = OwnFlags> {
   readonly serviceFlags?: readonly string[];
   /** Whether a section of its name in `muon.json` has defaults for its flags. @default {false} */
   readonly hasProjectSection?: boolean;
+  /** Its flags that no variable sets, because those variables are meant for another command. @default {[]} */
+  readonly withoutVariables?: readonly string[];
   /** More for `muon help COMMAND`. @default {nothing} */
   readonly details?: string;
   /** Lowest level that is logged unless a flag sets it. @default {"error"} */

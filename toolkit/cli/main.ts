@@ -95,17 +95,25 @@ async function run(
 ): Promise<number> {
   const { default: command } = await entry.load();
   const { name, remote = false } = entry;
-  const { serviceFlags = [], logLevel = "error" } = command;
+  const { serviceFlags = [], logLevel = "error", withoutVariables = [] } = command;
+  const ownVariables = {
+    test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !withoutVariables.includes(flag),
+  };
   const own = { ...COMMON_FLAGS, ...command.flags };
   const flags = remote ? { ...own, ...PROXY_FLAGS } : own;
   const known = { name, flags: [...Object.keys(flags), ...serviceFlags] };
   const project = command.hasProjectSection
-    ? await (await import("./project_defaults.ts")).withProjectFlags(args, { name, flags, serviceFlags })
+    ? await (await import("./project_defaults.ts")).withProjectFlags(args, {
+      name,
+      flags,
+      serviceFlags,
+      withoutVariables,
+    })
     : undefined;
   const { rest, notes } = withoutUnusedFlags(project?.args ?? args, known);
   return await withLine(
     rest,
-    { flags, serviceFlags, signal: io.signal, ...options, code: { logLevel, ...options.code } },
+    { flags, serviceFlags, ownVariables, signal: io.signal, ...options, code: { logLevel, ...options.code } },
     async (line) => {
       checkCommonFlags(line.flags);
       const variables = command.needs === "nothing"
@@ -130,12 +138,13 @@ async function withLine<F extends OwnFlags>(
   args: readonly string[],
   { code, signal, ...options }:
     & { readonly flags: F; readonly signal: AbortSignal; readonly serviceFlags?: readonly string[] }
+    & { readonly ownVariables?: Pick<RegExp, "test"> }
     & MainOptions,
   action: (line: CommandLine<F>) => Promise<number>,
 ): Promise<number> {
   const line = await readCommandLine(args, {
-    ...options,
     ownVariables: COMMAND_VARIABLES,
+    ...options,
     code: { logLevel: "error", namespace: await namespaceHere(), ...code },
   }).catch((error) => {
     // Nothing has started yet: a flag names a file or a plugin that cannot be read.

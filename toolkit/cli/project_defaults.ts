@@ -25,7 +25,12 @@ const FILES = "files";
  */
 export async function withProjectFlags(
   args: readonly string[],
-  command: { readonly name: string; readonly flags: OwnFlags; readonly serviceFlags: readonly string[] },
+  command: {
+    readonly name: string;
+    readonly flags: OwnFlags;
+    readonly serviceFlags: readonly string[];
+    readonly withoutVariables: readonly string[];
+  },
 ): Promise<{ readonly args: readonly string[]; readonly notes: readonly string[] }> {
   const known = [
     ...Object.keys(command.flags),
@@ -38,7 +43,9 @@ export async function withProjectFlags(
   const notes: string[] = [];
   for (const [key, value] of Object.entries(await sectionOf(command.name))) {
     const name = key.replaceAll("-", "_");
-    const variables = [variableOf(name), `MICRO_${name.toUpperCase()}`];
+    const variables = command.withoutVariables.includes(name)
+      ? []
+      : [variableOf(name), `MICRO_${name.toUpperCase()}`];
     if (
       name === FILES || value === null || given.includes(name) || variables.some((each) => process.env[each])
     ) continue;

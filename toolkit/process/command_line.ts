@@ -111,7 +111,7 @@ export async function readCommandLine<const F extends OwnFlags>(
   { flags, serviceFlags = [], ownVariables, code = {}, system: given }: {
     readonly flags: F;
     readonly serviceFlags?: readonly string[];
-    readonly ownVariables?: RegExp;
+    readonly ownVariables?: Pick<RegExp, "test">;
     readonly code?: MeshOptions;
     readonly system?: System;
   },

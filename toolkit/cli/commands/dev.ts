@@ -37,6 +37,7 @@ export default defineCommand({
   },
   needs: "mesh",
   hasProjectSection: true,
+  withoutVariables: Object.keys(API_FLAGS).filter((name) => name !== "api_address" && name !== "api_cors"),
   async run(io, line) {
     const words = line.words.slice(0, line.words.length - line.afterDashes.length);
     const named = words.length > 0 ? words : await projectFiles("dev");

@@ -31,7 +31,7 @@ async function freePort() {
   return port;
 }
 
-async function dev(t: TestContext, files: Record<string, string>, runtimeArgs: string[] = []) {
+async function dev(t: TestContext, files: Record<string, string>, { runtimeArgs = [], env = {} } = {}) {
   const cwd = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
   const write = (name: string, text: string) => writeFile(join(cwd, name), text);
   const defaults = {
@@ -50,7 +50,7 @@ async function dev(t: TestContext, files: Record<string, string>, runtimeArgs: s
     ...onDeno,
     ...runtimeArgs,
   ];
-  const muon = spawnOn(currentRuntime(), "toolkit/cli/muon.ts", { args, cwd });
+  const muon = spawnOn(currentRuntime(), "toolkit/cli/muon.ts", { args, cwd, env });
   t.after(async () => {
     await muon.stop("SIGINT");
     await rm(cwd, { recursive: true, force: true });
@@ -87,7 +87,9 @@ for (const [name, source] of Object.entries(FIXED)) {
 
 test("an attached debugger does not hold up a save, and can attach again", async (t) => {
   const address = `127.0.0.1:${await freePort()}`;
-  const { muon, write, ready } = await dev(t, { "main.ts": service() }, [`--inspect=${address}`]);
+  const { muon, write, ready } = await dev(t, { "main.ts": service() }, {
+    runtimeArgs: [`--inspect=${address}`],
+  });
   const attach = async () => {
     const socket = new WebSocket(muon.stderr.match(new RegExp(`ws://${address}\\S+`, "g")).at(-1));
     await once(socket, "open");
@@ -146,11 +148,11 @@ const SHOP = `import { Method, run, Service } from "${pathToFileURL(join(ROOT, "
 await run(Shop);`;
 
 /** Starts `muon dev` with a gateway, and returns a function that posts to that gateway. */
-async function devWithApi(t: TestContext, flags: object, files = {}) {
+async function devWithApi(t: TestContext, flags: object, { files = {}, env = {} } = {}) {
   const settings = JSON.stringify({
     dev: { web_address: "127.0.0.1:0", api_address: "127.0.0.1:0", ...flags },
   });
-  const running = await dev(t, { "shop.ts": SHOP, "muon.json": settings, ...files });
+  const running = await dev(t, { "shop.ts": SHOP, "muon.json": settings, ...files }, { env });
   const address = await eventually(() => /api +http:..(\S+)/.exec(running.muon.stdout)?.[1]);
   return {
     ...running,
@@ -176,7 +178,9 @@ test("a site is served as in production, and restarts alone when its imports cha
   const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
     import { word } from "./word.ts";
     export default defineWeb({ handlers: [({ path }) => path === "/" ? { status: 200, headers: {}, body: word } : undefined] });`;
-  const { muon, post, write, ready } = await devWithApi(t, { api_web: "web.ts" }, { "web.ts": web });
+  const { muon, post, write, ready } = await devWithApi(t, { api_web: "web.ts" }, {
+    files: { "web.ts": web },
+  });
   assert.equal(String((await post("/")).bytes), "old");
   assert.equal((await post("/shop/secret")).status, 404);
   await write("word.ts", `${word("")} throw new Error("a typo");`);
@@ -194,7 +198,9 @@ test("a site starts before its page is built, and /docs does not hide that page"
     from("mod.ts")
   }";
     export default defineWeb({ handlers: [docsPage, staticFiles("dist", { fallback: "index.html" })] });`;
-  const { muon, cwd, address, write } = await devWithApi(t, { api_web: "web.ts" }, { "web.ts": web });
+  const { muon, cwd, address, write } = await devWithApi(t, { api_web: "web.ts" }, {
+    files: { "web.ts": web },
+  });
   await muon.ready(/files of dist, which is not built yet/);
   await mkdir(join(cwd, "dist"));
   await write("dist/index.html", "home");
@@ -206,9 +212,29 @@ test("a site starts before its page is built, and /docs does not hide that page"
 
 test("an edit of .env restarts a service with the new values", async (t) => {
   const files = { ".env": "TEA=green", "main.ts": service({}, "console.log(`tea is ${process.env.TEA}`);") };
-  const { muon, write, ready } = await dev(t, files, currentRuntime() === "bun" ? [] : ["--env-file=.env"]);
+  const { muon, write, ready } = await dev(t, files, {
+    runtimeArgs: currentRuntime() === "bun" ? [] : ["--env-file=.env"],
+  });
   await ready(1);
   await write(".env", "TEA=black");
   await ready(2);
   assert.match(muon.stdout, /tea is green[^]*tea is black/);
+});
+
+test("the variables of production's gateway change neither the gateway nor the flags of muon.json", async (t) => {
+  const variables = {
+    MUON_API_AUTH: "keys:missing.txt",
+    MICRO_API_HANDLER: "unknown",
+    MUON_API_HOST: "shop.example",
+  };
+  const host = "shop.localhost";
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+    export default defineWeb({ expose: "shop" });`;
+  for (const site of [{}, { api_web: "web.ts" }]) {
+    const { post } = await devWithApi(t, { api_host: host, ...site }, {
+      env: variables,
+      files: { "web.ts": web },
+    });
+    assert.equal((await post("/shop/secret", { host })).status, 204);
+  }
 });

@@ -108,7 +108,7 @@ export async function startDevServers(
   }
 }
 
-/** Variables may have the hosts and pages of production, which must not reach private methods. */
+/** Flags may have the hosts and pages of production, which must not reach private methods. */
 function forEveryMethod(flags: ApiLine["flags"], note: (text: string) => void): ApiLine["flags"] {
   const onLoopback = (flag: "api_host" | "api_cors"): string =>
     listOf(flags[flag]).filter((entry) => {

@@ -34,6 +34,12 @@ export interface SiteProcessOptions {
 
 /** How long the calls of a gateway may go on when it is replaced, in ms. A page's live stream would never end. */
 const LAST_CALLS = 300;
+/** Unsets the variables of `muon api`, which may have the settings of production. */
+const UNSET: Readonly<Record<string, string>> = Object.fromEntries(
+  Object.keys(API_FLAGS).flatMap((name) =>
+    ["MUON_", "MICRO_"].map((prefix) => [prefix + name.toUpperCase(), ""])
+  ),
+);
 
 /** The gateway of a site, in a process of its own. Disposing it ends the process. */
 export class SiteProcess implements AsyncDisposable {
@@ -58,7 +64,7 @@ export class SiteProcess implements AsyncDisposable {
     void this.#endAllBut(this.#serving);
     const given = Object.entries(flags).filter(([name, value]) => name in API_FLAGS && value !== undefined);
     const started = new ServiceProcess(commandFor(file), {
-      env: { ...env, [HANDOVER]: "true" },
+      env: { ...UNSET, ...env, [HANDOVER]: "true" },
       args: ["api", ...given.map(([name, value]) => `--${name}=${value}`)],
       runtimeArgs: forCommand(runtimeArgs),
       output: "pipe",
