@@ -29,7 +29,7 @@ const POSTGRES: Layer<PostgresQueries> = {
     (hasMethods(given, "unsafe", "release") && Symbol.asyncDispose in given),
   async run(on, sql, values) {
     checkConnected(on);
-    return await on.unsafe(sql, values as never[], { prepare: true }) as object[];
+    return await on.unsafe(sql, values as never[]) as object[];
   },
 };
 
