@@ -11,11 +11,15 @@ import { type Address, type AddressForm, parseAddress, type Server, TEXT } from 
 import type { EngineError, Failure } from "./errors.ts";
 import { type Environment, fileOfVariable } from "./files.ts";
 import { HttpCluster, type HttpRequest, type HttpResponse, type HttpWait } from "./http.ts";
+import { reloadingFetch, rotating, rotatingCertificates } from "./rotation.ts";
 
 /** How long a blocking query waits, in ms. A silent agent is noticed only after that. */
 const WAIT = 5_000;
 /** Reads and writes at once. All processes of a host share the 200 connections that an agent allows an address. */
 const CONNECTIONS = 4;
+
+/** The variables that name the files of certificates. */
+const CERTIFICATES = { ca: "CONSUL_CACERT", cert: "CONSUL_CLIENT_CERT", key: "CONSUL_CLIENT_KEY" } as const;
 
 const FORM: AddressForm = {
   engine: "Consul",
@@ -106,20 +110,18 @@ export class ConsulClient {
     const parsed = addressOf(options);
     const secure = /^(1|t|true)$/i.test(platform.env("CONSUL_HTTP_SSL") ?? "");
     const servers = parsed.servers.map((server) => ({ ...server, secure: secure || server.secure }));
-    const [ca, cert, key] = await Promise.all(
-      ["CACERT", "CLIENT_CERT", "CLIENT_KEY"].map((name) => fileOfVariable(`CONSUL_${name}`, platform)),
+    const files = await rotatingCertificates(
+      (part) => fileOfVariable(CERTIFICATES[part], platform),
+      { platform, fallback: tls },
     );
     const token = await tokenSource(platform);
     const login = parsed.user + parsed.password === ""
       ? platform.env("CONSUL_HTTP_AUTH")
       : `${parsed.user}:${parsed.password}`;
     const headers: Setup["headers"] = login ? { authorization: `Basic ${toBase64(utf8(login))}` } : {};
-    // muon's own certificates are renewed in place, so they are not copied without need.
-    const certificates = (ca ?? cert) === undefined
-      ? tls
-      : { ca: ca ?? tls?.ca, cert: cert ?? tls?.cert, key: key ?? tls?.key };
     const serverName = platform.env("CONSUL_TLS_SERVER_NAME");
-    const fetch = fetchOf(platform, serverName ? withServerNames(certificates, [serverName]) : certificates);
+    const certificates = serverName ? withServerNames(files.current, [serverName]) : files.current;
+    const fetch = reloadingFetch(fetchOf(platform, certificates), { files, clock });
     const concurrency = Number(parsed.options.get("connections") ?? options.connections ?? CONNECTIONS);
     const base = `/${parsed.path}`.replace(/\/+$/, "");
     return new ConsulClient({
@@ -209,18 +211,9 @@ export class ConsulClient {
 
 /** Returns a function that gives the current token. Tools such as Vault replace the file, so each request reads it. */
 async function tokenSource(platform: Environment): Promise<Setup["token"]> {
-  const read = async (): Promise<string | undefined> =>
-    (await fileOfVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim();
-  let token = await read();
+  const file = await rotating(async () => (await fileOfVariable("CONSUL_HTTP_TOKEN_FILE", platform))?.trim());
   const fixed = platform.env("CONSUL_HTTP_TOKEN");
-  if (fixed || token === undefined) return () => Promise.resolve(fixed);
-  let reading: Promise<string | undefined> | undefined;
-  return async () => {
-    reading ??= read().finally(() => reading = undefined);
-    // While the file is replaced, it may be missing or empty. Without a token, Consul would list no nodes.
-    token = await reading.catch((): undefined => undefined) || token;
-    return token;
-  };
+  return fixed || file.current === undefined ? () => Promise.resolve(fixed) : file.reload;
 }
 
 function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {

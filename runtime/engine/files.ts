@@ -10,7 +10,7 @@ import { StartError } from "../system/start_error.ts";
 import { text } from "../util/bytes.ts";
 
 /** What an engine reads its variables and files from. */
-export type Environment = Pick<Platform, "env" | "files">;
+export type Environment = Pick<Platform, "env" | "files" | "tlsFaults">;
 
 /**
  * Returns the text of a file.

@@ -13,6 +13,7 @@ import { type AddressForm, hostAndPort, parseAddress, TEXT } from "./address.ts"
 import { type EngineError, type Failure, failureOf } from "./errors.ts";
 import { readNamedFile } from "./files.ts";
 import { HttpCluster, type HttpResponse } from "./http.ts";
+import { reloadingFetch, rotating, rotatingCertificates } from "./rotation.ts";
 
 /** Where a pod has the files of its service account. */
 const ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -132,11 +133,15 @@ export class KubernetesClient {
       return (await readNamedFile(named ?? `${ACCOUNT}/${own}`, { setting, platform })).trim();
     };
     // A token is replaced before it expires, so each request reads it.
-    const token = () => read("token_file", "token");
-    await token();
-    const ca = await read("ca_file", "ca.crt");
-    const tls = ca === undefined ? {} : { ca };
-    const fetch = fetchOf(platform, tls);
+    const { reload: token } = await rotating(() => read("token_file", "token"));
+    const files = await rotatingCertificates(
+      async (part) => part === "ca" ? await read("ca_file", "ca.crt") : undefined,
+      { platform },
+    );
+    const fetchBy = (adapter: Parameters<typeof fetchOf>[0]): typeof globalThis.fetch =>
+      reloadingFetch(fetchOf(adapter, files.current), { files, clock });
+    const fetch = fetchBy(platform);
+    const fetchWith = platform.backgroundFetchWith?.bind(platform);
     return new KubernetesClient({
       cluster: new HttpCluster({
         engine: "Kubernetes",
@@ -150,7 +155,7 @@ export class KubernetesClient {
       options: parsed.options,
       token,
       stays,
-      backgroundFetch: platform.backgroundFetchWith?.(tls),
+      backgroundFetch: fetchWith && fetchBy({ fetchWith }),
       clock,
     });
   }

@@ -7,6 +7,7 @@
 import type { DialTlsOptions } from "../system/platform.ts";
 import { parseAddress, TEXT } from "./address.ts";
 import { type Environment, readNamedFile } from "./files.ts";
+import { rotatingCertificates, withCertificates } from "./rotation.ts";
 
 const USAGE = "mysql://user:password@host:port/database";
 /** The path of a Unix socket in the place of the host, as MySQL Shell takes it. */
@@ -18,6 +19,8 @@ export interface MysqlAddress {
   readonly text: string;
   /** Options of the package, with those for TLS unless it is turned off. */
   readonly client: Readonly<Record<string, unknown>>;
+  /** Reads the files again. That renews the certificates in `client.ssl`, in place. Never rejects. */
+  readonly reload: () => Promise<unknown>;
   /** Whether a server without TLS will do. */
   readonly allowsPlain: boolean;
   /** Maximum number of connections for reads, and for writes. */
@@ -69,23 +72,21 @@ export async function readMysqlAddress(
   if (mode === "verify_identity" && /^[\d.]+$|:/.test(server!.host)) {
     throw invalid("VERIFY_IDENTITY needs the name of the host, not an IP address");
   }
-  const file = async (part: keyof DialTlsOptions): Promise<string | undefined> => {
-    const named = options.get(`ssl-${part}`);
-    if (named === undefined) return verifies ? tls?.[part] : undefined;
-    return await readNamedFile(named, { setting: `ssl-${part}`, platform });
-  };
   // The mysql client encrypts a socket only on demand, too.
   const isPlain = mode === "disabled" || mode === "preferred" && socketPath !== undefined;
-  const ssl = isPlain ? undefined : {
-    ...{ ca: await file("ca"), cert: await file("cert"), key: await file("key") },
-    ...{ rejectUnauthorized: verifies, verifyIdentity: mode === "verify_identity" },
-  };
+  const { current: certificates, reload } = await rotatingCertificates(async (part) => {
+    const named = isPlain ? undefined : options.get(`ssl-${part}`);
+    return named && await readNamedFile(named, { setting: `ssl-${part}`, platform });
+  }, { platform, fallback: verifies ? tls : undefined });
+  const checks = { rejectUnauthorized: verifies, verifyIdentity: mode === "verify_identity" };
+  const ssl = isPlain ? undefined : withCertificates(checks, (part) => certificates[part]);
   return {
     text,
     client: {
       ...{ host: server!.host, port: server!.port, socketPath, user, password, database: path, ssl },
       ...(options.has("get-server-public-key") && { allowPublicKeyRetrieval: true }),
     },
+    reload,
     allowsPlain: mode === "preferred",
     max: Number(options.get("max") ?? 4),
   };

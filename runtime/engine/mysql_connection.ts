@@ -105,6 +105,7 @@ export class Connector implements Disposable {
   /** `undefined`: it is not known whether the server has TLS. */
   #usesTls: boolean | undefined;
   #probing: Promise<Connection> | undefined;
+  #closed = false;
 
   constructor(mysql: Mysql, address: MysqlAddress) {
     this.#mysql = mysql;
@@ -120,14 +121,19 @@ export class Connector implements Disposable {
 
   /** Gives up the connections that are not open yet. */
   [Symbol.dispose](): void {
+    this.#closed = true;
     for (const connection of this.#opening) connection.close(new Error("the connection was closed"));
   }
 
   async #open(usesTls: boolean): Promise<Connection> {
-    const { client, allowsPlain } = this.#address;
+    const { client, allowsPlain, reload } = this.#address;
+    const isEncrypted = usesTls && client.ssl !== undefined;
+    if (isEncrypted) await reload();
+    if (this.#closed) throw new Error("the connection was closed");
     const connection = new Connection(this.#mysql.createConnection({
       ...client,
-      ssl: usesTls ? client.ssl : undefined,
+      // A copy, because the package keeps TLS sessions for each such object.
+      ssl: isEncrypted ? { ...client.ssl as object } : undefined,
       connectTimeout: CONNECTING,
       keepAliveInitialDelay: KEEP_ALIVE,
       multipleStatements: true,

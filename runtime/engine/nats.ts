@@ -16,9 +16,10 @@ import { sharedBy } from "../util/shared.ts";
 import { type Address, type AddressForm, BOOLEAN, hostAndPort, parseAddress, TEXT } from "./address.ts";
 import { EngineError, type Failure } from "./errors.ts";
 import type { Environment } from "./files.ts";
-import { type Authenticators, loginOf } from "./nats_login.ts";
+import { type Authenticators, type Login, loginOf } from "./nats_login.ts";
 import { surviveEarlyAlerts } from "./early_alerts.ts";
 import { NatsSocket } from "./nats_socket.ts";
+import { withCertificates } from "./rotation.ts";
 
 /** What muon uses of the packages. */
 interface Library extends Authenticators {
@@ -354,12 +355,16 @@ async function open(
   const login = await loginOf(address, { library, platform });
   const handshakeFirst = address.options.get("tls_first") === "true";
   const inboxPrefix = address.options.get("inbox_prefix");
-  const certificates = { ca: tls?.ca, cert: tls?.cert, key: tls?.key, ...login.certificates };
-  const secure = address.secure || handshakeFirst || Object.keys(login.certificates).length > 0;
+  const certificates = withCertificates(
+    { handshakeFirst },
+    (part) => login.certificates[part] ?? tls?.[part],
+  );
+  const secure = address.secure || handshakeFirst ||
+    Object.values(login.certificates).some((pem) => pem !== undefined);
   const options: NodeConnectionOptions = {
     servers: address.servers.map(hostAndPort),
     ...login.options,
-    ...(secure ? { tls: { ...certificates, handshakeFirst } } : {}),
+    ...(secure ? { tls: certificates } : {}),
     ...(inboxPrefix === undefined ? {} : { inboxPrefix }),
     ...PATIENCE[address.servers.length === 1 ? "alone" : "several"],
     name: "muon",
@@ -392,10 +397,10 @@ async function open(
         reconnected: new Set(),
         denied: new Map(),
         denialListeners: new Set(),
-        disconnected: new Set([login.reload]),
+        disconnected: new Set(),
         connected: true,
       };
-      void watch(opened, log);
+      void watch(opened, login, log);
       return opened;
     } catch (cause) {
       if (isRefused(cause) && clock.now() < deadline) {
@@ -439,13 +444,16 @@ function isLoginRefused(error: unknown): boolean {
   return isError(error) && /^(Authorization|UserAuthenticationExpired)Error$/.test(error.name);
 }
 
-async function watch(opened: Opened, log: Logger): Promise<void> {
+async function watch(opened: Opened, login: Login, log: Logger): Promise<void> {
   const { connection, servers, reconnected, disconnected } = opened;
   for await (const status of connection.status()) {
     if (status.type === "disconnect" && opened.connected) {
       opened.connected = false;
       log.warn("the connection to NATS is lost, and is opened again", { servers });
       for (const listener of [...disconnected]) listener();
+    } else if (status.type === "reconnecting") {
+      // The package does not wait. If this attempt is faster than the read, the next one has the new files.
+      void login.reload();
     } else if (status.type === "reconnect") {
       if (!opened.connected) log.info("connected to NATS again", { servers });
       opened.connected = true;

@@ -10,6 +10,7 @@ import { StartError } from "../system/start_error.ts";
 import { utf8 } from "../util/bytes.ts";
 import type { Address } from "./address.ts";
 import { type Environment, fileOfVariable, readNamedFile } from "./files.ts";
+import { rotating, rotatingCertificates } from "./rotation.ts";
 
 /** What the package has for keys. */
 export interface Authenticators {
@@ -23,10 +24,10 @@ export interface Authenticators {
 export interface Login {
   /** Options of the connection. */
   readonly options: Pick<NodeConnectionOptions, "user" | "pass" | "token" | "authenticator">;
-  /** The certificates that variables name. */
+  /** The certificates that variables name. They are renewed in place. */
   readonly certificates: DialTlsOptions;
-  /** Reads the file with the key again, for the next connection: credentials expire, and are replaced. */
-  readonly reload: () => void;
+  /** Reads the files again, for the next connection: credentials expire, and are replaced. Never rejects. */
+  readonly reload: () => Promise<unknown>;
 }
 
 interface Sources {
@@ -46,11 +47,11 @@ export async function loginOf(address: Address, sources: Sources): Promise<Login
   const { platform } = sources;
   const isOwn = address.user !== "" || address.options.has("creds") || address.options.has("nkey");
   const variable = (name: string) => isOwn ? "" : platform?.env(name) ?? "";
-  const certificates: Record<string, string> = {};
-  for (const part of ["ca", "cert", "key"]) {
-    const pem = await fileOfVariable(`NATS_${part.toUpperCase()}`, platform);
-    if (pem !== undefined) certificates[part] = pem;
-  }
+  const files = await rotatingCertificates(
+    (part) => fileOfVariable(`NATS_${part.toUpperCase()}`, platform),
+    { platform },
+  );
+  const certificates = files.current;
   const user = address.user || variable("NATS_USER");
   const pass = address.password || variable("NATS_PASSWORD");
   const token = user || variable("NATS_TOKEN");
@@ -59,13 +60,11 @@ export async function loginOf(address: Address, sources: Sources): Promise<Login
     const name = `NATS_${kind.toUpperCase()}`;
     const path = address.options.get(kind) ?? variable(name);
     if (path === "") continue;
-    const { authenticator, reload } = await keyOf(
-      { kind, path, setting: isOwn ? `?${kind}=` : name },
-      sources,
-    );
-    return { options: { ...options, authenticator }, certificates, reload };
+    const key = await keyOf({ kind, path, setting: isOwn ? `?${kind}=` : name }, sources);
+    const reload = () => Promise.all([key.reload(), files.reload()]);
+    return { options: { ...options, authenticator: key.authenticator }, certificates, reload };
   }
-  return { options, certificates, reload() {} };
+  return { options, certificates, reload: files.reload };
 }
 
 async function keyOf(
@@ -75,7 +74,7 @@ async function keyOf(
     readonly setting: string;
   },
   { library, platform }: Sources,
-): Promise<{ readonly authenticator: Authenticator; readonly reload: () => void }> {
+): Promise<{ readonly authenticator: Authenticator; readonly reload: Login["reload"] }> {
   const authenticatorOf = kind === "creds" ? library.credsAuthenticator : library.nkeyAuthenticator;
   const read = async (): Promise<Uint8Array> => {
     const content = await readNamedFile(path, { setting, platform });
@@ -89,10 +88,6 @@ async function keyOf(
     }
     return bytes;
   };
-  let key = await read();
-  return {
-    authenticator: authenticatorOf(() => key),
-    // If the file is away for a moment, the old key may still do.
-    reload: () => void read().then((bytes) => key = bytes, () => {}),
-  };
+  const key = await rotating(read);
+  return { authenticator: authenticatorOf(() => key.current), reload: key.reload };
 }

@@ -206,10 +206,12 @@ export class PostgresLink<State> implements AsyncDisposable {
     attempt = 0,
   ): Promise<{ readonly client: PostgresClient; readonly session: PostgresSession }> {
     const { postgres, address, connections, clock, settings } = this.#options;
+    const login = server.attempts[attempt]!;
     const client = new PostgresClient({
       postgres,
       server: server.text,
-      settings: { ...server.attempts[attempt], ...settings },
+      settings: { ...login, pass: login.pass && (() => login.pass), ...settings },
+      reload: server.reload,
       connections,
       clock,
       // The package keeps a query while it reconnects. That query must be the check, not a write that may time out.

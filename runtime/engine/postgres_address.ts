@@ -9,6 +9,7 @@ import type { DialTlsOptions } from "../system/platform.ts";
 import { text } from "../util/bytes.ts";
 import { type AddressForm, hostAndPort, parseAddress } from "./address.ts";
 import { type Environment, readNamedFile } from "./files.ts";
+import { rotating, rotatingCertificates, withCertificates } from "./rotation.ts";
 import { isDenied, withCure } from "../system/system_error.ts";
 import { StartError } from "../system/start_error.ts";
 
@@ -18,6 +19,8 @@ export interface PostgresServer {
   readonly text: string;
   /** The options of the package `postgres` with which to connect. The second ones are for a server that refuses the first. */
   readonly attempts: readonly Readonly<Record<string, unknown>>[];
+  /** Reads the files again. That renews `pass` and the certificates in `ssl` of each attempt, in place. Never rejects. */
+  readonly reload: () => Promise<unknown>;
 }
 
 /** What an address says. */
@@ -141,7 +144,6 @@ export async function readPostgresAddress(
   if (ports!.length > 1 && ports!.length !== count) throw invalid("It needs one port, or one for each host");
   const user = given.user ?? platform?.env("PGUSERNAME") ?? platform?.env("USER");
   const database = given.dbname ?? user;
-  const passwords = given.password === undefined ? await fileOf(given, "passfile", platform) : undefined;
   const secure = await tlsOf(given, options);
   const connection = {
     application_name: given.application_name ?? given.fallback_application_name ?? "muon",
@@ -157,18 +159,20 @@ export async function readPostgresAddress(
   }
   const target = given.target_session_attrs ?? "any";
   const timeout = Number(given.connect_timeout) || 4;
-  const servers = Array.from({ length: count }, (_, at): PostgresServer => {
+  const servers = Array.from({ length: count }, async (_, at): Promise<PostgresServer> => {
     const host = hosts![at] || addresses![at] || "localhost";
     const port = Number(ports![at] ?? ports![0]) || FORM.port;
     const isSocket = host.startsWith("/") && !addresses![at];
+    const login = [isSocket ? "localhost" : host, `${port}`, database, user];
+    const password = await rotating(async () =>
+      given.password ?? passwordIn(await fileOf(given, "passfile", platform), login)
+    );
     const shared = {
       host: [addresses![at] || host],
       port: [port],
       ...(isSocket ? { path: `${host}/.s.PGSQL.${port}` } : {}),
       user,
       database,
-      pass: given.password ??
-        passwordIn(passwords, [isSocket ? "localhost" : host, `${port}`, database, user]),
       connection,
       connect_timeout: timeout,
       idle_timeout: Number(given.idle_timeout ?? 30),
@@ -181,11 +185,18 @@ export async function readPostgresAddress(
         ? { target_session_attrs: /only|^standby/.test(target) ? "read-only" : "read-write" }
         : {}),
     };
-    const attempts = (isSocket ? [false] : secure(host)).map((ssl) => ({ ...shared, ssl }));
-    return { text: hostAndPort({ host, port }), attempts };
+    const attempts = (isSocket ? [false] : secure.attemptsFor(host)).map((ssl) => ({
+      ...shared,
+      ssl,
+      get pass() {
+        return password.current;
+      },
+    }));
+    const reload = () => Promise.all([password.reload(), secure.reload?.()]);
+    return { text: hostAndPort({ host, port }), attempts, reload };
   });
   return {
-    servers,
+    servers: await Promise.all(servers),
     database,
     target: /only|^standby/.test(target) ? "standby" : /write|primary/.test(target) ? "primary" : "any",
     pooled,
@@ -237,46 +248,50 @@ function parametersOf(
   return { given: { ...given, sslmode: mode }, settings };
 }
 
-/** Returns a function that gives the package's option `ssl` for a host: one value for each attempt. */
-async function tlsOf(
-  given: Parameters,
-  { platform, tls }: PostgresAddressOptions,
-): Promise<(host: string) => unknown[]> {
+interface Encryption {
+  /** Returns the package's option `ssl` for a host: one value for each attempt. */
+  attemptsFor(host: string): unknown[];
+  /** Reads the certificates again. */
+  readonly reload?: () => Promise<unknown>;
+}
+
+async function tlsOf(given: Parameters, { platform, tls }: PostgresAddressOptions): Promise<Encryption> {
   // The package cannot bind a login to the channel. A verified certificate keeps out a server in between, too.
   const full = given.channel_binding === "require" || given.sslrootcert === "system";
   const mode = full
     ? "verify-full"
     : given.sslmode ?? (given.sslnegotiation === "direct" ? "require" : "prefer");
-  if (mode === "disable") return () => [false];
+  if (mode === "disable") return { attemptsFor: () => [false] };
   const mayBePlain = mode === "allow" || mode === "prefer";
   const verifies = mode.startsWith("verify");
-  const root = mayBePlain || given.sslrootcert === "system"
-    ? undefined
-    : await fileOf(given, "sslrootcert", platform);
-  const ca = root ?? (verifies && given.sslrootcert !== "system" ? tls?.ca : undefined);
-  const cert = await fileOf(given, "sslcert", platform);
-  const own = cert === undefined
-    ? verifies ? { cert: tls?.cert, key: tls?.key } : {}
-    : { cert, key: await fileOf(given, "sslkey", platform), passphrase: given.sslpassword };
+  const usesRoot = !mayBePlain && given.sslrootcert !== "system";
+  const hasCert = await fileOf(given, "sslcert", platform) !== undefined;
+  const { current: files, reload } = await rotatingCertificates(async (part) => {
+    if (part === "ca") return usesRoot ? await fileOf(given, "sslrootcert", platform) : undefined;
+    return hasCert ? await fileOf(given, `ssl${part}`, platform) : undefined;
+  }, { platform });
+  const certificate = (part: keyof DialTlsOptions): string | undefined => {
+    const mayFallBack = verifies && (part === "ca" ? usesRoot : !hasCert);
+    return files[part] ?? (mayFallBack ? tls?.[part] : undefined);
+  };
+  const hasCa = certificate("ca") !== undefined;
   const versions = { minVersion: given.ssl_min_protocol_version, maxVersion: given.ssl_max_protocol_version };
-  const checks = verifies || ca !== undefined
+  const checks = verifies || hasCa
     // Anybody gets a certificate from a public authority, so with those, the name is always checked.
-    ? {
-      ca,
-      ...(mode === "verify-full" || ca === undefined
-        ? {}
-        : { checkServerIdentity: (): undefined => undefined }),
-    }
+    ? mode === "verify-full" || !hasCa ? {} : { checkServerIdentity: (): undefined => undefined }
     : { rejectUnauthorized: false };
-  return (host) => {
+  const attemptsFor = (host: string): unknown[] => {
     const name = /^[\d.]+$|:/.test(host) ? { host } : { host, servername: host };
-    const ssl = Object.fromEntries(
-      Object.entries({ ...name, ...own, ...versions, ...checks }).filter(([, value]) => value !== undefined),
+    const fixed = Object.entries({ ...name, passphrase: given.sslpassword, ...versions, ...checks });
+    const ssl = withCertificates(
+      Object.fromEntries(fixed.filter(([, value]) => value !== undefined)),
+      certificate,
     );
     if (!mayBePlain) return [ssl];
     // With "prefer", the package goes on without TLS if the server has none, but it takes no certificate.
-    return mode === "allow" ? [false, ssl] : ["prefer", cert === undefined ? false : ssl];
+    return mode === "allow" ? [false, ssl] : ["prefer", hasCert ? ssl : false];
   };
+  return { attemptsFor, reload };
 }
 
 /** Where libpq looks for a file that no parameter names, by the variable that has the folder. Windows has `APPDATA`. */

@@ -34,6 +34,8 @@ export interface PostgresClientOptions {
   readonly server: string;
   /** The options of the package with which to connect. */
   readonly settings: Readonly<Record<string, unknown>>;
+  /** Renews the password and the certificates in the settings. Each new connection waits for it. @default {nothing} */
+  readonly reload?: () => Promise<unknown>;
   /** Maximum number of connections, without that for `LISTEN`. */
   readonly connections: number;
   /** Also tells which clients belong to one process. */
@@ -148,8 +150,8 @@ export class PostgresClient {
   };
 
   #create(max: number): FixedPool {
-    const { postgres, settings, clock } = this.#options;
-    const sockets = new PostgresSockets();
+    const { postgres, settings, reload, clock } = this.#options;
+    const sockets = new PostgresSockets(reload);
     const sql = postgres({
       ...settings,
       ...sockets.option,

@@ -21,6 +21,12 @@ interface Socket {
 export class PostgresSockets {
   /** Each socket with the bytes that it had received at the last look. */
   readonly #received = new Map<Socket, number>();
+  readonly #reload: () => Promise<unknown>;
+
+  /** @param reload Reads the files of the login again. The package gets a socket only afterwards. */
+  constructor(reload: () => Promise<unknown> = () => Promise.resolve()) {
+    this.#reload = reload;
+  }
 
   /** The package's option `socket`. On Cloudflare Workers, the package needs its own sockets. */
   get option(): { readonly socket?: (target: Target) => Promise<Socket> } {
@@ -56,7 +62,8 @@ export class PostgresSockets {
       socket.on("error", reject);
       socket.once("close", () => reject(new Error("the connection was closed")));
       // Version 3 of the package takes the name for TLS from the socket.
-      socket.once("connect", () => resolve(Object.assign(socket.setNoDelay(true), { host, port })));
+      const handOver = () => resolve(Object.assign(socket.setNoDelay(true), { host, port }));
+      socket.once("connect", () => void this.#reload().then(handOver));
     });
   }
 

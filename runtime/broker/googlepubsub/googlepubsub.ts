@@ -39,7 +39,7 @@ export interface GooglePubSubBrokerOptions {
   readonly namespace?: string | undefined;
   /** Clock, random numbers, ids, and the end of the turn. */
   readonly system: Pick<System, "clock" | "random" | "entropy"> & {
-    readonly platform: Pick<Platform, "endOfTurn">;
+    readonly platform: Pick<Platform, "endOfTurn"> & Partial<Pick<Platform, "env" | "files">>;
   };
   /** Logs each dead letter, and errors of the server. @default {SILENT} */
   readonly log?: Logger;
@@ -81,7 +81,9 @@ export async function createGooglePubSubBroker(
   const { system, log = SILENT, retry, maxMessage } = options;
   const address = pubSubAddress(options.address);
   checkLease(options.lease);
-  const link = await PubSubLink.open(address);
+  const { clock, platform } = system;
+  const environment = { env: (name: string) => platform.env?.(name), files: platform.files };
+  const link = await PubSubLink.open(address, { clock, platform: environment });
   try {
     const marker = await link.find(new Names(options.namespace, address.plain).marker).catch(
       unless(CODES.denied),

@@ -6,10 +6,14 @@
 
 import type * as Package from "@google-cloud/pubsub";
 import { EngineError, type Failure } from "../../engine/errors.ts";
+import type { Environment } from "../../engine/files.ts";
+import { throttled } from "../../engine/rotation.ts";
 import { messageOf } from "../../model/errors.ts";
+import type { Clock } from "../../system/clock.ts";
 import { loadPackage, rethrow } from "../../system/packages.ts";
 import { StartError } from "../../system/start_error.ts";
 import type { PubSubAddress } from "./address.ts";
+import { PubSubClients } from "./clients.ts";
 
 /** How long a call may take, in ms. */
 export const TIMEOUT = 10_000;
@@ -97,15 +101,18 @@ export class PubSubLink implements AsyncDisposable {
   /** The endpoint and the project, for errors. */
   readonly text: string;
   readonly #project: string;
-  readonly #publisher: Package.v1.PublisherClient;
-  readonly #subscriber: Package.v1.SubscriberClient;
+  readonly #clients: PubSubClients;
+  readonly #renew: () => Promise<unknown> | undefined;
 
   /**
    * Loads the package, and finds the project and the credentials.
    *
    * @throws {StartError} If one of them is missing.
    */
-  static async open({ project, endpoint }: PubSubAddress): Promise<PubSubLink> {
+  static async open(
+    { project, endpoint }: PubSubAddress,
+    { clock, platform }: { readonly clock: Clock; readonly platform: Environment },
+  ): Promise<PubSubLink> {
     const { PubSub, v1 } = await loadPackage<typeof Package>("@google-cloud/pubsub", {
       neededBy: "Google Cloud Pub/Sub",
       load: async () => {
@@ -124,9 +131,7 @@ export class PubSubLink implements AsyncDisposable {
       // It knows the emulator's variable. Deno has a global that would make the clients choose HTTP/1.
       const config = { ...await client.getClientConfig(), fallback: false } as never;
       if (client.projectId === "") throw new Error("no project is set");
-      const link = new PubSubLink(client, [new v1.PublisherClient(config), new v1.SubscriberClient(config)]);
-      await Promise.all([link.#publisher.initialize(), link.#subscriber.initialize()]);
-      return link;
+      return new PubSubLink(client, await PubSubClients.open({ v1, config, platform }), clock);
     } catch (cause) {
       throw new StartError(
         `Google Cloud Pub/Sub needs a project (--broker_address) and credentials (GOOGLE_APPLICATION_CREDENTIALS): ${
@@ -137,15 +142,13 @@ export class PubSubLink implements AsyncDisposable {
     }
   }
 
-  constructor(
-    client: Package.PubSub,
-    clients: readonly [Package.v1.PublisherClient, Package.v1.SubscriberClient],
-  ) {
+  constructor(client: Package.PubSub, clients: PubSubClients, clock: Clock) {
     const { servicePath = "pubsub.googleapis.com", port = 443 } = client.options;
     this.emulated = client.isEmulator;
     this.text = `${servicePath}:${port}/${client.projectId}`;
     this.#project = `projects/${client.projectId}`;
-    [this.#publisher, this.#subscriber] = clients;
+    this.#clients = clients;
+    this.#renew = throttled(() => clients.renew(), clock);
   }
 
   /** Returns the full name of a topic. */
@@ -169,7 +172,9 @@ export class PubSubLink implements AsyncDisposable {
     { timeout = TIMEOUT, signal }: { readonly timeout?: number; readonly signal?: AbortSignal | undefined } =
       {},
   ): Promise<T> {
-    const client = method === "createTopic" || method === "publish" ? this.#publisher : this.#subscriber;
+    await this.#renew();
+    const { publisher, subscriber } = this.#clients.current;
+    const client = method === "createTopic" || method === "publish" ? publisher : subscriber;
     const field = ["name", "subscription", "topic"].find((field) => field in request)!;
     const resource = request[field] as string;
     // Only the inner calls can be canceled. The outer ones add this header, by which Google routes a call.
@@ -256,6 +261,6 @@ export class PubSubLink implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all([this.#publisher.close(), this.#subscriber.close()]);
+    await this.#clients[Symbol.asyncDispose]();
   }
 }

@@ -10,6 +10,7 @@
 import type * as Package from "@platformatic/kafka";
 import { hostAndPort } from "../../engine/address.ts";
 import { EngineError, type Failure } from "../../engine/errors.ts";
+import { withCertificates } from "../../engine/rotation.ts";
 import { messageOf } from "../../model/errors.ts";
 import type { Clock } from "../../system/clock.ts";
 import { loadPackage, PackageError, rethrow } from "../../system/packages.ts";
@@ -139,12 +140,12 @@ export class Connections {
   #reached = false;
 
   constructor(options: ConnectionsOptions) {
-    const { kafka, clientId, address: { secure }, tls: { ca, cert, key } = {} } = options;
+    const { kafka, clientId, address: { secure }, tls } = options;
     this.#options = options;
     const sasl = this.#sasl();
     this.#pool = new kafka.ConnectionPool(clientId, {
       requestTimeout: NEVER,
-      ...secure && { tls: { ca, cert, key } },
+      ...secure && { tls: withCertificates({}, (part) => tls?.[part]) },
       ...sasl && { sasl },
     });
   }

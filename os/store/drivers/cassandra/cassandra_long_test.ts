@@ -14,6 +14,7 @@ import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../../tests/fixtures/tls
 import { until } from "../../../../tests/support/engines.ts";
 import { recovered } from "../../../../tests/support/faulty_store.ts";
 import { dbOf, meshOn, sales, testRowStore } from "../../../../tests/support/row_stores.ts";
+import { CLIENT, filesWith, NEXT, tlsFront } from "../../../../tests/support/rotation.ts";
 import { withStore } from "../../../../tests/support/stores.ts";
 import { without } from "../../../../tools/programs.ts";
 import { currentRuntime, runCommand } from "../../../../tools/runtimes.ts";
@@ -179,6 +180,17 @@ describe("the store cassandra", { skip }, () => {
     using _ = { [Symbol.dispose]: () => void plain.close() };
     await using mesh = await meshOn(`cassandra://127.0.0.1:${plain.address().port}/shop?tls=true`);
     await assert.rejects(mesh.use(sales).get("1"), { message: /TLS on this port/ });
+  });
+
+  test("a new connection has the authority that the file has by then", async () => {
+    const [url, { port }] = [await empty(), await server()];
+    using front = await tlsFront(port, { demandsCertificate: false });
+    using files = filesWith(CLIENT);
+    await using mesh = await meshOn(`${url.replace(`:${port}`, `:${front.port}`)}?ca=${files.path("ca")}`);
+    await recovered(() => mesh.use(sales).set("1", { cents: 5 }));
+    files.write(NEXT);
+    await front.restart(NEXT);
+    await until(() => mesh.use(sales).get("1"));
   });
 
   test("TLS checks the authority and the name", async () => {

@@ -7,6 +7,7 @@
 import { type Address, hostAndPort, parseAddress, TEXT } from "../../../../runtime/engine/address.ts";
 import { EngineError, type Failure } from "../../../../runtime/engine/errors.ts";
 import { readNamedFile } from "../../../../runtime/engine/files.ts";
+import { rotatingCertificates, withCertificates } from "../../../../runtime/engine/rotation.ts";
 import { messageOf } from "../../../../runtime/model/errors.ts";
 import { checkFormat } from "../../../../runtime/model/stored_format.ts";
 import { loadPackage, rethrow } from "../../../../runtime/system/packages.ts";
@@ -171,15 +172,18 @@ export class CassandraClient implements AsyncDisposable {
     });
     const { options, secure } = address;
     const file = options.get("ca");
-    const ca = file === undefined ? tls?.ca : await readNamedFile(file, { setting: "ca", platform });
+    const files = await rotatingCertificates(
+      async (part) =>
+        part === "ca" && file ? await readNamedFile(file, { setting: "ca", platform }) : undefined,
+      { platform, fallback: tls },
+    );
     // The package's default is to accept any certificate.
-    const ssl = {
-      rejectUnauthorized: true,
-      ca,
-      cert: tls?.cert,
-      key: tls?.key,
-      servername: options.get("servername"),
-    };
+    const checks = { rejectUnauthorized: true, servername: options.get("servername") };
+    const ssl = withCertificates(checks, (part) => {
+      // The package has no hook before it connects. If this attempt fails, the next one has the new file.
+      void files.reload();
+      return files.current[part];
+    });
     const client = new CassandraClient(loaded.default ?? loaded, address, secure ? ssl : undefined);
     try {
       await client.#checkKeyspace();

@@ -13,6 +13,7 @@ import {
   type HttpResponse,
   type HttpWait,
 } from "../../../../runtime/engine/http.ts";
+import { reloadingFetch, rotatingCertificates } from "../../../../runtime/engine/rotation.ts";
 import { type Clock, sleep } from "../../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../../runtime/system/fetch.ts";
 import type { DialTlsOptions, System } from "../../../../runtime/system/platform.ts";
@@ -91,8 +92,12 @@ export class ElasticClient {
     },
   ): Promise<ElasticClient> {
     const file = options.get("ca");
-    const ca = file && await readNamedFile(file, { setting: "ca", platform });
-    const fetch = fetchOf(platform, ca === undefined ? tls : { ca, cert: tls?.cert, key: tls?.key });
+    const files = await rotatingCertificates(
+      async (part) =>
+        part === "ca" && file ? await readNamedFile(file, { setting: "ca", platform }) : undefined,
+      { platform, fallback: tls },
+    );
+    const fetch = reloadingFetch(fetchOf(platform, files.current), { files, clock });
     const key = platform.env("ELASTICSEARCH_API_KEY");
     const authorization = user + password === ""
       ? key && `ApiKey ${key.trim()}`
