@@ -60,6 +60,7 @@ export {
   type DeadLetters,
   type Delivery,
   type DeliveryResult,
+  type InSequence,
   type Message,
   type PublishMessageOptions,
   type QueueState,
@@ -81,6 +82,7 @@ export type {
   ListenDriver,
   Listener,
   QueueDriver,
+  TopicMessage,
 } from "./runtime/broker/driver.ts";
 export type { Member, Reserved } from "./runtime/broker/member.ts";
 export type { ScheduleStore } from "./runtime/broker/scheduler.ts";

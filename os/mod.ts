@@ -48,7 +48,13 @@ export type {
 export { type Backend, type Swap, type Versioned, VersionedKv } from "./store/versioned.ts";
 export { event, type EventToPublish } from "./outbox/waiting_event.ts";
 export type { FirstOptions } from "./outbox/first.ts";
-export { type DatabaseOutbox, type Outbox, outbox, type OutboxPublishOptions } from "./outbox/outbox.ts";
+export {
+  type DatabaseOutbox,
+  type Outbox,
+  outbox,
+  type OutboxOptions,
+  type OutboxPublishOptions,
+} from "./outbox/outbox.ts";
 export type {
   EmbeddedDatabase,
   MysqlPool,

@@ -11,13 +11,13 @@ const PAUSES = [5, 10, 20, 40, 80, 160, 320] as const;
 
 /** A series of polls with growing pauses. */
 export class CommitPolls implements Disposable {
-  /** What each poll calls. */
-  poll: () => void = () => {};
   readonly #clock: Clock;
+  readonly #poll: () => void;
   #next: { readonly timer: Timer; readonly step: number } | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, poll: () => void) {
     this.#clock = clock;
+    this.#poll = poll;
   }
 
   /** Starts the series again. A steady flow of events does not put off the first poll. */
@@ -32,7 +32,7 @@ export class CommitPolls implements Disposable {
   #schedule(step: number): void {
     this.#next?.timer.cancel();
     const fire = (): void => {
-      this.poll();
+      this.#poll();
       this.#schedule(step + 1);
     };
     this.#next = step < PAUSES.length ? { step, timer: this.#clock.after(PAUSES[step]!, fire) } : undefined;

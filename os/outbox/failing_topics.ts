@@ -11,7 +11,7 @@
 import type { Clock } from "../../runtime/system/clock.ts";
 
 /** How long a failing topic holds up the others, in ms. */
-const GRACE = 3_000;
+export const GRACE = 3_000;
 /** How often a topic is tried while others are published, in ms. */
 const RETRY = 5_000;
 
@@ -36,6 +36,11 @@ export class FailingTopics {
   /** Whether the broker has accepted nothing since a topic began to fail. */
   get brokerIsAway(): boolean {
     return this.#since.size > 0 && !this.#othersWork;
+  }
+
+  /** Whether the last event of a topic that was tried has failed. */
+  has(topic: string): boolean {
+    return this.#since.has(topic);
   }
 
   /** Notes a failure. Returns whether the topic is skipped; otherwise all events must wait. */

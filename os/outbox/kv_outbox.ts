@@ -21,6 +21,7 @@ import {
   LEASE,
   type OutboxEntry,
   type OutboxStore,
+  type Refusal,
   type Relayed,
   Tally,
 } from "./outbox_store.ts";
@@ -32,6 +33,7 @@ import {
   eventOf,
   keysOf,
   leaseKey,
+  leftPrefixOf,
   OUTBOX,
   prefixOf,
   stepOf,
@@ -65,16 +67,40 @@ interface Lane {
 export class KvOutbox implements OutboxStore {
   readonly #open: () => Promise<Kv>;
   readonly #clock: Clock;
+  readonly #services: readonly string[];
   readonly #ending = new Closing();
   /** Revisions of the leases that this process holds. */
   readonly #leases = new Map<string, number>();
   readonly #lanes = new Map<string, Lane>();
   /** When the next event is due, and when to read the index in any case. */
   #due = { next: Infinity, stale: -Infinity };
+  /** Whether another process may have read events of this process since the last {@link KvOutbox.takeBack}. */
+  #mayHaveLeft = false;
 
-  constructor(open: () => Promise<Kv>, clock: Clock) {
+  /** @param services The names of the process's services. */
+  constructor(open: () => Promise<Kv>, clock: Clock, services: readonly string[] = []) {
     this.#open = open;
     this.#clock = clock;
+    this.#services = services;
+  }
+
+  /** Notes that this process has committed an event. */
+  written(): void {
+    this.#mayHaveLeft = true;
+  }
+
+  /** Returns the events that other services have left to the services of this process to the lane of a broker. */
+  async takeBack(broker: string): Promise<void> {
+    const kv = await this.#open();
+    for (const service of this.#services) {
+      for (const { key, revision } of await inOrder(kv, leftPrefixOf({ service, broker }))) {
+        const entry = await kv.get(key);
+        const event = entry && eventOf(entry.value);
+        if (event !== undefined) {
+          await commit(kv, [{ key, value: null, revision }, stepOf({ ...event, broker })]);
+        }
+      }
+    }
   }
 
   /** Whether the store has events for a broker that no process is publishing, now or for later. */
@@ -96,6 +122,8 @@ export class KvOutbox implements OutboxStore {
     const kv = await this.#open();
     if (this.#due.next <= this.#clock.wall() || this.#due.stale <= this.#clock.now()) {
       this.#due = { next: await this.#admit(kv, broker), stale: this.#clock.now() + SCHEDULED };
+      if (this.#mayHaveLeft) await this.takeBack(broker);
+      this.#mayHaveLeft = false;
     }
     const lanes = [ANY_BROKER, broker];
     const has = await Promise.all(
@@ -103,6 +131,7 @@ export class KvOutbox implements OutboxStore {
         this.#lanes.get(lane)?.entries.size || await hasEntries(kv, prefixOf("lanes", lane))
       ),
     );
+    this.#mayHaveLeft ||= has.some(Boolean);
     return { lanes: lanes.filter((_, at) => has[at]), next: this.#due.next };
   }
 
@@ -136,7 +165,7 @@ export class KvOutbox implements OutboxStore {
   async settle({ published, refused, postponed }: Relayed): Promise<void> {
     const kv = await this.#open();
     await commit(kv, published.map(({ position: key }) => ({ key, value: null })));
-    for (const [entry, reason] of refused) await commit(kv, refusal(entry as Read, { reason, kv }));
+    for (const [entry, why] of refused) await commit(kv, refusal(entry as Read, { ...why, kv }));
     for (const { position: key, order: revision, event } of postponed) {
       const keys = keysOf(brokerIn(key), event!);
       await commit(kv, [
@@ -352,12 +381,13 @@ async function inOrder(kv: Kv, prefix: string): Promise<readonly Listed[]> {
 /** Returns the steps that set an entry aside. It gets the reason if it is an event, and there is room. */
 function refusal(
   { position, event, value }: Read,
-  { reason, kv }: { reason: string; kv: Kv },
+  { reason, leftTo, kv }: Refusal & { readonly kv: Kv },
 ): readonly KvStep[] {
   const marked = event && utf8(JSON.stringify({ ...JSON.parse(text(value)), refused: reason }));
   return [
     {
-      key: OUTBOX.refused + position.slice(position.indexOf("/") + 1),
+      key: (leftTo === undefined ? OUTBOX.refused : leftPrefixOf(leftTo)) +
+        position.slice(position.indexOf("/") + 1),
       value: marked !== undefined && marked.length <= kv.can.maxValue ? marked : value,
     },
     { key: position, value: null },

@@ -5,11 +5,11 @@
  */
 
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
-import { LEASE, type OutboxStore } from "./outbox_store.ts";
+import { LEASE, leaseFor, type RelaySource } from "./outbox_store.ts";
 
 /** Takes the leases of lanes, and renews them until they are released. */
 export class Leases {
-  readonly #store: Pick<OutboxStore, "lease" | "release">;
+  readonly #store: Pick<RelaySource, "lease" | "release" | "wait">;
   readonly #clock: Clock;
   /** When each lease ends, on the steady clock. */
   readonly #held = new Map<string, number>();
@@ -17,7 +17,7 @@ export class Leases {
   /** A renewal must not overtake a release. */
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(store: Pick<OutboxStore, "lease" | "release">, clock: Clock) {
+  constructor(store: Pick<RelaySource, "lease" | "release" | "wait">, clock: Clock) {
     this.#store = store;
     this.#clock = clock;
   }
@@ -29,6 +29,9 @@ export class Leases {
 
   /** Takes the leases that are free, and releases those of all other lanes. Returns the lanes that it holds. */
   hold(lanes: readonly string[]): Promise<readonly string[]> {
+    // A renewal may be waiting for a connection.
+    const isUnchanged = lanes.length === this.#held.size && lanes.every((lane) => this.holds(lane));
+    if (isUnchanged && lanes.length > 0) return Promise.resolve(lanes);
     return this.#inTurn(async () => {
       for (const lane of [...this.#held.keys()]) {
         if (lanes.includes(lane)) continue;
@@ -44,7 +47,8 @@ export class Leases {
 
   async #take(lane: string): Promise<void> {
     const asked = this.#clock.now();
-    if (await this.#store.lease(lane)) this.#held.set(lane, asked + LEASE);
+    const ms = leaseFor(this.#store.wait);
+    if (await this.#store.lease(lane, ms)) this.#held.set(lane, asked + ms);
     else this.#held.delete(lane);
   }
 

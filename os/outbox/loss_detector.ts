@@ -14,7 +14,7 @@ import type { EventName } from "./outbox_entries.ts";
 /** By how much another process's clock may be ahead when it publishes a timer, in ms. */
 const CLOCK_SKEW = 5_000;
 /** Number of timers that are sampled. */
-const TIMERS = 3;
+export const TIMERS = 3;
 /** Age up to which a row of `muon_handled` is taken as a sample, in ms. Rows are deleted after 30 days. */
 const SAMPLE_AGE = 28 * 86_400_000;
 /** How long such a sample is sure to stay, in ms. */
@@ -29,18 +29,29 @@ const LOST: Readonly<Record<string, string>> = {
 /** An event for later as it was sampled. `due` is in ms since the epoch. */
 type SampledTimer = EventName & { readonly due: number; readonly lastChange: string | undefined };
 
+/** A row of `muon_handled`: that with a key, or any that was written after a time in ms since the epoch. */
+export type Expected = { readonly key: string } | { readonly after: number };
+
+/** Enough of both tables to tell that the samples are unchanged. */
+export interface Summary {
+  /** When the events of {@link Samples.lastTimers} are due, the latest first, in ms since the epoch. */
+  readonly lastDue: readonly number[];
+  /** Whether the expected row exists. */
+  readonly hasHandled: boolean;
+}
+
 /** What the detector reads. */
 export interface Samples {
-  /** Returns the events for a broker that are due last. */
-  lastTimers(broker: string, count: number): Promise<readonly EventName[]>;
+  /** Returns the summary with one statement. */
+  summary(broker: string, expected: Expected): Promise<Summary>;
+  /** Returns the {@link TIMERS} events for a broker that are due last, the latest first. */
+  lastTimers(broker: string): Promise<readonly EventName[]>;
   /** Returns when an event for later is due, in ms since the epoch; `undefined` if it is not in the table. */
   dueTimeOf(timer: EventName): Promise<number | undefined>;
   /** Returns a value that changes whenever muon cancels or replaces a timer; `undefined` if there is no note of that. */
   lastChangeOf(timer: EventName): Promise<string | undefined>;
   /** Returns the key of some row of `muon_handled` that was written after a time, in ms since the epoch. */
   handledAfter(time: number): Promise<string | undefined>;
-  /** Whether `muon_handled` has a row with that key. */
-  hasHandled(key: string): Promise<boolean>;
 }
 
 /** Notices lost rows, and logs each loss once. */
@@ -77,10 +88,18 @@ export class LossDetector {
     return this.#timers.length === 0 ? next < Infinity && this.#isFarAhead(next) : next === Infinity;
   }
 
-  /** Checks the samples, and takes new ones. */
+  /** Checks the samples, and takes new ones if they have changed. */
   async check(broker: string): Promise<void> {
-    await this.#checkTimers(broker);
-    await this.#checkHandled();
+    const now = this.#clock.wall();
+    if (this.#handled !== undefined && now >= this.#handled.staysUntil) this.#handled = undefined;
+    const after = Math.floor(now - SAMPLE_AGE);
+    const { lastDue, hasHandled } = await this.#samples.summary(broker, this.#handled ?? { after });
+    if (String(lastDue) !== String(this.#timers.map(({ due }) => due))) await this.#checkTimers(broker);
+    if (hasHandled === (this.#handled !== undefined)) return;
+    if (!hasHandled) this.#emptied("muon_handled");
+    this.#handled = undefined;
+    const key = await this.#samples.handledAfter(after);
+    if (key !== undefined) this.#handled = { key, staysUntil: now + SAMPLE_LIFE };
   }
 
   async #checkTimers(broker: string): Promise<void> {
@@ -90,7 +109,7 @@ export class LossDetector {
     // A single timer among several may have been canceled by an earlier release, which leaves no note.
     if (lost.length > expected.length / 2) this.#emptied("muon_outbox", { examples: lost.join(", ") });
     this.#timers = [];
-    for (const timer of await this.#samples.lastTimers(broker, TIMERS)) {
+    for (const timer of await this.#samples.lastTimers(broker)) {
       // In this order, a change between the two queries makes the note look old, and never the time.
       const lastChange = await this.#samples.lastChangeOf(timer);
       const due = await this.#samples.dueTimeOf(timer);
@@ -102,17 +121,6 @@ export class LossDetector {
     if (await this.#samples.dueTimeOf(timer) !== undefined) return false;
     const lastChange = await this.#samples.lastChangeOf(timer);
     return lastChange === undefined || lastChange === timer.lastChange;
-  }
-
-  async #checkHandled(): Promise<void> {
-    const now = this.#clock.wall();
-    if (this.#handled !== undefined && now < this.#handled.staysUntil) {
-      if (await this.#samples.hasHandled(this.#handled.key)) return;
-      this.#emptied("muon_handled");
-    }
-    this.#handled = undefined;
-    const key = await this.#samples.handledAfter(Math.floor(now - SAMPLE_AGE));
-    if (key !== undefined) this.#handled = { key, staysUntil: now + SAMPLE_LIFE };
   }
 
   #isFarAhead(due: number): boolean {

@@ -6,42 +6,37 @@
  * @module
  */
 
-import { BINLOG_ADVICE, needsRowLogging } from "../../runtime/engine/mysql_errors.ts";
-import { literal, NOW } from "../../runtime/engine/mysql_literal.ts";
+import { literal } from "../../runtime/engine/mysql_literal.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { checkFormat, markerIn } from "../../runtime/model/stored_format.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
+import { BorrowedPool } from "./borrowed_pool.ts";
 import { CommitPolls } from "./commit_polls.ts";
 import type { MysqlPool } from "./layer_types.ts";
 import { clientOf } from "./layers.ts";
-import { BY_POSITION, type MysqlConnection, onClient, onTransaction } from "./mysql_query.ts";
+import { freeLease, takeLease } from "./mysql_leases.ts";
+import { borrowFrom, ONLY, withAutocommit } from "./mysql_loans.ts";
+import { BY_POSITION, inDatabase, type MysqlConnection, onTransaction } from "./mysql_query.ts";
 import { lockNameOf, MysqlWriter, type MysqlWriterHost } from "./mysql_writer.ts";
 import type { EventName } from "./outbox_entries.ts";
-import { BATCH, LEASE, type Relayed } from "./outbox_store.ts";
-import {
-  dueOf,
-  type Expressions,
-  MARK_HEADER,
-  markOf,
-  PAGE,
-  refusalOf,
-  type Row,
-  SqlOutbox,
-  type SqlOutboxOptions,
-  type Statement,
-  type Update,
-} from "./sql_outbox.ts";
+import { BATCH, type Relayed } from "./outbox_store.ts";
+import { type AdmittedMarks, type LaneLease, SqlOutbox, type SqlOutboxOptions } from "./sql_outbox.ts";
+import { dueOf, MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "./sql_rows.ts";
+import { type Expressions, PAGE, type Update } from "./sql_table.ts";
 import { IS_SCHEDULED, mayNotCreate, outboxTables, tableNames } from "./tables.ts";
-import type { Writer } from "./writer.ts";
+import { notWritable, WriteCheck } from "./write_check.ts";
+import type { NewEvent, Writer } from "./writer.ts";
 
-/** Ends a transaction, whatever the session's `completion_type`. */
-const ONLY = "AND NO CHAIN NO RELEASE";
 /** How long a transaction waits for tables that another connection must create, in ms. */
 const PATIENCE = 5_000;
-/** The longest reason of a refusal, in characters. It must fit into an index. */
-const REASON = 900;
+/** Number of published rows that one statement deletes. */
+const DELETED = 400;
+/** Number of characters at the start of a statement that tell its kind. */
+const KIND = 80;
 
+const INSERT_NOTHING =
+  "INSERT INTO muon_outbox (id, topic, header, body) SELECT '', '', '', '' FROM DUAL WHERE FALSE";
 const COLUMNS = "id, topic, `key`, header, body";
 const EXPRESSIONS: Expressions = {
   mark: "refused",
@@ -49,23 +44,33 @@ const EXPRESSIONS: Expressions = {
   inserted: "NULL",
   handledKey: "name",
   handledTime: "$1 * 1000",
+  isOneOf: (column, texts, parameter) => `${column} IN (${texts.map(parameter).join()})`,
 };
 
 /** Keeps the events of an outbox in MySQL or MariaDB. */
 export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   hasChecked = false;
-  readonly #pool: MysqlPool;
+  /** The database in which the tables were first found. A connection of the pool may later use another. */
+  database: string | undefined;
+  readonly #pool: BorrowedPool<MysqlConnection>;
   readonly #clock: Clock;
   readonly #owner: string;
   readonly #polls: CommitPolls;
+  readonly #check: WriteCheck;
   #tokens = 0;
 
   constructor(pool: MysqlPool, options: SqlOutboxOptions) {
     super(EXPRESSIONS, options);
-    this.#pool = pool;
-    this.#clock = options.clock;
+    const { clock } = options;
+    this.#pool = new BorrowedPool(clock, () => borrowFrom(pool));
+    this.#clock = clock;
     this.#owner = options.owner;
-    this.#polls = new CommitPolls(options.clock);
+    this.#polls = new CommitPolls(clock, () => this.changed());
+    this.#check = new WriteCheck(this.#pool, { clock, write: () => this.#writeNothing() });
+  }
+
+  get wait(): number {
+    return this.#pool.wait;
   }
 
   writerIn(given: unknown): Writer {
@@ -82,15 +87,22 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return `${this.#owner} ${this.#tokens++}`;
   }
 
-  added(): void {
+  added(events: readonly NewEvent[]): void {
+    this.#pool.answered();
+    this.expect(events);
     this.#polls.restart();
+  }
+
+  ready(): Promise<void> {
+    return this.#check.run();
   }
 
   async missingTables(on: MysqlConnection): Promise<readonly string[]> {
     const names = tableNames("mysql");
     const tables = await on.query([
       `SELECT table_name AS name, table_comment AS comment FROM information_schema.tables
-        WHERE table_schema = DATABASE() AND table_name IN ('${names.join("', '")}')`,
+        WHERE table_schema = COALESCE($1, DATABASE()) AND table_name IN ('${names.join("', '")}')`,
+      this.database,
     ]);
     const comments = new Map(tables.map(({ name, comment }) => [name, comment]));
     checkFormat("the table muon_outbox", markerIn(String(comments.get("muon_outbox"))));
@@ -116,43 +128,30 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     return lock && String(lock.time);
   }
 
-  protected async noteChangeOf(timer: EventName): Promise<void> {
-    await this.write([
+  async noteChangeOf(timer: EventName): Promise<void> {
+    await this.#write([
       "UPDATE muon_outbox_locks SET time = time + 1 WHERE name = SHA2($1, 256)",
       lockNameOf(timer),
     ]);
   }
 
-  /** One that ends too far in the future is of a clock that was set back. */
-  async lease(lane: string): Promise<boolean> {
-    const [values, until] = [[JSON.stringify(["lane", lane]), this.#owner], `${NOW} + ${LEASE * 1_000}`];
-    const take = `UPDATE muon_outbox_locks SET owner = $2, time = ${until} WHERE name = SHA2($1, 256)
-      AND (owner = $2 OR time NOT BETWEEN ${NOW} AND ${until} + ${LEASE * 1_000})`;
-    const add = `INSERT IGNORE INTO muon_outbox_locks VALUES (SHA2($1, 256), ${until}, $2)`;
-    return await this.#borrow(async (on) =>
-      await changed(on, [take, ...values]) > 0 || await changed(on, [add, ...values]) > 0
-    );
+  protected take(lease: LaneLease, ms: number): Promise<boolean> {
+    return this.#borrow("take", (on) => takeLease(on, lease, { owner: this.#owner, ms }));
   }
 
-  async release(lane: string): Promise<void> {
-    await this.write([
-      "UPDATE muon_outbox_locks SET time = 0 WHERE name = SHA2($1, 256) AND owner = $2",
-      ...[JSON.stringify(["lane", lane]), this.#owner],
-    ]);
+  protected free(lease: LaneLease): Promise<void> {
+    return this.#borrow("free", (on) => freeLease(on, lease, this.#owner));
   }
 
-  async settle({ published, refused }: Relayed): Promise<void> {
-    if (published.length > 0) {
-      const ids = published.map(({ position, event }) =>
-        `WHEN ${Number(position)} THEN ${literal(event!.id)}`
-      );
-      await this.write([`${deletion(published)} AND id = CASE position ${ids.join(" ")} END`]);
-    }
-    for (const [entry, reason] of refused) await this.write(refusalOf(entry, reason.slice(0, REASON)));
-  }
-
-  watch(changed: () => void): void {
-    this.#polls.poll = changed;
+  protected async remove({ published, refused }: Relayed): Promise<void> {
+    // MySQL searches the branches of a `CASE` one by one, so each statement gets few rows.
+    const statements = Array.from({ length: Math.ceil(published.length / DELETED) }, (_, at): Statement => {
+      const rows = published.slice(at * DELETED, (at + 1) * DELETED);
+      const ids = rows.map(({ position, event }) => `WHEN ${Number(position)} THEN ${literal(event!.id)}`);
+      return [`${deletion(rows)} AND id = CASE position ${ids.join(" ")} END`];
+    });
+    for (const [entry, refusal] of refused) statements.push(refusalOf(entry, refusal));
+    if (statements.length > 0) await this.#write(...statements);
   }
 
   /** Waiting for a row that the program has locked, while other rows are held, could deadlock with the program. */
@@ -171,9 +170,12 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
           `SELECT name FROM ${named(old)} AND time < $1 FOR UPDATE SKIP LOCKED`,
           Math.floor(before * 1_000),
         ]);
-        return await changed(on, [`DELETE ${table} FROM ${named(free)}`]);
+        return await changed(on, [
+          `DELETE ${table} FROM ${named(free)} AND time < $1`,
+          Math.floor(before * 1_000),
+        ]);
       };
-      while (await this.#transact(deletePage) > 0);
+      while (await this.#transact("forget", deletePage) > 0);
     }
   }
 
@@ -183,7 +185,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   protected async repair(): Promise<void> {
-    await this.#borrow(async (on) => {
+    await this.#borrow("repair", async (on) => {
       const missing = await this.missingTables(on);
       this.losses.found(missing);
       for (const statement of outboxTables("mysql", missing)) {
@@ -191,28 +193,30 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
           throw error?.code === "ER_TABLEACCESS_DENIED_ERROR" ? mayNotCreate("mysql", missing) : error;
         });
       }
-      await restoreTimerLocks(on);
+      const [{ name } = {}] = this.database === undefined
+        ? await on.query(["SELECT DATABASE() AS name"])
+        : [];
+      if (typeof name === "string") this.database ??= name;
+    });
+    await restoreTimerLocks({
+      query: (statement) => this.read(statement),
+      change: (statement) => this.#write(statement),
     });
     this.hasChecked = true;
   }
 
-  protected read(statement: Statement): Promise<readonly Row[]> {
-    return this.#borrow((on) => on.query(statement));
-  }
-
-  protected async write(...statements: readonly Statement[]): Promise<readonly Row[]> {
-    for (const statement of statements) await this.#borrow((on) => on.change(statement));
-    return [];
+  read(statement: Statement): Promise<readonly Row[]> {
+    return this.#borrow(statement[0].slice(0, KIND), (on) => on.query(statement));
   }
 
   /** Each statement waits for the server. */
-  protected pause(): void {}
+  pause(): void {}
 
   /** MySQL has no `RETURNING`, and no `LIMIT` in a subquery. */
-  protected override updatePage({ set, where, values }: Update): Promise<number> {
+  updatePage({ set, where, values }: Update): Promise<number> {
     const update = `UPDATE muon_outbox FORCE INDEX (marks) SET ${set} WHERE ${where}
       ORDER BY refused, position LIMIT ${PAGE}`;
-    return this.#transact((on) => changed(on, [update, ...values]));
+    return this.#transact("update", (on) => changed(on, [update, ...values]));
   }
 
   protected adopt(where: string): Promise<number> {
@@ -224,10 +228,8 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   /** A locked row is being canceled, or moved by another process. */
-  protected admit(
-    { lane, after, due }: Readonly<Record<"lane" | "after" | "due", string>>,
-  ): Promise<unknown> {
-    return this.#transact(async (on) => {
+  protected admit({ lane, after, due }: AdmittedMarks): Promise<unknown> {
+    return this.#transact("admit", async (on) => {
       const rows = await on.query([
         `SELECT position FROM muon_outbox FORCE INDEX (marks) WHERE refused > $1 AND refused <= $2
           ORDER BY refused, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED`,
@@ -239,13 +241,30 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
           WHERE position IN (${positionsOf(rows)}) ORDER BY refused, position`,
         lane,
       ]);
-      await on.change([deletion(rows)]);
+      await on.change([`${deletion(rows)} AND refused > $1`, after]);
+    });
+  }
+
+  /** The rollback keeps the statement out of the binary log. */
+  async #writeNothing(): Promise<void> {
+    await this.prepare();
+    const statements = ["START TRANSACTION", INSERT_NOTHING, `ROLLBACK ${ONLY}`];
+    await this.needingTables(() => this.#write(...statements.map((sql): Statement => [sql]))).catch(
+      (error) => {
+        throw notWritable(error);
+      },
+    );
+  }
+
+  #write(...statements: readonly Statement[]): Promise<void> {
+    return this.#borrow("write", async (on) => {
+      for (const statement of statements) await on.change(statement);
     });
   }
 
   /** A transaction that locks no gaps, and so delays no new event. */
-  #transact<T>(work: (on: MysqlConnection) => Promise<T>): Promise<T> {
-    return this.#borrow(async (on) => {
+  #transact<T>(kind: string, work: (on: MysqlConnection) => Promise<T>): Promise<T> {
+    return this.#borrow(kind, async (on) => {
       await on.change(["SET TRANSACTION ISOLATION LEVEL READ COMMITTED"]);
       await on.change(["START TRANSACTION"]);
       const result = await work(on);
@@ -254,24 +273,8 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     });
   }
 
-  /** Works on a connection where each statement sees all commits and is committed at once. It keeps its settings. */
-  async #borrow<T>(work: (on: MysqlConnection) => Promise<T>): Promise<T> {
-    const connection = await this.#pool.getConnection();
-    const on = onClient(connection);
-    try {
-      // Its last user may have left a transaction, with an old snapshot. The outbox must not commit that.
-      await on.change([`ROLLBACK ${ONLY}`]);
-      const isManual = !await commitsItself(on);
-      if (isManual) await on.change(["SET autocommit = 1"]);
-      const result = await work(on);
-      if (isManual) await on.change(["SET autocommit = 0"]);
-      connection.release();
-      return result;
-    } catch (error) {
-      connection.destroy();
-      if (!needsRowLogging(error)) throw error;
-      throw new MuonError("failed_precondition", BINLOG_ADVICE, { id: "muon.outbox" });
-    }
+  #borrow<T>(kind: string, work: (on: MysqlConnection) => Promise<T>): Promise<T> {
+    return this.#pool.use(kind, (on) => withAutocommit(on, () => work(inDatabase(on, this.database))));
   }
 }
 
@@ -279,7 +282,9 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
  * A timer without a lock can be neither moved nor canceled. If the oldest timer has none, the table of locks was dropped or
  * emptied. The oldest timers get their locks last, so an interrupted repair begins again.
  */
-async function restoreTimerLocks(on: MysqlConnection): Promise<void> {
+async function restoreTimerLocks(
+  on: { query(statement: Statement): Promise<readonly Row[]>; change(statement: Statement): Promise<void> },
+): Promise<void> {
   const timers = `SELECT position, id, topic, refused FROM ${BY_POSITION} WHERE ${IS_SCHEDULED}`;
   const lockOf = ({ topic, id }: Row): string =>
     `SHA2(${literal(lockNameOf({ topic: String(topic), id: String(id) }))}, 256)`;
@@ -305,15 +310,11 @@ async function restoreTimerLocks(on: MysqlConnection): Promise<void> {
   }
 }
 
-/** MySQL sets the bit for autocommit in `serverStatus` of a new connection even if the server has turned it off. */
-async function commitsItself(on: MysqlConnection): Promise<boolean> {
-  return (await on.query(["SELECT 1 FROM DUAL WHERE @@autocommit"])).length > 0;
-}
-
 function positionsOf(rows: readonly { readonly position?: unknown }[]): string {
   return rows.map(({ position }) => Number(position)).join();
 }
 
+/** Add a condition on another column. Without it, MariaDB scans a small table, and waits for the rows of open transactions. */
 function deletion(rows: readonly { readonly position?: unknown }[]): string {
   return `DELETE muon_outbox FROM ${BY_POSITION} WHERE position IN (${positionsOf(rows)})`;
 }

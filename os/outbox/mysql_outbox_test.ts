@@ -128,7 +128,10 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       await using world = await start(() => storageIn(pool));
       await world.leave("a", ["now"], { key: "ada" });
       await world.leave("a", ["later"], { id: "1", delay: DAY });
-      const names = [["key", "ada"], ["event", "a", "1"], ["lane", "redis://a:6379"]];
+      const names = [["key", "ada"], ["event", "a", "1"], ["lane", "redis://a:6379"], [
+        "lane",
+        "redis://a:6379 common",
+      ]];
       const hashes = names.map((name) => createHash("sha256").update(JSON.stringify(name)).digest("hex"));
       assert.deepEqual(await world.column("SELECT name FROM muon_outbox_locks ORDER BY name"), hashes.sort());
     });

@@ -8,7 +8,7 @@ import { literal } from "../../runtime/engine/mysql_literal.ts";
 import { isBytes, looseText } from "../../runtime/util/bytes.ts";
 import type { MysqlQueries } from "./layer_types.ts";
 import { hasMethods, layerOfTransaction } from "./layers.ts";
-import type { Row, Statement } from "./sql_outbox.ts";
+import type { Row, Statement } from "./sql_rows.ts";
 
 /** A scan of a small table would wait for the rows of open transactions. */
 export const BY_POSITION = "muon_outbox FORCE INDEX (PRIMARY)";
@@ -39,6 +39,24 @@ const PLAIN = {
   // Only a function overrides a function.
   typeCast: (_: unknown, usual: () => unknown): unknown => usual(),
 } as const;
+
+/** A table in a statement, but not its name in quotes. */
+const TABLE = /(?<!')\bmuon_(?:outbox|outbox_locks|handled)\b/g;
+
+/** Returns the same connection, whose statements name a database with each table, whichever database is in use. */
+export function inDatabase(on: MysqlConnection, database: string | undefined): MysqlConnection {
+  if (database === undefined) return on;
+  const prefix = `\`${database.replaceAll("`", "``")}\`.`;
+  const qualified = ([sql, ...values]: Statement): Statement => [
+    sql.replaceAll(TABLE, (table) => prefix + table),
+    ...values,
+  ];
+  return {
+    ...on,
+    query: (statement) => on.query(qualified(statement)),
+    change: (statement) => on.change(qualified(statement)),
+  };
+}
 
 /** Runs statements on a connection of `mysql2/promise`. */
 export function onClient(client: MysqlQueries): MysqlConnection {
@@ -76,9 +94,11 @@ export function onTransaction(given: unknown): MysqlConnection | undefined {
 
 function textOf([text, ...values]: Statement): string {
   return text.replaceAll(
-    /CAST\(\$(\d+) AS bigint\)|\$(\d+)/g,
-    (_, number, other) =>
-      literal(number === undefined ? values[other - 1] as string : Number(values[number - 1])),
+    /`[^`]*`|CAST\(\$(\d+) AS bigint\)|\$(\d+)/g,
+    (found, number, other) =>
+      found.startsWith("`")
+        ? found
+        : literal(number === undefined ? values[other - 1] as string : Number(values[number - 1])),
   );
 }
 

@@ -13,9 +13,9 @@
 
 import { NOW } from "../../runtime/engine/mysql_literal.ts";
 import { type Claim, type HandledRow, type HandledRows, record } from "./handled.ts";
-import { BY_POSITION, type Changed, type MysqlConnection } from "./mysql_query.ts";
+import { BY_POSITION, type Changed, inDatabase, type MysqlConnection } from "./mysql_query.ts";
 import type { EventName } from "./outbox_entries.ts";
-import { columnsOf, isTimerOf, type Statement } from "./sql_outbox.ts";
+import { columnsOf, isTimerOf, type Statement } from "./sql_rows.ts";
 import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "./writer.ts";
 
 const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${NOW})`;
@@ -40,6 +40,8 @@ export interface MysqlWriterHost {
   readonly namespace: string | undefined;
   /** Whether the relay has checked the tables. */
   readonly hasChecked: boolean;
+  /** The database of the tables; `undefined` until the relay has found them. */
+  readonly database: string | undefined;
   /** Returns a text that no process has used before. */
   nextToken(): string;
   /** Returns the tables that a connection does not find. */
@@ -47,7 +49,7 @@ export interface MysqlWriterHost {
   /** Creates the missing tables on another connection, as that would commit the program's transaction. */
   createTablesAside(): Promise<void>;
   /** Called after events were added. */
-  added(): void;
+  added(events: readonly NewEvent[]): void;
 }
 
 /** Returns the name of a timer's lock. */
@@ -57,7 +59,9 @@ export function lockNameOf({ topic, id }: EventName): string {
 
 /** Runs one method within a transaction. */
 export class MysqlWriter implements Writer {
-  readonly #on: MysqlConnection;
+  /** Until {@link MysqlWriter.#turnToOutbox}, statements use the tables of the connection's current database. */
+  #on: MysqlConnection;
+  #hasTurned = false;
   readonly #transaction: object;
   readonly #host: MysqlWriterHost;
   readonly #token: string;
@@ -70,6 +74,7 @@ export class MysqlWriter implements Writer {
   }
 
   add(events: readonly NewEvent[]): Promise<void> {
+    this.#turnToOutbox();
     return this.#withToken(async () => {
       // All transactions take their locks in the same order, so they cannot deadlock here.
       for (const key of keysToLock(events)) await this.#lock(JSON.stringify(["key", key]));
@@ -78,11 +83,12 @@ export class MysqlWriter implements Writer {
       );
       for (const timer of timers) await this.#deleteTimer(timer, timer.at);
       for (const event of events) await this.#insert(event);
-      this.#host.added();
+      this.#host.added(events);
     });
   }
 
   cancel(timer: EventName): Promise<boolean> {
+    this.#turnToOutbox();
     return this.#withToken(async () => {
       const existed = await this.#deleteTimer(timer);
       await this.#change([
@@ -96,6 +102,7 @@ export class MysqlWriter implements Writer {
     });
   }
 
+  /** These records need no relay. So the database of a tenant may have tables of its own for them. */
   first(claim: Claim): Promise<boolean> {
     const nameOf = ({ id, handler }: HandledRow): string => JSON.stringify([id, handler]);
     const insert = `INSERT IGNORE INTO muon_handled SELECT SHA2($2, 256), $3 FROM ${TOKEN}`;
@@ -131,6 +138,13 @@ export class MysqlWriter implements Writer {
     const call = Promise.all([inserted, lastCalls.get(this.#transaction)]).then(inTurn);
     lastCalls.set(this.#transaction, call.catch(() => {}));
     return call;
+  }
+
+  /** Lets all further statements name the outbox's database. Returns whether that changes anything. */
+  #turnToOutbox(): boolean {
+    if (this.#hasTurned || this.#host.database === undefined) return false;
+    this.#on = inDatabase(this.#on, this.#host.database);
+    return this.#hasTurned = true;
   }
 
   async #insert(event: NewEvent): Promise<void> {
@@ -203,7 +217,9 @@ export class MysqlWriter implements Writer {
       return await this.#on.change(statement);
     } catch (error) {
       if (!isMissingTable(error)) throw error;
+      if (this.#turnToOutbox()) return await this.#change(statement);
       await this.#host.createTablesAside();
+      this.#turnToOutbox();
       return await this.#on.change(statement);
     }
   }

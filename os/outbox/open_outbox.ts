@@ -9,7 +9,7 @@ import { isPromise } from "../../runtime/util/async.ts";
 import type { MysqlPool, PostgresLayer } from "./layer_types.ts";
 import { clientOf, hasMethods, layerOfPool } from "./layers.ts";
 import { MysqlOutbox } from "./mysql_outbox.ts";
-import type { Backlog, OutboxEntry, OutboxStore, Relayed } from "./outbox_store.ts";
+import type { Backlog, Found, OutboxEntry, OutboxStore, Relayed } from "./outbox_store.ts";
 import { PostgresOutbox } from "./postgres_outbox.ts";
 import type { SqlOutbox, SqlOutboxOptions } from "./sql_outbox.ts";
 import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
@@ -68,6 +68,14 @@ class DeferredOutbox implements TransactionalOutbox {
     this.#open = open;
   }
 
+  get wait(): number | undefined {
+    return this.#opened?.wait;
+  }
+
+  get largestPage(): number | undefined {
+    return this.#opened?.largestPage;
+  }
+
   writerIn(transaction: unknown): Writer {
     const writer = async (): Promise<Writer> => (await this.#outbox()).writerIn(transaction);
     return this.#opened?.writerIn(transaction) ?? {
@@ -85,20 +93,20 @@ class DeferredOutbox implements TransactionalOutbox {
     await (await this.#outbox()).prepare();
   }
 
-  async look(broker: string): ReturnType<OutboxStore["look"]> {
+  async look(broker: string): Promise<Found> {
     return await (await this.#outbox()).look(broker);
   }
 
-  async lease(lane: string): Promise<boolean> {
-    return await (await this.#outbox()).lease(lane);
+  async lease(lane: string, ms: number): Promise<boolean> {
+    return await (await this.#outbox()).lease(lane, ms);
   }
 
   async release(lane: string): Promise<void> {
     await (await this.#outbox()).release(lane);
   }
 
-  async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
-    return await (await this.#outbox()).oldest(lane, skip);
+  async oldest(lane: string, skip: ReadonlySet<string>, limit: number): Promise<readonly OutboxEntry[]> {
+    return await (await this.#outbox()).oldest(lane, skip, limit);
   }
 
   async settle(relayed: Relayed): Promise<void> {

@@ -12,6 +12,7 @@ import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
+import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
@@ -28,9 +29,18 @@ import type {
   ServerTransaction,
 } from "./layer_types.ts";
 import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
-import { Relay } from "./relay.ts";
+import { Relays } from "./relays.ts";
+import { laneOf } from "./sql_rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
-import { encodeWaiting, type EventToPublish, type OutboxPublishOptions, topicOf } from "./waiting_event.ts";
+import {
+  encodeWaiting,
+  type EventToPublish,
+  type OutboxPublishOptions,
+  servicesOf,
+  topicOf,
+  withWriter,
+  WRITER_HEADER,
+} from "./waiting_event.ts";
 import { type NewEvent, withoutReplaced } from "./writer.ts";
 
 export type { OutboxPublishOptions } from "./waiting_event.ts";
@@ -109,6 +119,18 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
   first(transaction: Transaction, eventId: string | undefined): First;
 }
 
+/** Options of {@link outbox}. */
+export interface OutboxOptions {
+  /**
+   * Where the events of this process's services wait. In the `"common"` lane, all events of the database keep the order in
+   * which they were written. With `"service"`, each service has a lane that no other service's backlog delays, and only
+   * events with the same key keep their order across services.
+   *
+   * @default {"common"}
+   */
+  readonly lane?: "common" | "service" | undefined;
+}
+
 /**
  * Creates an outbox in a database of the program. Its tables are called `muon_outbox` and `muon_handled`, and are created
  * if they are missing.
@@ -118,7 +140,7 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
  *
  * @example
  * ```ts
- * const events = outbox(sql);
+ * const events = outbox(sql, { lane: "service" });
  *
  * await ctx.use(sql).begin(async (tx) => {
  *   await tx`INSERT INTO orders VALUES (${order.id})`;
@@ -128,10 +150,12 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
  */
 export function outbox(
   database: Resource<EmbeddedDatabase>,
+  options?: OutboxOptions,
 ): Resource<DatabaseOutbox<EmbeddedDatabase | OrmTransaction, string, boolean>>;
 /** As above, for PostgreSQL, MySQL and MariaDB. */
 export function outbox(
   database: Resource<ServerDatabase | Promise<ServerDatabase>>,
+  options?: OutboxOptions & { readonly run?: undefined },
 ): Resource<DatabaseOutbox<ServerTransaction>>;
 /**
  * As above, for any other layer on PostgreSQL.
@@ -145,15 +169,16 @@ export function outbox(
  */
 export function outbox<On>(
   database: Resource<NoInfer<On | Promise<On>>>,
-  layer: PostgresLayer<On>,
+  layer: PostgresLayer<On> & OutboxOptions,
 ): Resource<DatabaseOutbox<On>>;
-export function outbox(database: Resource<unknown>, layer?: PostgresLayer<never>): Resource<unknown> {
-  if (layer !== undefined && typeof layer?.run !== "function") {
-    throw new TypeError("The second argument of outbox must be { run(on, sql, values) }");
-  }
+export function outbox(
+  database: Resource<unknown>,
+  options?: Partial<PostgresLayer<never>> & OutboxOptions,
+): Resource<unknown> {
+  const settings = settingsOf(options);
   const resource: Resource<Events> = {
     name: "outbox",
-    open: (context) => openEvents(database, layer, context),
+    open: (context) => openEvents(database, settings, context),
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
     bind: (events, context) => counted(events.within(context as ServerCall), context),
@@ -161,13 +186,37 @@ export function outbox(database: Resource<unknown>, layer?: PostgresLayer<never>
   return resource;
 }
 
+/** The checked second argument of {@link outbox}. */
+interface Settings {
+  readonly layer: PostgresLayer<never> | undefined;
+  readonly hasLanes: boolean;
+}
+
+function settingsOf(options: (Partial<PostgresLayer<never>> & OutboxOptions) | undefined): Settings {
+  if (options === undefined) return { layer: undefined, hasLanes: false };
+  const isLayer = typeof options?.run === "function";
+  if (!isLayer && (options?.run !== undefined || !("lane" in Object(options)))) {
+    throw new TypeError(
+      'The second argument of outbox must be { run(on, sql, values) }, { lane: "service" }, or have both',
+    );
+  }
+  const { lane = "common" } = options;
+  if (lane !== "common" && lane !== "service") {
+    throw new TypeError(
+      `Option "lane" of outbox must be "common" or "service": current value is ${valueText(lane)}`,
+    );
+  }
+  return { layer: isLayer ? options as PostgresLayer<never> : undefined, hasLanes: lane === "service" };
+}
+
 function openEvents(
   resource: Resource<unknown>,
-  layer: PostgresLayer<never> | undefined,
+  { layer, hasLanes }: Settings,
   context: ResourceContext,
 ): Events {
-  const { system: { clock, entropy, platform }, log, namespace } = context;
+  const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
   const codecs = createCodecs([], LIMITS);
+  const relays = new Relays({ codecs, context });
   const store = openOutbox(() => context.use(resource), {
     clock,
     log,
@@ -175,21 +224,27 @@ function openEvents(
     namespace,
     layer,
     owner: uuid(entropy),
+    brokerName,
+    services: servicesOf(context),
+    hasLanes,
+    startRelay: (lane) => relays.start(lane),
   });
-  const relay = new Relay(store, { codecs, context });
+  relays.start(store);
   const listed = context.use(outboxes).add({
     name: resource.name,
+    stalled: () => relays.stalled,
     backlog: () => store.backlog(),
     findScheduled: (query) => store.findScheduled(query),
-    deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relay.wake()),
-    reassign: (from, to) => store.reassign(from, to).finally(() => relay.wake()),
+    deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relays.wake()),
+    reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
-  return new Events({ store, relay, listed, codecs, context });
+  return new Events({ store, relays, hasLanes, listed, codecs, context });
 }
 
 interface Parts {
   readonly store: TransactionalOutbox;
-  readonly relay: Relay;
+  readonly relays: Relays;
+  readonly hasLanes: boolean;
   readonly codecs: Codecs;
   readonly listed: Disposable;
   readonly context: ResourceContext;
@@ -268,12 +323,18 @@ class Events {
 
   async close(): Promise<void> {
     this.#parts.listed[Symbol.dispose]();
-    await this.#parts.relay[Symbol.asyncDispose]();
+    await this.#parts.relays[Symbol.asyncDispose]();
     await this.store[Symbol.asyncDispose]();
   }
 
   #encode(event: EventToPublish): NewEvent {
-    const waiting = encodeWaiting(event, { ...this.#parts, parent: this.#call });
-    return { ...waiting, isNamedTimer: waiting.at !== undefined && waiting.id === event.options.id };
+    const how = { ...this.#parts, parent: this.#call };
+    const waiting = withWriter(encodeWaiting(event, how), how);
+    const service = how.hasLanes ? waiting.header[WRITER_HEADER] : undefined;
+    return {
+      ...waiting,
+      lane: service === undefined ? undefined : laneOf(service),
+      isNamedTimer: waiting.at !== undefined && waiting.id === event.options.id,
+    };
   }
 }

@@ -9,6 +9,7 @@
  * | `muon.outbox.later/BROKER/TOPIC/ID`       | that event from then on                                |
  * | `muon.outbox.due/BROKER/TIME/TOPIC/ID`    | nothing: the index of those events by time             |
  * | `muon.outbox.refused/…`                   | what cannot be published                               |
+ * | `muon.outbox.refused/left/SERVICE/…`      | what another service could not publish                 |
  * | `muon.outbox.relay`, `….relays/BROKER`    | the leases                                             |
  *
  * Earlier releases publish only the first kind, so they send no event to the wrong broker, and none early.
@@ -19,6 +20,7 @@
 import { OCCURRENCE_HEADER, uniqueIdOf } from "../../runtime/broker/event_identity.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
+import type { Heir } from "./outbox_store.ts";
 import { eventFrom, type WaitingEvent } from "./waiting_event.ts";
 import type { KvStep } from "../store/kv.ts";
 
@@ -42,6 +44,11 @@ export function prefixOf(kind: "lanes" | "later" | "due", broker: string): strin
   return kind === "lanes" && broker === ANY_BROKER
     ? OUTBOX.shared
     : `${OUTBOX[kind]}${encodeURIComponent(broker)}/`;
+}
+
+/** Returns the prefix of the refused events that are left to the service which has written them. */
+export function leftPrefixOf({ service, broker }: Heir): string {
+  return `${OUTBOX.refused}left/${encodeURIComponent(service)}/${encodeURIComponent(broker)}/`;
 }
 
 /** Returns the key of a lane's lease. */

@@ -2,7 +2,8 @@
  * What a relay needs of the place where an outbox keeps its events.
  *
  * Each event waits in the lane of one broker: that of the process that wrote it. One process at a time holds the lease of
- * a lane, and publishes its events in order.
+ * a lane, and publishes its events in order. A lease only prevents repeats. The order does not depend on it, because each
+ * relay begins with the oldest event that is left.
  *
  * @module
  */
@@ -11,10 +12,17 @@ import type { ScheduledMessages } from "../../runtime/broker/scheduled.ts";
 import type { LaneState, OutboxState } from "../../runtime/model/event.ts";
 import type { WaitingEvent } from "./waiting_event.ts";
 
-/** Number of events that are read at a time. */
+/** Number of events that are read at a time, unless the store and the broker can handle more. */
 export const BATCH = 100;
 /** How long a process that died or froze can keep others from publishing, in ms. */
 export const LEASE = 2_000;
+/** The longest lease, for a pool in which statements wait very long, in ms. */
+export const LONGEST_LEASE = 60_000;
+
+/** Returns how long a lease must last, in ms. Taking it and renewing it each take up to `wait`. */
+export function leaseFor(wait: number = 0): number {
+  return Math.min(LONGEST_LEASE, LEASE + Math.ceil(3 * wait));
+}
 
 /** An entry of a lane. */
 export interface OutboxEntry {
@@ -32,34 +40,64 @@ export interface OutboxEntry {
 export interface Relayed {
   /** These are deleted. */
   readonly published: OutboxEntry[];
-  /** No broker will ever accept these. They are kept with the reasons, outside of the lanes. */
-  readonly refused: Map<OutboxEntry, string>;
+  /** This process can never publish these. They are kept outside of the lanes. */
+  readonly refused: Map<OutboxEntry, Refusal>;
   /** These have a time. They leave the lane until then. */
   readonly postponed: OutboxEntry[];
 }
 
-/** The part of an outbox that keeps the events. */
-export interface OutboxStore extends AsyncDisposable, ScheduledMessages {
+/** Why an entry is set aside. */
+export interface Refusal {
+  /** The reason, for people. */
+  readonly reason: string;
+  /** The service that takes the entry back, as its own limits may allow the event. @default {no process can publish it} */
+  readonly leftTo?: Heir | undefined;
+}
+
+/** The processes to which an event is left. */
+export interface Heir {
+  /** The service that has written the event. */
+  readonly service: string;
+  /** The name of the event's broker. */
+  readonly broker: string;
+}
+
+/** What {@link RelaySource.look} finds. */
+export interface Found {
+  /** The lanes that have events for the broker. */
+  readonly lanes: readonly string[];
+  /** When the next event is due, in ms since the epoch. */
+  readonly next: number;
+  /** Whether nothing has happened for a while, so that the relay may look less often. @default {false} */
+  readonly isQuiet?: boolean;
+}
+
+/** What a relay reads its events from. */
+export interface RelaySource {
+  /** How long a statement takes at present, in ms, if it must wait for a connection of a pool. @default {there is no pool} */
+  readonly wait?: number | undefined;
+  /** Most entries that `oldest` can return. @default {BATCH} */
+  readonly largestPage?: number | undefined;
   /** Creates the tables. Does nothing if they exist. */
   prepare(): Promise<void>;
-  /**
-   * Adds some of the events that are due to the lane of a broker.
-   *
-   * @returns `lanes`: those that have events for this broker. `next`: when the next event is due, in ms since the epoch.
-   */
-  look(broker: string): Promise<{ readonly lanes: readonly string[]; readonly next: number }>;
-  /** Takes or renews the lease of a lane. Returns `false` if another process has it. */
-  lease(lane: string): Promise<boolean>;
+  /** Adds some of the events that are due to the lane of a broker, and finds the lanes that have events. */
+  look(broker: string): Promise<Found>;
+  /** Takes or renews the lease of a lane, for at least `ms`. Returns `false` if another process has it. */
+  lease(lane: string, ms: number): Promise<boolean>;
   /** Ends the lease of a lane. */
   release(lane: string): Promise<void>;
-  /** Returns the oldest entries of a lane, up to {@link BATCH}, without those of the topics in `skip`. */
-  oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]>;
+  /** Returns the oldest entries of a lane, up to `limit`, without those of the topics in `skip`. */
+  oldest(lane: string, skip: ReadonlySet<string>, limit: number): Promise<readonly OutboxEntry[]>;
   /** Takes entries that `oldest` returned out of their lanes. */
   settle(relayed: Relayed): Promise<void>;
   /** Calls back when an event may have been committed. */
   watch(changed: () => void): void;
   /** Deletes the ids of events that were handled before a time, in ms since the epoch. */
   forget?(before: number): Promise<void>;
+}
+
+/** The part of an outbox that keeps the events. */
+export interface OutboxStore extends RelaySource, AsyncDisposable, ScheduledMessages {
   /** Counts the events of all lanes. */
   backlog(): Promise<Backlog>;
   /** Moves the events of one broker to another, and returns their number. `ANY_BROKER` gets only those that are due. */
@@ -67,7 +105,7 @@ export interface OutboxStore extends AsyncDisposable, ScheduledMessages {
 }
 
 /** The events in an outbox. */
-export type Backlog = Pick<OutboxState, "lanes" | "refused">;
+export type Backlog = Pick<OutboxState, "lanes" | "refused" | "stranded">;
 
 type Counts = { -readonly [K in keyof LaneState]: LaneState[K] };
 

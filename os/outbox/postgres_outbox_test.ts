@@ -147,24 +147,26 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       });
     });
 
-    test("a transaction whose search path leads elsewhere gets advice, and no tables", async () => {
+    test("a transaction whose search path leads elsewhere writes to the outbox, and gets no tables", async () => {
       await using world = await start(() => storageIn(pool));
       const shop = await world.process("a");
       const events = shop.mesh.use(world.events);
       await Promise.all([shop.state(), pool`CREATE SCHEMA tenant`]);
-      const inPath = (path, work) =>
-        pool.begin((open) => open.unsafe(`SET LOCAL search_path = ${path}`).then(() => work(open)));
-      const publish = (open) => events.publish(open, "a", "x");
+      const inTenant = (work) =>
+        pool.begin((open) => open`SET LOCAL search_path = tenant`.then(() => work(open)));
       const first = (open) => events.first(open, "open");
-      const advice = /is in \w+\.public, but this transaction would write to \w+\.tenant/;
-      for (const work of [publish, first]) await assert.rejects(inPath("tenant", work), advice);
-      await inPath("tenant, public", publish);
-      await world.until(() => shop.heard.length === 1);
-      await inPath("tenant", (open) => open.unsafe(outboxTables("postgres").join(";")));
-      for (const work of [publish, (open) => events.cancelEvent(open, "a", "1")]) {
-        await assert.rejects(inPath("tenant", work), advice);
-      }
-      assert.equal(await inPath("tenant", first), true);
+      await inTenant((open) => events.publish(open, "a", "1"));
+      assert.equal(await inTenant(first), false);
+      assert.deepEqual(await world.column("SELECT 1 FROM pg_tables WHERE schemaname = 'tenant'"), []);
+
+      // Only the records of `first` go to tables that the tenant has.
+      await inTenant((open) => open.unsafe(outboxTables("postgres").join(";")));
+      await inTenant((open) => events.publish(open, "a", "2"));
+      await inTenant((open) => events.publish(open, "a", "timer", { id: "1", delay: DAY }));
+      assert.equal(await inTenant((open) => events.cancelEvent(open, "a", "1")), true);
+      assert.equal(await inTenant(first), true);
+      await world.until(() => shop.heard.length === 2);
+      assert.deepEqual(await world.column("SELECT 1 FROM tenant.muon_outbox"), []);
     });
 
     test("a sequence that is behind the rows is moved past them", async () => {

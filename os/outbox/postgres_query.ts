@@ -7,8 +7,8 @@
  * @module
  */
 
-import type { PostgresLayer } from "./layer_types.ts";
-import { oddRows, type Row, type Statement } from "./sql_outbox.ts";
+import type { RunSql } from "./postgres_loans.ts";
+import { oddRows, type Row, type Statement } from "./sql_rows.ts";
 
 /** First keys of the advisory locks. Any numbers that nobody else uses. */
 export const LOCKS = {
@@ -18,14 +18,31 @@ export const LOCKS = {
   notify: 1_836_412_004,
 } as const;
 
-/** A pool or a transaction, with its layer. */
-export class PostgresConnection {
-  readonly #layer: PostgresLayer<never>;
-  readonly #on: unknown;
+/** The quoted schema of each table. */
+export type Place = Readonly<Record<"muon_outbox" | "muon_handled", string>>;
 
-  constructor(layer: PostgresLayer<never>, on: unknown) {
-    this.#layer = layer;
-    this.#on = on;
+/** A table in a statement. Statements have no other text of this form, as all values are parameters. */
+const TABLE = /(?<=\b(?:FROM|INTO|UPDATE|ON|EXISTS) )muon_(?:outbox|handled)\b/g;
+
+/** Returns the name of a table with its schema. */
+export function qualified(place: Place, table: keyof Place): string {
+  return `${place[table]}.${table}`;
+}
+
+/** A pool or a transaction. */
+export class PostgresConnection {
+  readonly #run: RunSql;
+  readonly #place: Place | undefined;
+
+  /** @param place Where statements find the tables. @default {where the connection's search path leads} */
+  constructor(run: RunSql, place?: Place) {
+    this.#run = run;
+    this.#place = place;
+  }
+
+  /** Returns the same connection, whose statements name the schema of each table. */
+  in(place: Place): PostgresConnection {
+    return new PostgresConnection(this.#run, place);
   }
 
   /**
@@ -45,7 +62,7 @@ export class PostgresConnection {
       expressions.join(", ")
     } SELECT '=' || to_json(outcome)::text AS result FROM outcome`
       .replaceAll(/\$(\d+)/g, (_, number) => `$${texts.push(String(values[number - 1]))}::text`);
-    const rows = await this.#layer.run(this.#on as never, statement, texts);
+    const rows = await this.#run(this.#withSchemas(statement), texts);
     try {
       return [...rows].map((row) => JSON.parse(Object.values(row)[0].slice(1)));
     } catch {
@@ -60,15 +77,24 @@ export class PostgresConnection {
 
   /** Runs a statement that may be neither in a transaction nor in a block. */
   async alone(sql: string): Promise<void> {
-    await this.#layer.run(this.#on as never, sql, []);
+    await this.#run(this.#withSchemas(sql), []);
   }
 
   /** Runs statements of PL/pgSQL, all or none. Some layers take each `$` for a parameter, so the block is in plain quotes. */
   async block(statements: readonly string[]): Promise<void> {
-    await this.#layer.run(
-      this.#on as never,
-      `DO 'BEGIN ${statements.join("; ").replaceAll("'", "''")}; END'`,
-      [],
-    );
+    const body = this.#withSchemas(statements.join("; "));
+    await this.#run(`DO 'BEGIN ${body.replaceAll("'", "''")}; END'`, []);
   }
+
+  #withSchemas(sql: string): string {
+    const place = this.#place;
+    if (place === undefined) return sql;
+    return sql.replaceAll(TABLE, (table) => `${withoutPlaceholders(place[table as keyof Place])}.${table}`);
+  }
+}
+
+/** Escapes the characters of a quoted name that a layer could take for a parameter. */
+function withoutPlaceholders(name: string): string {
+  if (!/[$?]/.test(name)) return name;
+  return `U&${name.replaceAll(/[$?\\]/g, (character) => `\\00${character.charCodeAt(0).toString(16)}`)}`;
 }

@@ -11,9 +11,9 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { toBase64 } from "../../runtime/util/bytes.ts";
 import { type Claim, record, timersOf } from "./handled.ts";
 import type { EventName } from "./outbox_entries.ts";
-import { LOCKS, type PostgresConnection } from "./postgres_query.ts";
-import { LOCATION, sequenceIsBehind, type Survey, type TableLocation } from "./postgres_tables.ts";
-import { columnsOf, isTimerOf, type Row, type Statement } from "./sql_outbox.ts";
+import { LOCKS, type PostgresConnection, qualified } from "./postgres_query.ts";
+import { sequenceIsBehind, type Tables } from "./postgres_tables.ts";
+import { columnsOf, isTimerOf, type Statement } from "./sql_rows.ts";
 import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "./writer.ts";
 
 /** The channel on which a commit wakes the relays. */
@@ -23,20 +23,24 @@ export const CHANNEL = "muon_outbox";
 export interface PostgresWriterHost {
   /** The namespace of the process. */
   readonly namespace: string | undefined;
-  /** The tables as the relay finds them; `undefined` before it has looked. */
-  readonly tables: Survey | undefined;
+  /** The tables of the outbox; `undefined` until the relay has found them. */
+  readonly tables: Tables | undefined;
   /** Whether the relay listens on {@link CHANNEL}. */
   readonly listens: boolean;
   /** Checks the tables, and creates missing ones. */
-  ensureTables(on: PostgresConnection): Promise<Survey>;
+  ensureTables(on: PostgresConnection): Promise<Tables>;
   /** Called after events were added. */
-  added(): void;
+  added(events: readonly NewEvent[]): void;
 }
 
-/** Takes the locks of the keys in $2. All transactions take them in the same order, so they cannot deadlock here. */
-const ENTER = `SELECT txid_current()::text AS id, ${LOCATION},
+/**
+ * Takes the locks of the keys in $1, and looks for the tables $2 and $3. All transactions take the locks in the same order,
+ * so they cannot deadlock here.
+ */
+const ENTER = `SELECT txid_current()::text AS id, current_database() AS database,
+  to_regclass($2) IS NOT NULL AND to_regclass($3) IS NOT NULL AS "hasTables",
   (SELECT count(pg_advisory_xact_lock(${LOCKS.key}, hash))
-    FROM (SELECT hashtext(key) AS hash FROM json_array_elements_text($2::json) AS key ORDER BY 1) AS hashes) AS locks`;
+    FROM (SELECT hashtext(key) AS hash FROM json_array_elements_text($1::json) AS key ORDER BY 1) AS hashes) AS locks`;
 
 /** Whether the statement runs in the transaction $1. */
 const IN_TRANSACTION = "txid_current() = $1::bigint";
@@ -71,12 +75,17 @@ export const HANDLED_TIME =
 /** What {@link ENTER} finds. */
 interface Entered {
   readonly id: string;
-  readonly mayLockRows: Survey["mayLockRows"];
+  readonly database: string;
+  readonly hasTables: boolean;
 }
 
-/** Writes within one transaction. */
+/** The id of a transaction, and the tables that it writes to. */
+type Open = Pick<Entered, "id"> & { readonly tables: Tables };
+
+/** Runs one method within a transaction. */
 export class PostgresWriter implements Writer {
-  readonly #on: PostgresConnection;
+  /** Once the method has found its tables, all statements name their schemas. */
+  #on: PostgresConnection;
   readonly #host: PostgresWriterHost;
 
   constructor(transaction: PostgresConnection, host: PostgresWriterHost) {
@@ -85,7 +94,7 @@ export class PostgresWriter implements Writer {
   }
 
   async add(events: readonly NewEvent[]): Promise<void> {
-    const transaction = await this.#enter({ keys: keysToLock(events), needsRelay: true });
+    const transaction = await this.#open(keysToLock(events));
     const timers = events.filter((event) => event.isNamedTimer);
     const rows = events.map((event) => ({ ...columnsOf(event), body: toBase64(event.body) }));
     if (timers.length > 0) await this.#lockTimers(transaction, timers);
@@ -94,18 +103,21 @@ export class PostgresWriter implements Writer {
       before: timers.length > 0 ? { replaced: this.#deletion("$3") } : {},
       notify: this.#host.listens,
     });
-    if (added < events.length) throw sequenceIsBehind();
-    this.#host.added();
+    if (added < events.length) throw sequenceIsBehind(transaction.tables);
+    this.#host.added(events);
   }
 
   async cancel(timer: EventName): Promise<boolean> {
-    const transaction = await this.#enter({ needsRelay: true });
+    const transaction = await this.#open([]);
     await this.#lockTimers(transaction, [timer]);
     return await this.#change([this.#deletion("$2"), transaction.id, namesOf([timer])]) > 0;
   }
 
   async first(claim: Claim): Promise<boolean> {
-    const transaction = await this.#enter({ needsRelay: false });
+    // These records need no relay. So a tenant's schema or another database may have tables of its own for them.
+    const byPath = await this.#enter([]);
+    const isKnown = byPath.hasTables && this.#host.tables !== undefined;
+    const transaction = isKnown ? byPath : await this.#open([], byPath.id);
     return await record(claim, {
       insert: async ({ id, handler }, time) =>
         await this.#change([INSERT_HANDLED, transaction.id, id, handler, time]) > 0,
@@ -116,32 +128,41 @@ export class PostgresWriter implements Writer {
     });
   }
 
-  /** Missing tables are created within the transaction, as the pool may have no other connection left. */
-  async #enter(
-    { keys = [], needsRelay }: { readonly keys?: readonly string[]; readonly needsRelay: boolean },
-  ): Promise<Entered> {
-    const { tables } = this.#host;
-    const [row] = await this.#on.query([ENTER, tables?.schema ?? "", toJson(keys)]);
-    const { id, database, schema, missing } = row as Row & TableLocation & { readonly id: string };
-    const isElsewhere = tables !== undefined && (database !== tables.database || schema !== tables.schema);
-    if (isElsewhere && (needsRelay || missing.length > 0)) {
+  /**
+   * Locks keys, and turns to the outbox's tables, whatever the search path. Missing tables are created within the
+   * transaction, as the pool may have no other connection left.
+   *
+   * @param id The id of the transaction, if an earlier statement has found it.
+   */
+  async #open(keys: readonly string[], id?: string): Promise<Open> {
+    const known = this.#host.tables;
+    const entered = await this.#enter(keys, known);
+    if (known !== undefined && entered.database !== known.database) {
       throw new MuonError(
         "failed_precondition",
-        `The outbox is in ${tables.database}.${tables.schema}, but this transaction would write to ${database}.${schema}, which no relay reads. ` +
-          "Pass a transaction of the outbox's database, and keep the outbox's schema in its search path",
+        `The outbox is in the database ${known.database}, but this transaction is in ${entered.database}, which no relay ` +
+          "reads. Pass a transaction of the outbox's database",
         { id: "muon.outbox" },
       );
     }
-    const { mayLockRows } = tables === undefined || missing.length > 0
-      ? await this.#host.ensureTables(this.#on)
-      : tables;
-    return { id, mayLockRows };
+    const tables = known !== undefined && entered.hasTables ? known : await this.#host.ensureTables(this.#on);
+    this.#on = this.#on.in(tables);
+    return { id: id ?? entered.id, tables };
   }
 
-  async #lockTimers({ id, mayLockRows }: Entered, timers: readonly EventName[]): Promise<void> {
+  /** @param tables The tables to look for. @default {those in the search path} */
+  async #enter(keys: readonly string[], tables?: Tables): Promise<Entered> {
+    const names = (["muon_outbox", "muon_handled"] as const).map((name) =>
+      tables ? qualified(tables, name) : name
+    );
+    const [row] = await this.#on.query([ENTER, toJson(keys), ...names]);
+    return row as unknown as Entered;
+  }
+
+  async #lockTimers({ id, tables }: Open, timers: readonly EventName[]): Promise<void> {
     const locks = timers.map(({ topic, id }) => ({ id, handler: timersOf(topic, this.#host.namespace) }));
-    if (mayLockRows) await this.#change([LOCK_TIMERS, id, toJson(locks)]);
-    else await this.#on.query([ENTER, "", toJson(locks.map(toJson))]);
+    if (tables.mayLockRows) await this.#change([LOCK_TIMERS, id, toJson(locks)]);
+    else await this.#enter(locks.map(toJson));
   }
 
   /** Returns the statement that deletes the timers in a parameter. The array lets PostgreSQL use the index of ids. */

@@ -4,65 +4,49 @@
  * @module
  */
 
-import { RefusedMessage } from "../../runtime/broker/broker.ts";
-import { OCCURRENCE_HEADER } from "../../runtime/broker/event_identity.ts";
-import { PROTOBUF } from "../../runtime/codec/codec.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
-import { timeToSend } from "../../runtime/engine/silence.ts";
-import { MuonError, type Status } from "../../runtime/model/errors.ts";
-import type { ResourceContext } from "../../runtime/model/resource.ts";
-import { isNewerFormat } from "../../runtime/model/stored_format.ts";
-import { decodeEvent, metadataOf } from "../../runtime/events/event_codec.ts";
-import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../runtime/events/event_credentials.ts";
 import { sleepUntilPoll } from "../../runtime/system/clock.ts";
-import { redact } from "../../runtime/system/redact.ts";
-import { FailingTopics } from "./failing_topics.ts";
 import { Leases } from "./leases.ts";
-import { BATCH, type OutboxEntry, type OutboxStore, type Relayed } from "./outbox_store.ts";
-import type { WaitingEvent } from "./waiting_event.ts";
+import { BATCH, type OutboxEntry, type Relayed, type RelaySource } from "./outbox_store.ts";
+import { PagePublisher, type RelayContext } from "./page_publisher.ts";
+import { Stall } from "./stall.ts";
 
 /** How often the outbox is read without a notification, in ms. */
 const POLL = 1_000;
+/** The same while the store is quiet. */
+const QUIET_POLL = 2_000;
 /** Delay while events are due that another process publishes, in ms. It doubles up to {@link POLL}. */
 const BUSY = 20;
 /** Delay after a failure in ms. It doubles up to the longest. */
 const RETRY = { first: 100, longest: 5_000 };
-/** How long a broker may take for one event, in ms. A large event also gets time to reach the broker. */
-const PUBLISH_TIMEOUT = 5_000;
+/**
+ * How long the publication of a page should take, in ms, besides the time that a statement takes. Larger pages need fewer
+ * statements, but a crash repeats the whole page.
+ */
+const PAGE_TIME = 50;
+/** By how much a page may be larger than the page before it. */
+const PAGE_GROWTH = 4;
 /** How long a relay goes on to further events when the outbox closes, in ms. */
 const LAST_EVENTS = 2_000;
 /** How long ids of handled events are kept, in ms: 30 days, as long as the broker `sqlite` keeps dead letters. */
 const KEEP_HANDLED = 30 * 86_400_000;
 /** How often old ids are deleted, in ms. */
 const CLEAN_UP = 3_600_000;
-/** Most characters of the reason for a refusal. */
-const LONGEST_REASON = 500;
-
-/** Statuses of events that would be refused again. */
-const FINAL: ReadonlySet<Status> = new Set([
-  "invalid_argument",
-  "out_of_range",
-  "unimplemented",
-  "data_loss",
-]);
-
-/** What a relay uses of its process. */
-export type RelayContext = Pick<ResourceContext, "caller" | "brokerName" | "system" | "log">;
 
 /** The result of reading the outbox once. */
 type Round =
   | { readonly state: "more" }
   /** `busy`: events wait that this process cannot publish now. `next`: when the next one is due. */
-  | { readonly state: "busy" | "idle"; readonly next: number }
+  | { readonly state: "busy" | "idle"; readonly next: number; readonly isQuiet: boolean }
   | { readonly state: "failed"; readonly error: unknown };
 
 /** Publishes the committed events for the broker of this process until it is disposed. */
 export class Relay implements AsyncDisposable {
-  readonly #store: OutboxStore;
-  readonly #codecs: Codecs;
+  readonly #store: RelaySource;
   readonly #context: RelayContext;
   readonly #leases: Leases;
-  readonly #failing: FailingTopics;
+  readonly #stall: Stall;
+  readonly #publisher: PagePublisher;
   readonly #ending = new AbortController();
   readonly #running: Promise<void>;
   #wake: (() => void) | undefined;
@@ -70,21 +54,25 @@ export class Relay implements AsyncDisposable {
   #cleaned: number;
   /** When a relay that closes must stop, on the steady clock. */
   #end = Infinity;
-  /** The last failure of a topic. */
-  #failure: MuonError | undefined;
-  /** The skipped topics that were logged. */
-  readonly #told = new Set<string>();
+  #pageSize = BATCH;
+  /** The last page of a store with a pool, until the next round has settled it. */
+  #unsettled: Relayed | undefined;
 
-  constructor(store: OutboxStore, { codecs, context }: { codecs: Codecs; context: RelayContext }) {
+  constructor(store: RelaySource, { codecs, context }: { codecs: Codecs; context: RelayContext }) {
     const { clock } = context.system;
     this.#store = store;
-    this.#codecs = codecs;
     this.#context = context;
     this.#leases = new Leases(store, clock);
-    this.#failing = new FailingTopics(clock);
+    this.#stall = new Stall(clock);
+    this.#publisher = new PagePublisher({ codecs, context, stall: this.#stall });
     this.#cleaned = clock.now();
     store.watch(() => this.wake());
     this.#running = this.#run().finally(() => this.#leases.hold([])).then(() => {});
+  }
+
+  /** Why the relay has made no progress for a while; `undefined` if it makes progress, or has nothing to do. */
+  get stalled(): string | undefined {
+    return this.#stall.reason;
   }
 
   /** Reads the outbox now. */
@@ -93,7 +81,7 @@ export class Relay implements AsyncDisposable {
     this.#wake?.();
   }
 
-  /** Publishes what is left, and stops. After 2 seconds, it finishes only the current event. */
+  /** Publishes what is left, and stops. After 2 seconds, it begins no further event. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#end = Math.min(this.#end, this.#context.system.clock.now() + LAST_EVENTS);
     this.#ending.abort();
@@ -104,14 +92,13 @@ export class Relay implements AsyncDisposable {
   async #run(): Promise<void> {
     const { system: { clock }, log } = this.#context;
     const { signal } = this.#ending;
+    const { failing } = this.#publisher;
     let retry = RETRY.first;
     let busy = BUSY;
     while (clock.now() <= this.#end) {
       const closing = signal.aborted;
       this.#woken = false;
-      const reading = this.#round();
-      clock.track?.(reading);
-      const round = await reading.catch((error): Round => ({ state: "failed", error }));
+      const round = await this.#tryRound();
       if (round.state === "failed" && signal.aborted) {
         log.warn("the outbox closes after a failure; events that are left wait for the next process", {
           error: round.error,
@@ -131,10 +118,10 @@ export class Relay implements AsyncDisposable {
         }
         await this.#pause({ poll: Infinity, due: retry }, { unlessWoken: false });
         retry = Math.min(2 * retry, RETRY.longest);
-        this.#failing.retry({ now: true });
+        failing.retry({ now: true });
         continue;
       }
-      if (retry > RETRY.first && !this.#failing.brokerIsAway) {
+      if (retry > RETRY.first && !failing.brokerIsAway) {
         log.info("the events of the outbox are published again");
         retry = RETRY.first;
       }
@@ -142,89 +129,94 @@ export class Relay implements AsyncDisposable {
         const untilNext = Math.ceil(round.next - clock.wall());
         const isBusy = round.state === "busy" || untilNext <= 0;
         const due = Math.min(isBusy ? busy : Infinity, untilNext > 0 ? untilNext : Infinity);
-        await this.#pause({ poll: POLL, due }, { unlessWoken: true });
+        await this.#pause({ poll: round.isQuiet ? QUIET_POLL : POLL, due }, { unlessWoken: true });
         busy = isBusy ? Math.min(POLL, 2 * busy) : BUSY;
       }
-      this.#failing.retry();
+      failing.retry();
     }
+    // Otherwise the next process repeats the page.
+    await this.#settle().catch(() => {});
     log.info("the outbox has no more time to close; events that are left wait for the next process");
+  }
+
+  async #tryRound(): Promise<Round> {
+    const { clock } = this.#context.system;
+    const began = clock.now();
+    const reading = this.#round();
+    clock.track?.(reading);
+    try {
+      const round = await reading;
+      this.#stall.storeWorked();
+      return round;
+    } catch (error) {
+      this.#stall.storeFailed(error, began);
+      return { state: "failed", error };
+    }
   }
 
   async #round(): Promise<Round> {
     const store = this.#store;
-    const { system: { clock, platform }, brokerName } = this.#context;
+    const { system: { clock }, brokerName } = this.#context;
+    const { failing } = this.#publisher;
     await store.prepare();
     if (clock.now() - this.#cleaned > CLEAN_UP) {
       this.#cleaned = clock.now();
       await store.forget?.(clock.wall() - KEEP_HANDLED);
     }
-    const { lanes, next } = await store.look(brokerName());
+    const settles = this.#unsettled !== undefined;
+    const looking = store.look(brokerName());
+    // In a busy pool, statements that are sent together wait only once.
+    if (settles) await Promise.all([this.#settle(), looking.catch(() => {})]);
+    const { lanes, next, isQuiet = false } = await looking;
     const held = await this.#leases.hold(lanes);
     // Read after the leases were taken, so that nobody else publishes the same ones.
-    const found = await Promise.all(held.map((lane) => store.oldest(lane, this.#failing.skip)));
-    const entries = inOrder(found.flat());
-    if (entries.length === 0) {
-      this.#failing.prune();
-      if (this.#failing.brokerIsAway) return { state: "failed", error: this.#failure };
-      return { state: lanes.length > 0 ? "busy" : "idle", next };
+    const size = this.#pageSize;
+    const found = await Promise.all(held.map((lane) => store.oldest(lane, failing.skip, size)));
+    const entries = inOrder(found.flat(), size);
+    if (entries.length > 0) return await this.#publish(entries, held);
+    failing.prune();
+    if (lanes.length === 0) this.#stall.emptied();
+    if (failing.brokerIsAway) return { state: "failed", error: this.#publisher.failure };
+    // The look may have seen the page that was being settled.
+    const isBusy = lanes.length > (settles ? held.length : 0);
+    return { state: isBusy ? "busy" : "idle", next, isQuiet };
+  }
+
+  async #publish(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<Round> {
+    const store = this.#store;
+    const { clock, platform } = this.#context.system;
+    const began = clock.now();
+    // After a freeze, another process has published the rest.
+    const mayGoOn = (): boolean =>
+      clock.now() <= this.#end && lanes.every((lane) => this.#leases.holds(lane));
+    const { relayed, mustWait } = await this.#publisher.publish(entries, mayGoOn);
+    this.#resize(relayed.published.length, clock.now() - began);
+    if (store.wait === undefined) await store.settle(relayed);
+    else this.#unsettled = relayed;
+    if (mustWait) {
+      await this.#settle();
+      return { state: "failed", error: this.#publisher.failure };
     }
-    const relayed: Relayed = { published: [], refused: new Map(), postponed: [] };
-    let mustWait = false;
-    for (const entry of entries) {
-      mustWait = !await this.#relay(entry, relayed);
-      if (mustWait || clock.now() > this.#end) break;
-      // After a freeze, another process has published the rest.
-      if (!held.every((lane) => this.#leases.holds(lane))) break;
-    }
-    await store.settle(relayed);
-    if (mustWait) return { state: "failed", error: this.#failure };
     // Store and broker may both work without I/O.
-    if (entries.length === BATCH || entries.at(-1)!.endsPage) {
+    if (entries.length >= BATCH || entries.at(-1)!.endsPage) {
       await new Promise<void>((resolve) => platform.endOfTurn(resolve));
     }
     return { state: "more" };
   }
 
-  /** Adds an entry to `relayed`, unless its topic is skipped. Returns `false` if all events must wait. */
-  async #relay(entry: OutboxEntry, relayed: Relayed): Promise<boolean> {
-    const { log } = this.#context;
-    const { event, position } = entry;
-    if (event === undefined) {
-      relayed.refused.set(entry, "the entry is no event");
-      log.error("an entry of the outbox is no event; it stays there", { position });
-      return true;
-    }
-    const { id, topic } = event;
-    if (event.at !== undefined) relayed.postponed.push(entry);
-    if (event.at !== undefined || this.#failing.skip.has(topic)) return true;
-    try {
-      await this.#publish(event);
-      relayed.published.push(entry);
-      this.#failing.worked(topic);
-      if (this.#told.delete(topic)) log.info("the events of a topic leave the outbox again", { topic });
-    } catch (thrown) {
-      const error = MuonError.from(thrown);
-      if (!isFinal(thrown)) return this.#failed(topic, error);
-      relayed.refused.set(
-        entry,
-        redact(error.detail).slice(0, LONGEST_REASON).toWellFormed().replaceAll("\0", ""),
-      );
-      log.error("the broker refuses an event of the outbox; it stays there", { id, topic, error });
-    }
-    return true;
+  /** After a failure, the next round tries again, so that the page is not published again and again. */
+  async #settle(): Promise<void> {
+    if (this.#unsettled !== undefined) await this.#store.settle(this.#unsettled);
+    this.#unsettled = undefined;
   }
 
-  #failed(topic: string, error: MuonError): boolean {
-    this.#failure = error;
-    if (!this.#failing.failed(topic)) return false;
-    if (!this.#failing.brokerIsAway && !this.#told.has(topic)) {
-      this.#told.add(topic);
-      this.#context.log.warn("the events of a topic wait in the outbox, while others go on", {
-        topic,
-        error,
-      });
-    }
-    return true;
+  /** Chooses the size of the next page, from the number of events that were published in some time. */
+  #resize(events: number, ms: number): void {
+    const { wait = 0, largestPage = BATCH } = this.#store;
+    const affordable = Math.floor(events * (PAGE_TIME + wait) / Math.max(ms, 1));
+    const size = Math.min(affordable, PAGE_GROWTH * events, largestPage);
+    // Whole batches, so that a store has few different statements to prepare.
+    this.#pageSize = BATCH * 2 ** Math.max(0, Math.floor(Math.log2(size / BATCH)));
   }
 
   /** Waits, but not once the outbox closes. */
@@ -242,59 +234,11 @@ export class Relay implements AsyncDisposable {
     }).catch(() => {});
     this.#wake = undefined;
   }
-
-  async #publish({ id, topic, key, header, body }: WaitingEvent): Promise<void> {
-    const { caller, system: { clock } } = this.#context;
-    let event: unknown;
-    try {
-      event = decodeEvent({ id, header, body }, this.#codecs);
-    } catch (cause) {
-      // A newer process can publish it.
-      if (isNewerFormat(cause)) throw cause;
-      throw new MuonError("data_loss", `Cannot read the event: ${MuonError.from(cause).detail}`, { cause });
-    }
-    const timeout = new AbortController();
-    const timer = clock.after(
-      PUBLISH_TIMEOUT + timeToSend(body.length),
-      () =>
-        timeout.abort(
-          new MuonError("deadline_exceeded", "The broker does not respond", { id: "muon.outbox" }),
-        ),
-    );
-    const metadata = metadataOf(header);
-    const vouched = {
-      [VOUCHED]: {
-        account: header[ACCOUNT_HEADER],
-        keep: hasCredentials(metadata),
-        occurrence: header[OCCURRENCE_HEADER],
-        relayed: true,
-      },
-    };
-    try {
-      await caller.publish(topic, event, {
-        id,
-        metadata,
-        ...vouched,
-        signal: timeout.signal,
-        // Without its type, a protobuf message is decoded as bytes. They are published unchanged.
-        ...(header["Content-Type"] === PROTOBUF ? { contentType: PROTOBUF } : {}),
-        ...(key === undefined ? {} : { key }),
-      });
-    } finally {
-      timer.cancel();
-    }
-  }
 }
 
 /** Merges the pages of several lanes, as far as no entry can overtake an entry that was not read. */
-function inOrder(entries: readonly OutboxEntry[]): OutboxEntry[] {
-  const sorted = entries.toSorted((a, b) => a.order - b.order).slice(0, BATCH);
+function inOrder(entries: readonly OutboxEntry[], size: number): OutboxEntry[] {
+  const sorted = entries.toSorted((a, b) => a.order - b.order).slice(0, size);
   const last = sorted.findIndex(({ endsPage }) => endsPage);
   return last < 0 ? sorted : sorted.slice(0, last + 1);
-}
-
-/** Whether the event would be refused again. */
-function isFinal(thrown: unknown): boolean {
-  return thrown instanceof RefusedMessage || thrown instanceof TypeError || thrown instanceof RangeError ||
-    FINAL.has(MuonError.from(thrown).status);
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { MuonError } from "../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { bindable, sqlFailure } from "../../runtime/system/database.ts";
@@ -15,19 +16,25 @@ import { clientOf, hasMethods, layerOfTransaction } from "./layers.ts";
 import type { EventName } from "./outbox_entries.ts";
 import { BATCH, LEASE, type OutboxEntry, type Relayed } from "./outbox_store.ts";
 import {
+  type AdmittedMarks,
+  ALL_LANES,
+  type LaneLease,
+  SqlOutbox,
+  type SqlOutboxOptions,
+} from "./sql_outbox.ts";
+import type { PageQuery } from "./sql_pages.ts";
+import {
   columnsOf,
-  type Expressions,
   isTimerOf,
   MARK_HEADER,
   markOf,
-  PAGE,
   refusalOf,
   type Row,
-  SqlOutbox,
-  type SqlOutboxOptions,
   type Statement,
-} from "./sql_outbox.ts";
+} from "./sql_rows.ts";
+import { type Expressions, PAGE, pageUpdateOf, type Update } from "./sql_table.ts";
 import { outboxTables, tableNames } from "./tables.ts";
+import { notWritable } from "./write_check.ts";
 import type { NewEvent, Writer } from "./writer.ts";
 
 /** What the three clients share. */
@@ -53,6 +60,8 @@ const EXPRESSIONS: Expressions = {
   inserted: "NULL",
   handledKey: "event",
   handledTime: "$1",
+  isOneOf: (column, texts, parameter) =>
+    `${column} IN (SELECT value FROM json_each(${parameter(JSON.stringify(texts))}))`,
 };
 
 const HANDLED_TIME = "SELECT time FROM muon_handled WHERE event = $1 AND handler = $2";
@@ -61,6 +70,12 @@ const HANDLED_TIME = "SELECT time FROM muon_handled WHERE event = $1 AND handler
 const TAKE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
   ON CONFLICT (lane) DO UPDATE SET owner = $2, until = $3 + ${LEASE}
   WHERE owner = $2 OR until < $3 OR until > $3 + ${2 * LEASE} RETURNING lane`;
+
+/** Ends the shared lease $1, unless one of its lanes has a lease at the time $2. */
+const FREE_SHARED = `DELETE FROM muon_lease WHERE lane = $1 AND owner = '${ALL_LANES}'
+  AND NOT EXISTS (SELECT 1 FROM muon_lease WHERE lane > $1 || ' ' AND lane < $1 || '!' AND until >= $2)`;
+
+const INSERT_NOTHING = "INSERT INTO muon_outbox (id, topic, header, body) SELECT '', '', '', '' WHERE 0";
 
 /** `muon_relay` has the lease of earlier releases. */
 const adoption = (where: string): string =>
@@ -77,6 +92,8 @@ type Prepared = (values: readonly unknown[]) => readonly Row[];
 
 /** Keeps the events of an outbox in SQLite. */
 export class SqliteOutbox extends SqlOutbox implements Writer {
+  /** The outbox shares the program's connection, and waits for no pool. */
+  readonly wait: undefined;
   readonly #database: Client;
   readonly #clock: Clock;
   readonly #owner: string;
@@ -85,7 +102,6 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   /** For each lane: up to which position it has only events of which skipped topics. */
   readonly #skipped = new Map<string, { readonly topics: string; position: number }>();
   #hasChecked = false;
-  #changed: () => void = () => {};
 
   constructor(database: Client, options: SqlOutboxOptions) {
     super(EXPRESSIONS, options);
@@ -114,8 +130,9 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
         ...[id, topic, key, header, body, mark],
       ]);
     }
+    this.expect(events);
     // The clients are synchronous, so the transaction is usually committed by then.
-    this.#platform.endOfTurn(this.#changed);
+    this.#platform.endOfTurn(() => this.changed());
   }
 
   cancel({ topic, id }: EventName): boolean {
@@ -138,16 +155,22 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     });
   }
 
-  /** A file does not fall silent, and a query would wait for the program's transaction. */
-  override ready(): Promise<void> {
-    return this.prepare();
+  /** A transaction of the program or of another process shows that the file can be written. */
+  async ready(): Promise<void> {
+    await this.prepare();
+    if (hasTransaction(this.#database)) return;
+    try {
+      this.#run([INSERT_NOTHING]);
+    } catch (error) {
+      if (sqlFailure(error) !== "locked") throw notWritable(error);
+    }
   }
 
-  async settle({ published, refused }: Relayed): Promise<void> {
+  protected async remove({ published, refused }: Relayed): Promise<void> {
     const remove = "DELETE FROM muon_outbox WHERE position = CAST($1 AS bigint) AND id = $2";
     const statements = [
       ...published.map(({ position, event }): Statement => [remove, position, event!.id]),
-      ...Array.from(refused, ([entry, reason]) => refusalOf(entry, reason)),
+      ...Array.from(refused, ([entry, refusal]) => refusalOf(entry, refusal)),
     ];
     if (statements.length > 0) await this.write(...statements);
   }
@@ -157,7 +180,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return row && String(row.time);
   }
 
-  protected async noteChangeOf(timer: EventName): Promise<void> {
+  async noteChangeOf(timer: EventName): Promise<void> {
     await this.write(this.#noteOf(timer));
   }
 
@@ -168,34 +191,35 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     ];
   }
 
-  async lease(lane: string): Promise<boolean> {
-    return (await this.#write(() => this.#run([TAKE, lane, this.#owner, this.#clock.wall()]))).length > 0;
+  protected take({ own, shared }: LaneLease): Promise<boolean> {
+    const take = (name: string, owner: string): boolean =>
+      this.#run([TAKE, name, owner, this.#clock.wall()]).length > 0;
+    return this.#write(() => (shared === undefined || take(shared, ALL_LANES)) && take(own, this.#owner));
   }
 
-  async release(lane: string): Promise<void> {
-    await this.write(["DELETE FROM muon_lease WHERE lane = $1 AND owner = $2", lane, this.#owner]);
+  protected async free({ own, shared }: LaneLease): Promise<void> {
+    await this.write(
+      ["DELETE FROM muon_lease WHERE lane = $1 AND owner = $2", own, this.#owner],
+      ...shared === undefined ? [] : [[FREE_SHARED, shared, this.#clock.wall()] as const],
+    );
   }
 
   /** Passes the events of skipped topics only once, and a page at a time. */
-  override async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
+  protected override async page(query: PageQuery): Promise<readonly OutboxEntry[]> {
+    const { broker, lane, skip } = query;
     const topics = [...skip].join(" ");
     if (this.#skipped.get(lane)?.topics !== topics) this.#skipped.set(lane, { topics, position: 0 });
     const skipped = this.#skipped.get(lane)!;
     for (let passing = skip.size > 0; passing; await this.pause()) {
       const rows = await this.read([
         `SELECT position, topic FROM muon_outbox WHERE refused = $1 AND position > $2 ORDER BY position LIMIT ${PAGE}`,
-        ...[markOf(lane), skipped.position],
+        ...[markOf(lane === ANY_BROKER ? lane : broker), skipped.position],
       ]);
       const wanted = rows.findIndex(({ topic }) => !skip.has(String(topic)));
       skipped.position = Number(rows[(wanted < 0 ? rows.length : wanted) - 1]?.position ?? skipped.position);
       passing = wanted < 0 && rows.length === PAGE;
     }
-    const entries = await super.oldest(lane, new Set(), skipped.position);
-    return entries.filter(({ event }) => event === undefined || !skip.has(event.topic));
-  }
-
-  watch(changed: () => void): void {
-    this.#changed = changed;
+    return await super.page({ ...query, after: skipped.position });
   }
 
   async forget(before: number): Promise<void> {
@@ -215,19 +239,13 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     }
   }
 
-  override async [Symbol.asyncDispose](): Promise<void> {
-    this.#changed = () => {};
-    await super[Symbol.asyncDispose]();
-  }
-
   protected async repair(): Promise<void> {
     if (!this.#hasChecked || this.#missingTables().length > 0) await this.#write(() => this.#createTables());
     this.#hasChecked = true;
   }
 
-  protected async read(statement: Statement): Promise<readonly Row[]> {
-    // The program and the outbox share a connection, and a program may wait within its transaction.
-    while (hasTransaction(this.#database)) await sleep(this.#clock, PAUSE);
+  async read(statement: Statement): Promise<readonly Row[]> {
+    for (let pauses = 0; hasTransaction(this.#database); pauses++) await this.#waitForProgram(pauses);
     return this.#run(statement);
   }
 
@@ -235,7 +253,11 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return this.#write(() => statements.map((statement) => this.#run(statement)).at(-1)!);
   }
 
-  protected pause(): Promise<void> {
+  async updatePage(update: Update): Promise<number> {
+    return (await this.write(pageUpdateOf(update, EXPRESSIONS))).length;
+  }
+
+  pause(): Promise<void> {
     return new Promise((resolve) => this.#platform.endOfTurn(resolve));
   }
 
@@ -243,9 +265,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return (await this.write([adoption(where), markOf(ANY_BROKER), this.#clock.wall()])).length;
   }
 
-  protected admit(
-    { lane, after, due }: Readonly<Record<"lane" | "after" | "due", string>>,
-  ): Promise<unknown> {
+  protected admit({ lane, after, due }: AdmittedMarks): Promise<unknown> {
     const columns = "id, topic, key, header, body";
     return this.write(
       [`INSERT INTO muon_outbox (${columns}, refused) SELECT ${columns}, $3 ${DUE}`, after, due, lane],
@@ -286,10 +306,17 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     this.#database.exec(outboxTables("sqlite").join(";"));
   }
 
+  /** The program and the outbox share a connection, and a program may wait within its transaction, or forget to end it. */
+  #waitForProgram(pauses: number): Promise<void> {
+    if (pauses < ATTEMPTS || this.#clock.virtual) return sleep(this.#clock, PAUSE);
+    const detail = "The outbox cannot use the database, because a transaction of the program stays open";
+    return Promise.reject(new MuonError("deadline_exceeded", detail, { id: "muon.outbox" }));
+  }
+
   /** Runs a transaction of its own. Waits while the program's transaction is open, or another process writes. */
   async #write<T>(work: () => T): Promise<T> {
     for (let attempt = 1;; attempt++) {
-      while (hasTransaction(this.#database)) await sleep(this.#clock, PAUSE);
+      for (let pauses = 0; hasTransaction(this.#database); pauses++) await this.#waitForProgram(pauses);
       try {
         this.#database.exec("BEGIN IMMEDIATE");
       } catch (error) {

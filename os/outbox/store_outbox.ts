@@ -16,7 +16,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import { Relay } from "./relay.ts";
-import { encodeWaiting, type EventToPublish } from "./waiting_event.ts";
+import { encodeWaiting, type EventToPublish, servicesOf, withWriter } from "./waiting_event.ts";
 import { weaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { KvOutbox } from "./kv_outbox.ts";
@@ -52,7 +52,7 @@ export class StoreOutbox implements AsyncDisposable {
   constructor(context: ResourceContext, store: { readonly url: string; open(): Promise<Kv> }) {
     this.#context = context;
     this.#url = store.url;
-    this.#events = new KvOutbox(() => store.open(), context.system.clock);
+    this.#events = new KvOutbox(() => store.open(), context.system.clock, servicesOf(context));
     this.#outboxes = context.use(outboxes);
     this.#run = captureContext(context.system.platform);
   }
@@ -77,11 +77,12 @@ export class StoreOutbox implements AsyncDisposable {
     // In a store without transactions, services have no events, and do not look for any.
     if (!this.leavesEvents || !this.#hasTransactions) this.#publish();
     else if (waiting.at === undefined) return stepOf({ ...waiting, broker: undefined });
-    return stepOf(waiting);
+    return stepOf(withWriter(waiting, { context: this.#context, parent }));
   }
 
   /** Publishes the event of a step now. `revision`: that of its commit. */
   committed({ key, value }: KvStep, revision: number): void {
+    this.#events.written();
     if (this.#direct === undefined) return this.#relay?.wake();
     const context = this.#context;
     const written = new WrittenEvent(this.#direct, { key, value: value!, revision }, context.system.clock);
@@ -108,6 +109,9 @@ export class StoreOutbox implements AsyncDisposable {
   async #adopt(kv: Kv): Promise<void> {
     const { log, brokerName, system: { clock } } = this.#context;
     const { signal } = this.#closing;
+    await this.#events.takeBack(brokerName()).catch((error) =>
+      log.debug("the outbox cannot be read", { store: this.#url, error })
+    );
     while (!signal.aborted && this.#relay === undefined) {
       try {
         if (await this.#events.needsRelay(brokerName()) && !signal.aborted) this.#publish();
@@ -132,6 +136,7 @@ export class StoreOutbox implements AsyncDisposable {
       this.#outboxes.add({
         name: "kv",
         store: this.#url,
+        stalled: () => this.#relay?.stalled,
         backlog: () => this.#events.backlog(),
         findScheduled: (query) => this.#events.findScheduled(query),
         deliverNow: (topic, id) => this.#events.deliverNow(topic, id).finally(() => this.#relay?.wake()),

@@ -25,6 +25,9 @@ import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
 
+/** Header with the name of the service that has written an event. Like all headers of this form, it stays in the outbox. */
+export const WRITER_HEADER = "Micro-Outbox-Service";
+
 /** An event that was committed and is not published yet. */
 export interface WaitingEvent {
   /** Id under which it is published, also if that happens twice. */
@@ -43,6 +46,8 @@ export interface WaitingEvent {
   readonly time?: number | undefined;
   /** When it is due, in ms since the epoch. @default {now} */
   readonly at?: number | undefined;
+  /** The id of its service's lane in an SQL outbox. @default {the lane that all services share} */
+  readonly lane?: string | undefined;
 }
 
 /** Options for an event in an outbox, as those of `publish`. */
@@ -128,6 +133,24 @@ export function encodeWaiting(
   checkSize(waiting, partsOf(how.context).broker?.can?.maxEvent);
   partsOf(how.context).countWritten?.(topic.name);
   return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
+}
+
+/** Returns the names of the services that a process runs. */
+export function servicesOf(context: Partial<ResourceContext>): readonly string[] {
+  return partsOf(context).services?.map(({ name }) => name) ?? [];
+}
+
+/**
+ * Notes in an event which service has written it: that of the call, or else the first service of the process. The event of
+ * a mesh from `connect` stays as it is.
+ */
+export function withWriter(
+  event: WaitingEvent,
+  { context, parent }: { readonly context: Partial<ResourceContext>; readonly parent: Parent | undefined },
+): WaitingEvent {
+  const services = servicesOf(context);
+  const writer = services.find((name) => name === parent?.invocation?.service) ?? services[0];
+  return writer === undefined ? event : { ...event, header: { ...event.header, [WRITER_HEADER]: writer } };
 }
 
 /** Room for what the publication adds to an event, such as its trace and namespace, in bytes. */

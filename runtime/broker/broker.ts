@@ -122,6 +122,22 @@ export interface PublishMessageOptions {
    * clock, which may differ from the publisher's. @default {`at` was given as a time}
    */
   readonly delay?: number | undefined;
+  /** Lets the broker store the message in a batch with others. A broker may ignore it. @default {no order is asked for} */
+  readonly inSequence?: InSequence | undefined;
+}
+
+/**
+ * The place of a message among messages that must be stored in order. Their publisher sends the next message when
+ * `queued` was called, or else when `publish` has ended.
+ */
+export interface InSequence {
+  /** Any object that the messages share. */
+  readonly sequence: object;
+  /**
+   * Promises that later messages of the sequence are stored after this message, and not at all if it fails with another
+   * error than {@link RefusedMessage}.
+   */
+  queued(): void;
 }
 
 /** The backlog of a queue. */

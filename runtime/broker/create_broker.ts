@@ -32,6 +32,7 @@ import type { BrokerDriver, JoinOptions, ListenDriver, QueueDriver } from "./dri
 import { Inbox } from "./inbox.ts";
 import { fitHeaders } from "./native.ts";
 import { Scheduler } from "./scheduler.ts";
+import { Sequence } from "./sequence.ts";
 import { StoredLetters } from "./stored_letters.ts";
 
 /** The latest time that a `Date` can have, in ms since the epoch. */
@@ -103,6 +104,7 @@ class DriverBroker implements Broker {
   readonly #policy: DeliveryPolicy;
   readonly #scheduler: Scheduler | undefined;
   readonly #subscriptions = new Set<Subscription>();
+  readonly #sequences = new WeakMap<object, Sequence>();
   readonly #closed = new AbortController();
   #listeners = 0;
   #publishing = 0;
@@ -157,7 +159,7 @@ class DriverBroker implements Broker {
       );
     }
     const accepted = at === undefined
-      ? this.#driver.publish(topic, message, options)
+      ? this.#publishNow(topic, message, options)
       : this.#publishAt(topic, message, { ...options, at });
     this.#publishing++;
     try {
@@ -165,6 +167,19 @@ class DriverBroker implements Broker {
     } finally {
       if (--this.#publishing === 0) this.#published?.();
     }
+  }
+
+  #publishNow(topic: string, message: Message, options: PublishMessageOptions): Promise<number> {
+    const { signal, inSequence } = options;
+    const { platform } = this.#context.system;
+    if (inSequence === undefined || this.#driver.publishAll === undefined || platform === undefined) {
+      return this.#driver.publish(topic, message, options);
+    }
+    const sequence = this.#sequences.get(inSequence.sequence) ?? new Sequence(this.#driver, platform);
+    this.#sequences.set(inSequence.sequence, sequence);
+    const stored = sequence.add({ topic, message, signal });
+    inSequence.queued();
+    return stored;
   }
 
   async #publishAt(

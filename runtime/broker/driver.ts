@@ -27,6 +27,14 @@ export interface Listener {
   leave(): Promise<void>;
 }
 
+/** A message with its topic. */
+export interface TopicMessage {
+  /** The topic. */
+  readonly topic: string;
+  /** The message. */
+  readonly message: Message;
+}
+
 /** What all drivers have. Topics, options and the size of messages are checked before a method is called. */
 export interface DriverBase extends AsyncDisposable {
   /** Name of the broker, as in `--broker`. */
@@ -50,6 +58,16 @@ export interface DriverBase extends AsyncDisposable {
     message: Message,
     options: { readonly signal?: AbortSignal | undefined },
   ): Promise<number>;
+  /**
+   * Sends messages together, and returns for each what `publish` would. The server must get them in their order. After a
+   * failure, it may have some of the first messages, but none that follows a missing message.
+   *
+   * @default {an outbox publishes one message at a time}
+   */
+  publishAll?(
+    messages: readonly TopicMessage[],
+    options: { readonly signal?: AbortSignal | undefined },
+  ): Promise<readonly number[]>;
   /** Reads the stored messages of a topic. The signal is also aborted when the broker closes. */
   read?(topic: string, options: ReadOptions & { readonly signal: AbortSignal }): AsyncIterable<StoredMessage>;
   /** Keeps messages for later. */

@@ -32,8 +32,8 @@ const BRIEF = 2_000;
 export interface RedisScript {
   /** Its text. */
   readonly lua: string;
-  /** Number of keys, which come first among the arguments. */
-  readonly numberOfKeys: number;
+  /** Number of keys, which come first among the arguments. @default {each call begins with that number} */
+  readonly numberOfKeys?: number;
 }
 
 /** Options of {@link RedisLink}. */

@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { InSequence } from "../broker/broker.ts";
 import { hasToken } from "../model/authorization.ts";
 import { type ValueKey, valueKey } from "../model/context.ts";
 import type { Invocation } from "../model/interceptor.ts";
@@ -55,6 +56,8 @@ export interface Vouched {
   readonly occurrence?: string | undefined;
   /** Whether it comes from an outbox, to which any process may have written it. @default {false} */
   readonly relayed?: boolean;
+  /** Its place among the events that an outbox publishes together. @default {it is published alone} */
+  readonly inSequence?: InSequence;
 }
 
 /** The metadata of an event, and its {@link ACCOUNT_HEADER}. */

@@ -16,8 +16,10 @@ const ORPHANS = { first: 10_000, every: 300_000 };
 
 /** An open outbox. */
 export interface OpenOutbox extends Pick<OutboxState, "name" | "store">, ScheduledMessages {
+  /** Returns why its relay has made no progress for a while; `undefined` if it does. */
+  stalled(): string | undefined;
   /** Counts its events. */
-  backlog(): Promise<Pick<OutboxState, "lanes" | "refused">>;
+  backlog(): Promise<Pick<OutboxState, "lanes" | "refused" | "stranded">>;
   /** Moves the events of one broker to another, and returns their number. */
   reassign(from: string, to: string): Promise<number>;
 }
@@ -43,6 +45,13 @@ export class Outboxes implements Disposable {
   /** The outboxes, as the places of events for later. */
   get keepers(): readonly Keeper[] {
     return Array.from(this.#open, (outbox) => ({ name: `outbox ${outbox.name}`, messages: outbox }));
+  }
+
+  /** Why the relay of each outbox has made no progress for a while, by the outbox's name; `undefined` if it does. */
+  get relays(): ReadonlyMap<string, string | undefined> {
+    const reasons = new Map<string, string | undefined>();
+    for (const { name, stalled } of this.#open) reasons.set(name, reasons.get(name) ?? stalled());
+    return reasons;
   }
 
   /** Counts the events of each. One that cannot be read has a `problem`. */
@@ -85,7 +94,14 @@ export class Outboxes implements Disposable {
 
   async #warnOfOrphans(): Promise<void> {
     const { log, brokerName, system: { clock } } = this.#context;
-    for (const { name, store = name, lanes } of await this.states()) {
+    for (const { name, store = name, lanes, stranded = [] } of await this.states()) {
+      for (const { table, events } of stranded) {
+        log.warn("events wait in the outbox table of another schema, and no process publishes them", {
+          outbox: store,
+          table,
+          events,
+        });
+      }
       for (const lane of lanes) {
         const { broker, waiting, scheduled } = lane;
         if (

@@ -397,7 +397,11 @@ export class Publisher {
     const receipt = await broker.publish(
       name,
       message,
-      at === undefined ? { signal } : { signal, at, delay: options.delay },
+      at !== undefined
+        ? { signal, at, delay: options.delay }
+        : vouched?.inSequence === undefined
+        ? { signal }
+        : { signal, inSequence: vouched.inSequence },
     );
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(

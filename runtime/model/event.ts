@@ -186,8 +186,18 @@ export interface OutboxState {
   readonly lanes: readonly LaneState[];
   /** Number of events that cannot be published. */
   readonly refused: number;
+  /** Events in tables of other schemas, which no process publishes. @default {there are none} */
+  readonly stranded?: readonly StrandedEvents[];
   /** Why it cannot be read. @default {it can} */
   readonly problem?: string;
+}
+
+/** Events that wait in another table than that of their outbox. */
+export interface StrandedEvents {
+  /** The table, with its schema. */
+  readonly table: string;
+  /** Number of the events. */
+  readonly events: number;
 }
 
 /** Returns since when events of a lane are due, if that is more than a minute ago: then nobody publishes them. */

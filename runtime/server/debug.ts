@@ -45,6 +45,8 @@ export interface DebugInfo {
   deaf?(): Readonly<Record<string, string>>;
   /** Returns {@link Health.warnings}. @default {none} */
   warnings?(): Readonly<Record<string, string>>;
+  /** Returns {@link Health.stalled}. @default {none} */
+  stalled?(): Readonly<Record<string, string>>;
   /** Resident memory of the process, in bytes. @default {it is unknown} */
   memory?(): number | undefined;
   /** CPU time that the process has used, in ms. @default {it is unknown} */
@@ -131,11 +133,17 @@ export interface Health {
   readonly deaf?: Readonly<Record<string, string>>;
   /** What an operator has to change on the broker's server, by the names of the subscriptions. @default {nothing} */
   readonly warnings?: Readonly<Record<string, string>>;
+  /** Why outboxes have published nothing for a while, by their names. The node stays ready. @default {all publish} */
+  readonly stalled?: Readonly<Record<string, string>>;
 }
 
-/** Returns the parts of {@link Health} that are about subscriptions. */
-export function subscriptionHealth(info: DebugInfo): Pick<Health, "deaf" | "warnings"> {
-  const parts = Object.entries({ deaf: info.deaf?.() ?? {}, warnings: info.warnings?.() ?? {} });
+/** Returns the parts of {@link Health} that are about events. */
+export function eventHealth(info: DebugInfo): Pick<Health, "deaf" | "warnings" | "stalled"> {
+  const parts = Object.entries({
+    deaf: info.deaf?.() ?? {},
+    warnings: info.warnings?.() ?? {},
+    stalled: info.stalled?.() ?? {},
+  });
   return Object.fromEntries(parts.filter(([, byName]) => Object.keys(byName).length > 0));
 }
 
@@ -231,7 +239,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       return {
         status: info.health(),
         ...unready && { unready },
-        ...subscriptionHealth(info),
+        ...eventHealth(info),
       };
     },
     Ready: async () => ({ failing: { ...await info.failing?.(), ...info.warnings?.(), ...info.deaf?.() } }),

@@ -11,7 +11,7 @@ import type { Protocol, RequestHead } from "../system/host.ts";
 import { redact } from "../system/log.ts";
 import { METRICS_CONTENT_TYPE } from "../util/metrics_text.ts";
 import { pathOfUrl } from "../system/request_path.ts";
-import { type DebugInfo, subscriptionHealth } from "./debug.ts";
+import { type DebugInfo, eventHealth } from "./debug.ts";
 
 /** Default timeout of a readiness check, in ms. */
 export const CHECK_TIMEOUT = 1_000;
@@ -73,7 +73,7 @@ async function answer(path: string, options: OpsOptions): Promise<Answer> {
   const ready = Object.keys(failing).length === 0;
   if (path === "/readyz") {
     if (!ready) return json(503, { status: "not ready", failing });
-    return json(200, { status: "ready", ...subscriptionHealth(debug) });
+    return json(200, { status: "ready", ...eventHealth(debug) });
   }
   return { status: 200, type: METRICS_CONTENT_TYPE, body: await options.metrics(ready) };
 }

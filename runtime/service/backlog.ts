@@ -92,6 +92,13 @@ export class Backlog {
     return { queues, outboxes: await this.#outboxes.get() ?? [late] };
   }
 
+  /** Why outboxes have published nothing for a while, by their names. */
+  get stalled(): Readonly<Record<string, string>> {
+    return Object.fromEntries(
+      this.#relays.flatMap(([name, reason]) => reason === undefined ? [] : [[name, reason]]),
+    );
+  }
+
   /** Returns the metrics. Of a broker's queues, it has those of the topics that this process subscribes or publishes to. */
   async metrics(): Promise<string> {
     const { broker, traffic } = this.#mesh;
@@ -152,12 +159,21 @@ export class Backlog {
         "Events in an outbox that cannot be published.",
         ({ refused }) => refused,
       ),
+      family(this.#relays, ([name]) => ({ outbox: name }))(
+        "muon_outbox_stalled",
+        "1 if this process has long been unable to publish the events of an outbox.",
+        ([, reason]) => Number(reason !== undefined),
+      ),
       family(sources, ({ source }) => ({ source }))(
         "muon_backlog_readable",
         "1 if the waiting events could be counted.",
         ({ up }) => Number(up),
       ),
     ].join("");
+  }
+
+  get #relays(): readonly (readonly [name: string, stalled: string | undefined])[] {
+    return this.#hasOutboxes ? [...this.#mesh.use(outboxes).relays] : [];
   }
 
   get #hasOutboxes(): boolean {

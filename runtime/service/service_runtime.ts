@@ -142,6 +142,7 @@ export class ServiceRuntime {
         routes: () => this.#ports.appRoutes,
         deaf: () => this.#subscriptions.deaf,
         warnings: () => this.#subscriptions.warnings,
+        stalled: () => this.#backlog.stalled,
         memory: () => system.platform.memory?.(),
         cpuTime: () => system.platform.cpuTime?.(),
         registryAway: () => this.#registryAway(),

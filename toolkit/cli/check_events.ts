@@ -65,6 +65,17 @@ export function checkSubscriptions(answers: readonly NodeAnswer<Health>[]): read
   ]);
 }
 
+/** Returns the outboxes that have published nothing for a while. */
+export function checkRelays(answers: readonly NodeAnswer<Health>[]): readonly Finding[] {
+  return answers.flatMap(({ record, node, value }) =>
+    Object.entries(Object(value?.stalled)).map(([outbox, reason]) => ({
+      ok: false,
+      what: `${record.name} at ${node.address}: its outbox ${outbox} makes no progress: ${reason}`,
+      next: "check the database and the broker; the events are kept, and the node needs no restart",
+    }))
+  );
+}
+
 /**
  * Returns dead letters, and events that wait for too long.
  *
@@ -135,9 +146,15 @@ function* inOutboxes(
   { outboxes }: Backlog,
   { now, own }: { now: number; own: string },
 ): Iterable<Omit<Finding, "ok">> {
-  for (const { name, lanes, refused, problem } of outboxes) {
+  for (const { name, lanes, refused, problem, stranded = [] } of outboxes) {
     if (problem !== undefined) {
       yield { what: `the outbox ${name} cannot be read: ${problem}`, next: "check that its server runs" };
+    }
+    for (const { table, events } of stranded) {
+      yield {
+        what: `${table} has ${eventCount(events)} that the outbox ${name} does not read`,
+        next: "move its rows to the table of the outbox, unless another program publishes them",
+      };
     }
     if (refused > 0) {
       yield {

@@ -87,7 +87,9 @@ export async function readBacklog(
   // All nodes of a service, and all users of a store, see the same outbox.
   const all = [...nodes.results.flatMap(({ outboxes }) => outboxes), ...own ?? []]
     .map(({ store, name, ...state }) => ({ name: store === undefined ? name : `kv ${store}`, ...state }))
-    .filter(({ lanes, refused, problem }) => lanes.length > 0 || refused > 0 || problem !== undefined);
+    .filter(({ lanes, refused, problem, stranded }) =>
+      lanes.length > 0 || refused > 0 || problem !== undefined || stranded !== undefined
+    );
   const queues = stored ?? sumOfQueues(nodes.results.flatMap(({ queues }) => queues));
   return {
     queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
@@ -174,10 +176,12 @@ function asBacklog({ queues, outboxes }: NodeBacklog, service: string): NodeBack
         oldest: time(oldest),
       }
     )),
-    outboxes: outboxes.map(({ name, store, lanes, refused, problem }) => ({
+    outboxes: outboxes.map(({ name, store, lanes, refused, problem, stranded }) => ({
       name: `${service} ${name}`,
       ...store && { store: String(store) },
       ...problem && { problem: String(problem) },
+      ...stranded &&
+        { stranded: stranded.map(({ table, events }) => ({ table: String(table), events: count(events) })) },
       refused: count(refused),
       lanes: lanes.map(({ broker, waiting, oldest, scheduled, next }): LaneState => (
         {

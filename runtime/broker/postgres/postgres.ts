@@ -142,6 +142,10 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     },
     publish: (topic, message, { signal }) =>
       untilAborted(outgoing.add({ ...columnsOf(message), topic }, signal), signal),
+    publishAll(messages, { signal }) {
+      const events = messages.map(({ topic, message }) => ({ ...columnsOf(message), topic }));
+      return untilAborted(Promise.all(events.map((event) => outgoing.add(event, signal))), signal);
+    },
 
     async join(topic, join) {
       const { queue = "" } = join;

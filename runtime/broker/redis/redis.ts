@@ -139,15 +139,15 @@ function redisDriver(
   const topics = new Map<string, ReturnType<typeof outgoing>>();
 
   /** Waits for a write. The first one to a topic also stores its retention. */
-  async function written<T>(topic: string, write: Promise<T>): Promise<T> {
-    const retained = sweeper.retain(topic, "publisher");
+  async function written<T>(topics: readonly string[], write: Promise<T>): Promise<T> {
+    const retained = topics.flatMap((topic) => sweeper.retain(topic, "publisher") ?? []);
     try {
       return await write;
     } catch (error) {
       if (error instanceof MuonError && error.status === "resource_exhausted") sweeper.relieve();
       throw error;
     } finally {
-      if (retained !== undefined) await retained;
+      if (retained.length > 0) await Promise.all(retained);
     }
   }
 
@@ -190,17 +190,26 @@ function redisDriver(
     letters: store,
     schedule: {
       ...schedule,
-      add: (topic, message, how) => written(topic, schedule.add(topic, message, how)),
+      add: (topic, message, how) => written([topic], schedule.add(topic, message, how)),
     },
 
     publish(topic, message, { signal }) {
       let send = topics.get(topic);
       if (send === undefined) {
-        send = outgoing((messages) => written(topic, store.publish(topic, messages)), system.platform);
+        send = outgoing(async (messages) => {
+          const [receivers] = await written(
+            [topic],
+            store.publish(messages.map((message) => ({ topic, message }))),
+          );
+          return receivers!;
+        }, system.platform);
         topics.set(topic, send);
       }
       return untilAborted(send(message, signal), signal);
     },
+
+    publishAll: (messages, { signal }) =>
+      untilAborted(written(messages.map(({ topic }) => topic), store.publish(messages, signal)), signal),
 
     async join(topic, { queue, from }) {
       const place = { topic, queue, id: uuid(system.entropy) };

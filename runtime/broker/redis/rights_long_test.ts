@@ -23,7 +23,9 @@ async function useQueue(space, admin) {
   const [events, queues, lone] = ["events", "queues", "alone"].map((kind) => space.key(kind, "t"));
   const take = async (member) => (await store.take(member, { count: 9 })).claims;
   for (const member of [first, second, alone]) await store.join(member, "$");
-  await store.publish("t", [..."aaaabbcd"].map((key, n) => ({ ...messageOf(`${n}`), key })));
+  await store.publish(
+    [..."aaaabbcd"].map((key, n) => ({ topic: "t", message: { ...messageOf(`${n}`), key } })),
+  );
   await take(first);
   await store.recover(first, []);
   const [, ...others] = await take(first);

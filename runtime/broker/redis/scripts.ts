@@ -75,24 +75,29 @@ local found = page(KEYS[1], ARGV[1], 512)
 return { #found, found[1] and found[#found][1] or '' }`,
   },
 
-  /** KEYS: events, queues, alone, topics. ARGV: topic, then id, header, body and "=key" or "" of each event. */
+  /**
+   * KEYS: events, queues and alone of each topic, then topics. ARGV: the topics, then for each event the number of its
+   * topic from 1, id, header, body, and "=key" or "". Returns the receivers of each topic.
+   */
   muonPublish: {
-    numberOfKeys: 4,
     lua: `
 local t = redis.call('TIME')
-local receivers = redis.call('HLEN', KEYS[2]) + redis.call('ZCOUNT', KEYS[3], t[1] * 1000, '+inf')
+local topics, receivers = (#KEYS - 1) / 3, {}
 ${needs("SADD")}
--- Redis undoes nothing, so a user without the right to the channel must fail before an event is stored.
-redis.call('PUBLISH', KEYS[1], '')
-for i = 2, #ARGV, 4 do
-  local key = ARGV[i + 3]
+for n = 1, topics do
+  receivers[n] = redis.call('HLEN', KEYS[3 * n - 1]) + redis.call('ZCOUNT', KEYS[3 * n], t[1] * 1000, '+inf')
+  -- Redis undoes nothing, so a user without the right to the channel must fail before an event is stored.
+  redis.call('PUBLISH', KEYS[3 * n - 2], '')
+end
+for i = topics + 1, #ARGV, 5 do
+  local events, key = KEYS[3 * ARGV[i] - 2], ARGV[i + 4]
   if key == '' then
-    redis.call('XADD', KEYS[1], '*', 'id', ARGV[i], 'header', ARGV[i + 1], 'body', ARGV[i + 2])
+    redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3])
   else
-    redis.call('XADD', KEYS[1], '*', 'id', ARGV[i], 'header', ARGV[i + 1], 'body', ARGV[i + 2], 'key', string.sub(key, 2))
+    redis.call('XADD', events, '*', 'id', ARGV[i + 1], 'header', ARGV[i + 2], 'body', ARGV[i + 3], 'key', string.sub(key, 2))
   end
 end
-redis.call('SADD', KEYS[4], ARGV[1])
+redis.call('SADD', KEYS[#KEYS], unpack(ARGV, 1, topics))
 return receivers`,
   },
 

@@ -8,6 +8,7 @@ import { argumentOf } from "../../engine/redis.ts";
 import { textOfBytes } from "../../util/binary_text.ts";
 import { looseText, plainBytes, text } from "../../util/bytes.ts";
 import type { DeadLetter, Message, StoredMessage } from "../broker.ts";
+import type { TopicMessage } from "../driver.ts";
 import { storedHeader } from "../stored_header.ts";
 import type { LetterStore, StoredLetter } from "../stored_letters.ts";
 import { BRIEF, type Keyspace, type Reply, timeOf } from "./keys.ts";
@@ -76,20 +77,23 @@ export class RedisStore implements LetterStore {
     this.lease = lease;
   }
 
-  /** Stores events of a topic. Returns the number of queues and subscriptions that get them. */
-  async publish(topic: string, messages: readonly Message[], signal?: AbortSignal): Promise<number> {
-    const args: unknown[] = [
+  /** Adds events in one step. Returns the number of receivers for each event. */
+  async publish(events: readonly TopicMessage[], signal?: AbortSignal): Promise<readonly number[]> {
+    const topics = [...new Set(events.map(({ topic }) => topic))];
+    const keys = topics.flatMap((topic) => [
       this.#space.key("events", topic),
       this.#space.key("queues", topic),
       this.#space.key("alone", topic),
-      this.#space.key("topics"),
-      topic,
-    ];
-    for (const { id, header, body, key } of messages) {
-      args.push(id, JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`);
+    ]);
+    const args: unknown[] = [keys.length + 1, ...keys, this.#space.key("topics"), ...topics];
+    let sends = 0;
+    for (const { topic, message: { id, header, body, key } } of events) {
+      const number = topics.indexOf(topic) + 1;
+      args.push(number, id, JSON.stringify(header), argumentOf(body), key === undefined ? "" : `=${key}`);
+      sends += body.length;
     }
-    const sends = messages.reduce((bytes, { body }) => bytes + body.length, 0);
-    return await this.#space.call("muonPublish", args, { signal, sends }) as number;
+    const receivers = await this.#space.call("muonPublish", args, { signal, sends }) as number[];
+    return events.map(({ topic }) => receivers[topics.indexOf(topic)]!);
   }
 
   /** Whether a topic has a queue of this name. */

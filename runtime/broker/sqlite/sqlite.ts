@@ -87,6 +87,14 @@ export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
     schedule: sqliteSchedule(file, clock),
     publish: (topic, message, { signal }) =>
       file.writeDurably(({ store }) => store.append(topic, message, clock.wall()), { signal, topic }),
+    async publishAll(messages, { signal }) {
+      const open = await file.open();
+      for (const { topic } of messages) file.retain(open, topic, "publisher");
+      return await file.writeDurably(
+        ({ store }) => messages.map(({ topic, message }) => store.append(topic, message, clock.wall())),
+        { signal },
+      );
+    },
 
     join(topic, options) {
       checkSequence(options.from, "sqlite");

@@ -5,6 +5,7 @@ import {
   brokerFailure,
   checkDefaults,
   checkKeptEvents,
+  checkRelays,
   checkSubscriptions,
   type Finding,
 } from "../check_events.ts";
@@ -106,7 +107,7 @@ export default defineCommand({
       : await checkRules(line, { records, responding, signal: io.signal });
     findings.push(...idle.map((finding): Finding => ({ ok: "warn", ...finding })));
     const asking = { records: responding, signal: io.signal, timeout: line.flags.timeout };
-    findings.push(...checkDefaults(records), ...checkSubscriptions(health));
+    findings.push(...checkDefaults(records), ...checkSubscriptions(health), ...checkRelays(health));
     findings.push(...await checkSigningKeys(line, asking), ...await checkWorkflows(line, asking));
     try {
       findings.push(...await checkKeptEvents(line, asking));

@@ -37,6 +37,7 @@ export default defineCommand({
           ...(status === "ok" || error === undefined ? {} : { error: error.detail }),
           ...(failing === undefined ? {} : { failing }),
           ...(value?.warnings === undefined ? {} : { warnings: value.warnings }),
+          ...(value?.stalled === undefined ? {} : { stalled: value.stalled }),
         }));
         io.out(`${jsonLine(nodes)}\n`);
       } else if (records.length === 0) io.out(nothingIn(await line.registry()));
@@ -65,6 +66,9 @@ export default defineCommand({
           for (const [subscription, warning] of Object.entries(Object(value?.warnings))) {
             io.out(`${clean(`${record.name} ${ids.get(node)}, ${subscription}: ${warning}`)}\n`);
           }
+          for (const [outbox, reason] of Object.entries(Object(value?.stalled))) {
+            io.out(`${clean(`${record.name} ${ids.get(node)}, outbox ${outbox}: ${reason}`)}\n`);
+          }
           if (failing === undefined) continue;
           io.out(`${clean(`${record.name} ${ids.get(node)} is not ready: ${failingText(failing)}`)}\n`);
         }
@@ -79,6 +83,7 @@ function statusOf(answer: HealthAnswer): string {
   if (status === "ok" && answer.failing !== undefined) return "not ready";
   if (status === "ok" && answer.value?.deaf !== undefined) return "receives no events";
   if (status === "ok" && answer.value?.warnings !== undefined) return "needs attention";
+  if (status === "ok" && answer.value?.stalled !== undefined) return "outbox stalled";
   // A node of another kind may say anything: it answers.
   return typeof status === "string" ? status : "ok";
 }
