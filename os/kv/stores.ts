@@ -350,7 +350,9 @@ export class Store {
       checkKeeps(kv, `${bucket}/`);
       if (this.defersChecks) return;
       // A program's own store may have another member of this name.
-      const responding = kv.can.evicts && kv.ready !== undefined ? kv.ready() : kv.get("muon.ready", options);
+      const responding = kv.can.evicts && kv.ready !== undefined
+        ? kv.ready()
+        : kv.get("muon.ready", { signal: options.signal, poll: true });
       await Promise.all([responding, this.#origin?.refresh()]);
     });
     this.throwIfEmptied();

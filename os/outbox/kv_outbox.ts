@@ -25,7 +25,7 @@ import {
   type Relayed,
   Tally,
 } from "./outbox_store.ts";
-import type { Kv, KvEntry, KvStep } from "../store/kv.ts";
+import type { Kv, KvEntry, KvOptions, KvStep } from "../store/kv.ts";
 import {
   brokerIn,
   dueIn,
@@ -107,11 +107,15 @@ export class KvOutbox implements OutboxStore {
   async needsRelay(broker: string): Promise<boolean> {
     const kv = await this.#open();
     const { signal } = this.#ending;
-    for (const lane of [ANY_BROKER, broker]) {
-      if (!await hasEntries(kv, prefixOf("lanes", lane), signal)) continue;
-      if (await kv.get(leaseKey(lane), { signal }) === undefined) return true;
-    }
-    return await hasEntries(kv, prefixOf("due", broker), signal);
+    const poll = (prefix: string) => hasEntries(kv, prefix, { signal, poll: true });
+    const isOrphaned = async (lane: string): Promise<boolean> =>
+      await poll(prefixOf("lanes", lane)) && await kv.get(leaseKey(lane), { signal }) === undefined;
+    const found = await Promise.all([
+      isOrphaned(ANY_BROKER),
+      isOrphaned(broker),
+      poll(prefixOf("due", broker)),
+    ]);
+    return found.includes(true);
   }
 
   prepare(): Promise<void> {
@@ -402,7 +406,7 @@ async function commit(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
   return true;
 }
 
-async function hasEntries(kv: Kv, prefix: string, signal?: AbortSignal): Promise<boolean> {
-  for await (const _ of kv.list(prefix, { routine: true, signal })) return true;
+async function hasEntries(kv: Kv, prefix: string, options?: KvOptions): Promise<boolean> {
+  for await (const _ of kv.list(prefix, { routine: true, ...options })) return true;
   return false;
 }

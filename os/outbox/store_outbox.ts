@@ -12,6 +12,7 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { captureContext } from "../../runtime/system/async_context.ts";
+import { untilBeat } from "../../runtime/system/beat.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
 import { Closing } from "../../runtime/util/closing.ts";
@@ -120,7 +121,9 @@ export class StoreOutbox implements AsyncDisposable {
       }
       // The process that serves the store keeps looking.
       if (kv.name === "muon") return;
-      await sleep(clock, ORPHANS, { signal, background: true, routine: true }).catch(() => {});
+      await sleep(clock, untilBeat(clock, ORPHANS), { signal, background: true, routine: true }).catch(
+        () => {},
+      );
     }
   }
 

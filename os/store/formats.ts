@@ -10,6 +10,7 @@
 import type { EngineError } from "../../runtime/engine/errors.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
+import { untilBeat } from "../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
@@ -328,7 +329,7 @@ class Marker {
       const known = recent?.get();
       const entry = known
         ? known.value
-        : await this.#kv.get(key, { signal: late.signal, routine: this.#known });
+        : await this.#kv.get(key, { signal: late.signal, routine: this.#known, poll: this.#known });
       if (known === undefined) recent?.set(entry);
       this.update(entry);
     } catch (error) {
@@ -346,7 +347,9 @@ class Marker {
     const signal = AbortSignal.any([closing.signal]);
     while (!signal.aborted) {
       // While the store is away, the last result counts.
-      await sleep(clock, INTERVAL, { signal, background: true, routine: true }).then(() => this.#read())
+      await sleep(clock, untilBeat(clock, INTERVAL), { signal, background: true, routine: true }).then(() =>
+        this.#read()
+      )
         .catch(() => {});
     }
   }

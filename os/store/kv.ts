@@ -133,6 +133,13 @@ export interface KvOptions {
    * @default {false}
    */
   readonly routine?: boolean | undefined;
+  /**
+   * Whether this read is a poll that nearly always finds nothing. A store may hold it back for some ms, to send it together
+   * with other polls. It misses no write.
+   *
+   * @default {false}
+   */
+  readonly poll?: boolean | undefined;
   /** A store may call this while a long transfer goes on, so that the caller keeps waiting. @default {nothing} */
   readonly progressed?: (() => void) | undefined;
 }

@@ -9,6 +9,7 @@
 
 import { MissingTablesError } from "../../runtime/engine/errors.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { untilBeat } from "../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 
@@ -90,7 +91,9 @@ export class OriginCheck {
     const { clock, closing: signal } = this.#options;
     while (!signal.aborted) {
       await this.refresh();
-      await sleep(clock, INTERVAL, { signal, background: true, routine: true }).catch(() => {});
+      await sleep(clock, untilBeat(clock, INTERVAL), { signal, background: true, routine: true }).catch(
+        () => {},
+      );
     }
   }
 }

@@ -51,14 +51,14 @@ export function createEngine(
 
 /** Resolves if a store responds, is fit for workflows, and has them in a format that this release reads. */
 export async function checkStore(store: Store, { isolate }: ResourceContext): Promise<void> {
-  await store.use(async (kv, options) => {
+  await store.use(async (kv, { signal }) => {
     if (isolate !== undefined && kv.name !== "cloudflare") {
       const text =
         "On the edge, only the store cloudflare can wake runs. Add muon.flow=cloudflare: to MUON_KV";
       throw new MuonError("unimplemented", text, { id: ERROR_ID });
     }
     checkAbilities(kv);
-    if (!store.defersChecks) await kv.get("muon.flow/ready", options);
+    const responding = store.defersChecks ? undefined : kv.get("muon.flow/ready", { signal, poll: true });
+    await Promise.all([responding, store.ready()]);
   });
-  await store.ready();
 }

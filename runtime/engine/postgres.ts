@@ -13,6 +13,7 @@ import { EngineError, type Failure } from "./errors.ts";
 import { PendingWork } from "./pending_work.ts";
 import type { PostgresAddress, PostgresServer } from "./postgres_address.ts";
 import { type Postgres, PostgresClient, TOO_MANY_CONNECTIONS } from "./postgres_client.ts";
+import { type Condition, PostgresPolls } from "./postgres_polls.ts";
 import type { TransferOptions } from "./silence.ts";
 
 export type { Postgres };
@@ -38,6 +39,11 @@ export interface PostgresSession {
   query<Row>(statement: string, parameters?: readonly unknown[]): Promise<Row[]>;
   /** As `query`, for a statement that is used often, and whose best plan is the same for all parameters. */
   prepared<Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]>;
+  /**
+   * For a poll: resolves with `false` if a condition is false, so that the poll's own statement would find nothing. It waits
+   * some ms for other polls, and asks for all in one statement. Never rejects.
+   */
+  mayHold(...condition: Condition): Promise<boolean>;
   /** Calls back with each notification, and without one if some may have been missed. Not if it is `pooled` or `readOnly`. */
   listen(channel: string, notified: (payload?: string) => void): Promise<unknown>;
 }
@@ -236,9 +242,17 @@ export class PostgresLink<State> implements AsyncDisposable {
         return inTurn?.(send) ?? send();
       };
       const listen: PostgresSession["listen"] = (channel, notified) => client.listen(channel, notified);
+      const query = run(false);
+      const own = new PostgresPolls(clock);
+      const { user, database, connection } = login;
+      const shared = PostgresPolls.shared(clock, JSON.stringify([server.text, user, database, connection]));
+      // Behind a pooler, the store and the broker both poll often. The other's table may be locked, which must not block
+      // the only connection.
+      const mayHold: PostgresSession["mayHold"] = (...condition) =>
+        (pooled && client.max > 1 ? shared : own).mayHold(condition, query);
       return {
         client,
-        session: { server: server.text, pooled, readOnly, query: run(false), prepared: run(!pooled), listen },
+        session: { server: server.text, pooled, readOnly, query, prepared: run(!pooled), mayHold, listen },
       };
     } catch (error) {
       const isWanted = pool.opened.delete(client);

@@ -36,6 +36,8 @@ export interface LookOptions {
   readonly ahead: number;
   /** Whether to pass over a run for now. */
   readonly skips: (id: string) => boolean;
+  /** Whether the node knows of no run that is due. @default {false} */
+  readonly poll?: boolean;
 }
 
 /** How long before the oldest run that was left a look begins, in ms. Commits take time, and clocks differ. */
@@ -61,7 +63,7 @@ export class DueRuns {
   }
 
   /** Returns the runs that have been due for longest. */
-  async look({ room, ahead, skips }: LookOptions): Promise<Look> {
+  async look({ room, ahead, skips, poll }: LookOptions): Promise<Look> {
     const { keys } = this.#runs;
     const now = this.#clock.wall();
     if (this.#clock.now() - this.#fullLookAt >= FULL_LOOK) {
@@ -74,7 +76,7 @@ export class DueRuns {
     let next = Infinity;
     const due: DueRun[] = [];
     for (let limit = Math.min(PAGE, room + 1);; limit = Math.min(PAGE, 4 * limit)) {
-      const page = await this.#runs.list(keys.of("due"), { after, before, limit });
+      const page = await this.#runs.list(keys.of("due"), { after, before, limit, poll });
       for (const entry of page) {
         if (decode<number>(entry.value) > this.#version) continue;
         const run = { id: idOf(entry.key), time: timeOf(entry.key), entry };

@@ -6,6 +6,7 @@
  */
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
+import { untilBeat } from "../../../runtime/system/beat.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { EngineParts } from "../parts.ts";
 import { DueRuns } from "./due_runs.ts";
@@ -105,7 +106,7 @@ export class Worker {
       await nextTurn();
       wakeup.clear();
       if (slots.room > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#next)) {
-        pollAt = clock.now() + POLL;
+        pollAt = clock.now() + untilBeat(clock, POLL);
         await this.#look(job, slots, isNotified ? Infinity : POLL);
       }
       if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#next > clock.wall())) break;
@@ -125,10 +126,11 @@ export class Worker {
 
   async #look(job: HostedJob, slots: Slots, ahead: number): Promise<void> {
     const { log, system: { clock } } = this.#parts;
+    const poll = clock.wall() < this.#next;
     this.#next = Infinity;
     let next = clock.wall() + POLL;
     try {
-      const look = await this.#due.look({ room: slots.room, ahead, skips: (id) => slots.skips(id) });
+      const look = await this.#due.look({ room: slots.room, ahead, poll, skips: (id) => slots.skips(id) });
       this.#isFailing = false;
       if (look.due.length === 0 || !await job.isLeftToOthers?.()) {
         // Starts may have taken the room meanwhile.

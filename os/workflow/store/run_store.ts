@@ -62,7 +62,10 @@ export class RunStore {
   }
 
   /** Returns the first entries of a range. */
-  list(prefix: string, range: KvRange & { readonly limit: number }): Promise<KvEntry[]> {
+  list(
+    prefix: string,
+    range: KvRange & { readonly limit: number; readonly poll?: boolean | undefined },
+  ): Promise<KvEntry[]> {
     return this.store.use(
       async (kv, { signal }) => {
         checkAbilities(kv);

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { untilBeat } from "../../system/beat.ts";
+import type { Clock } from "../../system/clock.ts";
 import type { Platform } from "../../system/platform.ts";
 import { untilAborted } from "../../util/async.ts";
 import type { ScheduledState } from "../broker.ts";
@@ -32,6 +34,10 @@ ON CONFLICT (topic, id) DO UPDATE
 const CANCEL = `
 DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS event(topic text, id text)
 WHERE ${IN_TURN} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
+/** Whether an event is due before the next look. */
+const IS_DUE_SOON = `((SELECT min(at) FROM muon_broker_later) <= ${
+  msOf("clock_timestamp()")
+} + ${LOOK}) IS TRUE`;
 const MATCHING = `FROM muon_broker_later
 WHERE ($1::text IS NULL OR topic = $1) AND ($2::text IS NULL OR id = $2) ORDER BY at, number LIMIT $3`;
 const SIZES = `SELECT length(body) AS size ${MATCHING}`;
@@ -81,7 +87,11 @@ END $$;`;
 }
 
 /** Keeps events in a table of their own until they are due by the server's clock. */
-export function postgresSchedule(server: Server, platform: Pick<Platform, "endOfTurn">): ScheduleStore {
+export function postgresSchedule(
+  server: Server,
+  { clock, platform }: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
+): ScheduleStore {
+  let isIdle = false;
   const changes = new OrderedBatches<Change, boolean>({
     platform,
     most: STEP,
@@ -106,10 +116,16 @@ export function postgresSchedule(server: Server, platform: Pick<Platform, "endOf
     deliverNow: async (topic, id) => (await server.query(DELIVER_NOW, [topic, id])).length > 0,
 
     async release(signal) {
+      // The members' connections ask, as they do for the other polls.
+      if (isIdle && !await server.members.run((session) => session.mayHold(IS_DUE_SOON, []), { signal })) {
+        return untilBeat(clock, LOOK);
+      }
       const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {
         signal,
       });
-      return Math.min(LOOK, row!.wait ?? LOOK);
+      const wait = row!.wait ?? Infinity;
+      isIdle = wait > LOOK;
+      return Math.min(untilBeat(clock, LOOK), wait);
     },
 
     list: async () => [

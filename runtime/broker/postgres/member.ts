@@ -6,6 +6,7 @@
 
 import type { PostgresSession } from "../../engine/postgres.ts";
 import type { MuonError } from "../../model/errors.ts";
+import { untilBeat } from "../../system/beat.ts";
 import { sleep } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
@@ -15,14 +16,18 @@ import { OrderedBatches } from "../ordered_batches.ts";
 import { deletedFrom, positionAt, startOf } from "./history.ts";
 import { headOf, MEMBER_TTL } from "./queue_sql.ts";
 import { type Result, storeResults } from "./results.ts";
-import { messageOf, type MessageRow, type Origin, type Server } from "./server.ts";
-import { msOf, STEP } from "./tables.ts";
+import { LOOK, messageOf, type MessageRow, type Origin, type Server } from "./server.ts";
+import { inMs, msOf, STEP } from "./tables.ts";
 
 /** How long the member that took the last events lets other idle ones go first, in ms. */
 const YIELD = 2;
 /** Most events that are counted when a subscription without a queue ends. */
 const COUNTED = 50_000;
 
+/** Whether the queue $1 has new events, or events that are due before the next look. NULL if the queue is gone. */
+const HAS_WORK = `SELECT ${headOf("q.topic")} > q.next OR
+  ((SELECT min(due) FROM muon_broker_work WHERE queue = q.id AND due IS NOT NULL) <= ${inMs(LOOK)}) IS TRUE
+FROM muon_broker_queue q WHERE q.id = $1`;
 const RETIRE = `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${
   headOf("$3")
 } AS last`;
@@ -183,6 +188,21 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       .filter((row): row is Taken & MessageRow => row.header !== null);
   }
 
+  /** Waits for a change after `seen`, for `within` ms, or until a look finds work that nobody has announced. */
+  async function untilWork(seen: number, within: number, signal: AbortSignal): Promise<void> {
+    const due = clock.now() + within;
+    for (let mayHaveWork = false; !mayHaveWork;) {
+      const [untilDue, untilLook] = [due - clock.now(), untilBeat(clock, LOOK)];
+      await changes.after(seen, { within: Math.min(untilDue, untilLook), signal });
+      if (untilDue <= untilLook || changes.count !== seen || signal.aborted) return;
+      // The next take reports a server that is away.
+      mayHaveWork = await server.members.run(async (session) => {
+        await server.listen(session);
+        return await session.mayHold(HAS_WORK, [place.queue]);
+      }, { signal }).catch(() => true);
+    }
+  }
+
   return {
     lease,
 
@@ -206,7 +226,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
           yields = first.members > 1;
           return (await completed(rows)).map((row) => reserve(at, row));
         } else if (first.wait !== 0) {
-          if (last === undefined) await changes.after(seen, { within: first.wait ?? Infinity, signal });
+          if (last === undefined) await untilWork(seen, first.wait ?? Infinity, signal);
           if (yields) await sleep(clock, YIELD, { signal }).catch(() => {});
           yields = false;
           return [];

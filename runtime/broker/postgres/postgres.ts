@@ -134,7 +134,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     namespace,
     address: `${address.servers.map(({ text }) => text).join()}/${address.database ?? ""}`,
     letters,
-    schedule: postgresSchedule(server, platform),
+    schedule: postgresSchedule(server, system),
     checkTopic(topic) {
       if (!topic.isWellFormed()) {
         throw new TypeError(`The topic ${JSON.stringify(topic)} is no valid Unicode`);

@@ -6,6 +6,7 @@
 
 import { type Postgres, PostgresLink, type PostgresSession, type RunOptions } from "../../engine/postgres.ts";
 import type { PostgresAddress } from "../../engine/postgres_address.ts";
+import { untilBeat } from "../../system/beat.ts";
 import { type Clock, sleep } from "../../system/clock.ts";
 import type { Logger } from "../../system/log.ts";
 import { plainBytes, toBase64 } from "../../util/bytes.ts";
@@ -16,7 +17,7 @@ import { headOf } from "./queue_sql.ts";
 import { CHANNEL, EMPTIED } from "./tables.ts";
 
 /** How often subscriptions look for events if none is announced, in ms. A publisher may die before it announces one. */
-const LOOK = 1_000;
+export const LOOK = 1_000;
 /** How often a process without notifications asks which topics have grown, in ms. */
 const POLL = 100;
 /** Longest id of a message, in characters. It must fit into an index. */
@@ -26,6 +27,10 @@ const NOTIFY = `SELECT pg_notify('${CHANNEL}', topic) FROM jsonb_array_elements_
 const HEADS = `SELECT subject, ${
   headOf("subject")
 } AS head FROM jsonb_array_elements_text($1::text::jsonb) subject`;
+/** Whether a topic has another head than the object $1 says. */
+const HAS_GROWN = `SELECT bool_or(${
+  headOf("subject")
+} <> head::bigint) FROM jsonb_each_text($1::text::jsonb) known(subject, head)`;
 
 /** The columns of a message. */
 export interface MessageRow {
@@ -173,17 +178,22 @@ export class Server implements AsyncDisposable {
   async #poll(): Promise<void> {
     const { signal } = this.#closed;
     const heads = new Map<string, string>();
-    while (!signal.aborted) {
-      const topics = JSON.stringify([...this.#changes.keys()]);
+    const { clock } = this.#options;
+    for (let isIdle = false; !signal.aborted;) {
+      const topics = [...this.#changes.keys()];
+      const known = isIdle && topics.length === heads.size && JSON.stringify(Object.fromEntries(heads));
       // Members report a server that is away.
-      const rows = await this.members.run((session) =>
-        session.query<Record<"subject" | "head", string>>(HEADS, [topics])
-      ).catch((): never[] => []);
-      for (const { subject, head } of rows) {
-        if (heads.get(subject) !== head) this.#wake(subject);
+      const rows = await this.members.run(async (session) => {
+        if (known && !await session.mayHold(HAS_GROWN, [known])) return [];
+        return await session.query<Record<"subject" | "head", string>>(HEADS, [JSON.stringify(topics)]);
+      }).catch((): never[] => []);
+      const grown = rows.filter(({ subject, head }) => heads.get(subject) !== head);
+      for (const { subject, head } of grown) {
+        this.#wake(subject);
         heads.set(subject, head);
       }
-      await sleep(this.#options.clock, POLL, { signal, background: true }).catch(() => {});
+      isIdle = grown.length === 0;
+      await sleep(clock, untilBeat(clock, POLL), { signal, background: true }).catch(() => {});
     }
   }
 }

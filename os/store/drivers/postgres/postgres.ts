@@ -12,6 +12,7 @@ import {
 } from "../../../../runtime/engine/postgres.ts";
 import { type PostgresAddress, readPostgresAddress } from "../../../../runtime/engine/postgres_address.ts";
 import { schemaOf } from "../../../../runtime/engine/postgres_place.ts";
+import type { Condition } from "../../../../runtime/engine/postgres_polls.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
@@ -46,6 +47,11 @@ const LIST = withinBytes(
   `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`,
   PAGE_BYTES,
 );
+const HAS_KEY = `EXISTS (${SELECT} AND key = $1)`;
+/** With EXISTS, the planner might read the table instead of the index. */
+const HAS_RANGE =
+  `(SELECT key FROM muon_kv WHERE ${ALIVE} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT 1) IS NOT NULL`;
+const HAS_OTHER_ORIGIN = "SELECT revision <> $1::text::bigint FROM muon_kv WHERE key = ''";
 
 /** Options of {@link PostgresKv}. */
 export interface PostgresKvOptions {
@@ -86,6 +92,8 @@ export class PostgresKv implements Db, WithOrigin {
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexed = new Set<string>();
   readonly #warned = new Set<string>();
+  /** The origin that was last read. */
+  #origin: number | undefined;
 
   constructor(options: PostgresKvOptions) {
     const { clock } = options.system;
@@ -108,10 +116,7 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
-    const [row] = await this.#reader.run(
-      (session) => session.prepared<Row>(`${SELECT} AND key = $1`, [key]),
-      options,
-    );
+    const [row] = await this.#read(`${SELECT} AND key = $1`, [key], { options, ifFound: [HAS_KEY, [key]] });
     return row && entryOf(row);
   }
 
@@ -122,10 +127,8 @@ export class PostgresKv implements Db, WithOrigin {
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const { before } = options;
     return inPages(options, async (after, size) => {
-      const rows = await this.#reader.run(
-        (session) => session.prepared<Row>(LIST, [after, prefix, endOfRange(prefix, before), size]),
-        options,
-      );
+      const range = [after, prefix, endOfRange(prefix, before)];
+      const rows = await this.#read(LIST, [...range, size], { options, ifFound: [HAS_RANGE, range] });
       return rows.map(entryOf);
     });
   }
@@ -154,7 +157,11 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
-    return this.#reader.run((session) => readOrigin(session, create));
+    return this.#reader.run(async (session) => {
+      const known = this.#origin;
+      if (known !== undefined && !await session.mayHold(HAS_OTHER_ORIGIN, [String(known)])) return known;
+      return this.#origin = await readOrigin(session, create);
+    });
   }
 
   async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
@@ -204,6 +211,18 @@ export class PostgresKv implements Db, WithOrigin {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
     await Promise.all([this.#reader, this.#writer, this.#builder].map((part) => part[Symbol.asyncDispose]()));
+  }
+
+  /** Reads rows. A poll first asks `ifFound`, which is false if there are none. */
+  #read(
+    statement: string,
+    parameters: readonly unknown[],
+    { options, ifFound }: { readonly options: KvOptions | undefined; readonly ifFound: Condition },
+  ): Promise<Row[]> {
+    return this.#reader.run((session) => {
+      const read = () => session.prepared<Row>(statement, parameters);
+      return options?.poll ? session.mayHold(...ifFound).then((mayHold) => mayHold ? read() : []) : read();
+    }, options);
   }
 
   /** Whether a query searches lists, of which none is known to have an index. */

@@ -5,6 +5,8 @@
  */
 
 import type { PostgresSession } from "../../../../runtime/engine/postgres.ts";
+import type { Condition } from "../../../../runtime/engine/postgres_polls.ts";
+import { untilBeat } from "../../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../../runtime/util/bytes.ts";
 import { bucketOf, byUtf8, type KvChange, type KvEntry, LAST } from "../../kv.ts";
@@ -17,6 +19,8 @@ import { ALIVE, BYTES_BEFORE, CHANNEL, type Format, FORMATS, REMEMBERED, withinB
 const LOOK = 2_000;
 /** How often a process without notifications asks which buckets have changed, in ms. */
 const POLL = 200;
+/** How long polls may ask for the changes since the same position, in ms. The server walks over all of them each time. */
+const SAME_POSITION = 20_000;
 /** Pause before an expired entry is deleted again, because another transaction had locked it, in ms. */
 const LOCKED = 20;
 
@@ -39,6 +43,8 @@ interface Head {
   readonly expiry: number | null;
 }
 
+type Position = Pick<Head, "version" | "origin" | "position">;
+
 /** A row that a watch has read. It is alive and has no value if the response had no room for the value. */
 interface Changed extends Row {
   readonly alive: boolean;
@@ -51,10 +57,25 @@ const BY_KEYS = withinBytes(
   PAGE_BYTES,
 );
 
+const ORIGIN = "pg_postmaster_start_time()::text || head.tableoid";
+
+/** Returns the condition that a read would report something after `seen`: of the keys with a prefix, or of all. */
+function hasChanged({ position, version, origin }: Position, prefix?: string): Condition {
+  const range = prefix === undefined ? [] : [prefix, prefix + LAST];
+  const inRange = prefix === undefined ? "true" : "kv.key >= $4 AND kv.key < $5";
+  return [
+    `SELECT head.version <> $2 OR ${ORIGIN} <> $3 OR
+      (SELECT count(*) FROM muon_kv kv WHERE ${inRange} AND ${
+      FORMATS[version]!.changed
+    }) > 0 FROM muon_kv_head head`,
+    [position, version, origin, ...range],
+  ];
+}
+
 /** Returns what a watch reads, in one snapshot: the rows from the key $2 to $3 that meet a condition. There is always one row. */
 function changesSql({ position }: Format, condition: string): string {
   return `
-SELECT head.version, pg_postmaster_start_time()::text || head.tableoid AS origin, ${position} AS position,
+SELECT head.version, ${ORIGIN} AS origin, ${position} AS position,
   extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
   (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
     WHERE key >= $2 AND key < $3 AND value IS NOT NULL) AS expiry,
@@ -88,12 +109,18 @@ export class PostgresWatches {
   /** Reports the entries with a prefix, and then their changes. Returns if it may have missed one. */
   async *follow(prefix: string, watch: WatchSession): AsyncGenerator<KvChange, void> {
     const own = bucketOf(prefix);
-    const listener = (bucket = own) => (own === "" || bucket === own) && watch.wake();
+    let isWoken = false;
+    const listener = (bucket = own): void => {
+      if (own !== "" && bucket !== own) return;
+      isWoken = true;
+      watch.wake();
+    };
     this.#listeners.add(listener);
     try {
       let seen: Head | undefined;
       let ahead = new Map<string, number>();
       for (;;) {
+        isWoken = false;
         const rows = await this.#read(prefix, seen, watch);
         const head = rows[0];
         if (head === undefined) return;
@@ -111,11 +138,34 @@ export class PostgresWatches {
         const left = (head.expiry ?? Infinity) - head.now;
         const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
         seen = head;
-        if (left > 0 || swept) await watch.wait(left > 0 ? Math.min(LOOK, left + 1) : LOCKED);
-        if (left <= 0) await this.#sweep(watch);
+        if (left > 0) {
+          const within = Math.min(SAME_POSITION, left + 1);
+          await this.#untilChange(hasChanged(head, prefix), watch, { within, isWoken: () => isWoken });
+        } else {
+          if (swept) await watch.wait(LOCKED);
+          await this.#sweep(watch);
+        }
       }
     } finally {
       this.#listeners.delete(listener);
+    }
+  }
+
+  /** Waits until a watch is woken, for `within` ms, or until a look finds a change that nobody has announced. */
+  async #untilChange(
+    condition: Condition,
+    watch: WatchSession,
+    { within, isWoken }: { readonly within: number; readonly isWoken: () => boolean },
+  ): Promise<void> {
+    const due = this.#clock.now() + within;
+    for (let mayHaveChanged = false; !mayHaveChanged;) {
+      const [untilDue, untilLook] = [due - this.#clock.now(), untilBeat(this.#clock, LOOK)];
+      await watch.wait(Math.min(untilDue, untilLook));
+      if (untilDue <= untilLook || isWoken()) return;
+      mayHaveChanged = await this.#link.run(async (session) => {
+        await this.#listen(session);
+        return await session.mayHold(...condition);
+      }, { signal: watch.signal });
     }
   }
 
@@ -187,20 +237,27 @@ export class PostgresWatches {
   /** Stands in for notifications, with one query for all watches. */
   async #poll(): Promise<void> {
     this.#polling = true;
-    let seen: Pick<Head, "version" | "position"> | undefined;
-    for (; this.#listeners.size > 0; await sleep(this.#clock, POLL, { background: true })) {
-      const rows = await this.#link.run((session, { version }) => {
+    const clock = this.#clock;
+    let seen: Position | undefined;
+    let idleUntil = -Infinity;
+    for (; this.#listeners.size > 0; await sleep(clock, untilBeat(clock, POLL), { background: true })) {
+      const rows = await this.#link.run(async (session, { version }) => {
         const { position, changed } = FORMATS[version]!;
         const known = seen?.version === version;
-        return session.query<Head & { bucket: string | null }>(
-          `SELECT DISTINCT head.version, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
+        if (known && clock.now() < idleUntil && !await session.mayHold(...hasChanged(seen!))) {
+          return undefined;
+        }
+        return await session.query<Position & { bucket: string | null }>(
+          `SELECT DISTINCT head.version, ${ORIGIN} AS origin, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
           FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${known ? changed : "false"}`,
           known ? [seen!.position] : [],
         ).then((rows) => rows.filter((row) => row.version === version));
-      }).catch(() => []); // The watches report failures.
+      }).catch((): never[] => []); // The watches report failures.
+      if (rows === undefined) continue;
       if (seen === undefined) this.wake();
       for (const { bucket } of rows) if (bucket !== null) this.wake(bucket);
       seen = rows[0];
+      idleUntil = rows[0]?.bucket === null ? clock.now() + SAME_POSITION : -Infinity;
     }
     this.#polling = false;
   }
