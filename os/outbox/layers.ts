@@ -4,7 +4,8 @@
  * @module
  */
 
-import { checkSession } from "./drizzle_sessions.ts";
+import { checkDrizzle } from "./drizzle_sessions.ts";
+import { checkKysely } from "./kysely_transactions.ts";
 import type { PostgresLayer, PostgresQueries } from "./layer_types.ts";
 import { checkConnected } from "./postgres_3.ts";
 
@@ -51,14 +52,19 @@ const KYSELY: Layer<Kysely> = {
     hasMethods(given, "executeQuery", "getExecutor") &&
     (given as unknown as Kysely).getExecutor().adapter.supportsTransactionalDdl,
   isTransaction: (given) => hasMethods(given, "executeQuery") && given.isTransaction === true,
-  run: async (on, sql, values) => (await on.executeQuery(compiledQuery(sql, values))).rows,
-  change: async (on, sql) => Number((await on.executeQuery(compiledQuery(sql, []))).numAffectedRows),
+  run: async (on, sql, values) => (await runOnKysely(on, sql, values)).rows,
+  change: async (on, sql) => Number((await runOnKysely(on, sql, [])).numAffectedRows),
 };
 
-/** Returns what `CompiledQuery.raw` of Kysely returns. */
-function compiledQuery(sql: string, parameters: readonly string[]): object {
+function runOnKysely(
+  on: Kysely,
+  sql: string,
+  parameters: readonly string[],
+): ReturnType<Kysely["executeQuery"]> {
+  checkKysely(on);
+  // This is what `CompiledQuery.raw` of Kysely returns.
   const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
-  return { sql, parameters, query, queryId: { queryId: "muon" } };
+  return on.executeQuery({ sql, parameters, query, queryId: { queryId: "muon" } });
 }
 
 interface Prisma7 {
@@ -115,13 +121,16 @@ export function layerOfTransaction(given: unknown): Layer | undefined {
  * Returns the client below a database or a transaction of Drizzle, or the pool below TypeORM's `DataSource` for MySQL.
  * Returns any other value as it is.
  *
- * @throws {MuonError} `aborted`, for a transaction of Drizzle that has ended.
+ * @throws {MuonError} `aborted`, for a transaction of Drizzle or Kysely that has ended.
+ * @throws {TypeError} If a version of these two does not show when its transactions end.
  */
 export function clientOf(given: unknown): unknown {
+  if (hasMethods(given, "executeQuery", "selectFrom")) checkKysely(given as object);
   if (hasMethods(given, "selectDistinct")) {
     const client = member(given, "session", "client");
-    // The clients of `pg` and `mysql2` are event emitters. Others notice the end of a transaction themselves.
-    if (hasMethods(client, "query", "on")) checkSession(member(given, "session") as object);
+    const isSqlite = hasMethods(client, "prepare", "exec");
+    // The package `postgres` has an object for each transaction. The other clients are only connections.
+    if (isSqlite || hasMethods(client, "query")) checkDrizzle(given as object, { isSynchronous: isSqlite });
     return client ?? given;
   }
   if (!hasMethods(given, "createQueryRunner")) return given;

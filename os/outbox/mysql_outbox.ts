@@ -79,7 +79,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
     if (connection !== undefined) return new MysqlWriter(connection, transaction as object, this);
     throw new TypeError(
       "This is no transaction: pass what getConnection of mysql2/promise returns, " +
-        "or an open transaction of Drizzle, Kysely, Prisma 7 or TypeORM",
+        "or an open transaction of Drizzle, Kysely, Prisma or TypeORM",
     );
   }
 

@@ -27,10 +27,14 @@ export interface MysqlConnection {
   query(statement: Statement): Promise<Row[]>;
   /** Runs a statement that returns no rows. */
   change(statement: Statement): Promise<Changed>;
+  /** Asks the server whether a transaction is open. Only a connection that does not get the server's status has this. */
+  hasTransaction?(): Promise<boolean>;
 }
 
 /** A bit of `serverStatus`. */
 const IN_TRANSACTION = 1;
+/** The number of the server's error for a savepoint that does not exist. */
+const NO_SUCH_SAVEPOINT = 1305;
 /** The pool is the program's. These undo its settings that change statements or rows. */
 const PLAIN = {
   rowsAsArray: false,
@@ -89,7 +93,25 @@ export function onTransaction(given: unknown): MysqlConnection | undefined {
       // Layers do not pass on the server's status.
       inTransaction: layer.isTransaction(Object(given)),
     }),
+    // MySQL has no variable for this, but it forgets a savepoint that was set outside of a transaction.
+    async hasTransaction() {
+      // Both are sent at once, because the release would also remove a savepoint that the program sets in between.
+      const statements = ["SAVEPOINT muon_outbox", "RELEASE SAVEPOINT muon_outbox"];
+      try {
+        await Promise.all(statements.map((sql) => change(given as never, sql)));
+        return true;
+      } catch (error) {
+        if (errorNumberOf(error) === NO_SUCH_SAVEPOINT) return false;
+        throw error;
+      }
+    },
   };
+}
+
+/** Returns the number of the server's error. Prisma wraps that error, in a way that depends on its version. */
+export function errorNumberOf(error: unknown): number {
+  const { errno, meta } = Object(error);
+  return Number(errno ?? meta?.driverAdapterError?.cause?.originalCode ?? meta?.code);
 }
 
 function textOf([text, ...values]: Statement): string {

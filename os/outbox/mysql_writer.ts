@@ -13,9 +13,9 @@
 
 import { NOW } from "../../runtime/engine/mysql_literal.ts";
 import { type Claim, type HandledRow, type HandledRows, record } from "./handled.ts";
-import { BY_POSITION, type Changed, inDatabase, type MysqlConnection } from "./mysql_query.ts";
+import { BY_POSITION, type Changed, errorNumberOf, inDatabase, type MysqlConnection } from "./mysql_query.ts";
 import type { EventName } from "./outbox_entries.ts";
-import { columnsOf, isTimerOf, type Statement } from "./sql_rows.ts";
+import { columnsOf, isTimerOf, type Row, type Statement } from "./sql_rows.ts";
 import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "./writer.ts";
 
 const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${NOW})`;
@@ -30,6 +30,13 @@ const notePrefix = (time: string): string => `CONCAT(${time}, ' ', LEFT(SHA2($3,
 
 /** The time of a row of `muon_handled` that stands for a missing row. It has expired, so the next cleanup deletes it. */
 const PLACEHOLDER_TIME = 0;
+
+/** Numbers of the server's errors. */
+const NO_SUCH_TABLE = 1146;
+const CANNOT_BE_PREPARED = 1295;
+
+/** The outboxes whose layer prepares each statement, as Prisma does, on a server that cannot prepare a savepoint. */
+const withoutSavepoints = new WeakSet<MysqlWriterHost>();
 
 /** The last method that was called for each transaction. Methods take turns, since each has several statements. */
 const lastCalls = new WeakMap<object, Promise<unknown>>();
@@ -46,6 +53,8 @@ export interface MysqlWriterHost {
   nextToken(): string;
   /** Returns the tables that a connection does not find. */
   missingTables(on: MysqlConnection): Promise<readonly string[]>;
+  /** Runs a query on another connection. */
+  read(statement: Statement): Promise<readonly Row[]>;
   /** Creates the missing tables on another connection, as that would commit the program's transaction. */
   createTablesAside(): Promise<void>;
   /** Called after events were added. */
@@ -124,7 +133,8 @@ export class MysqlWriter implements Writer {
 
   /** The token is sent at once, while the transaction is still the caller's. Only the work waits for its turn. */
   #withToken<T>(work: () => Promise<T>): Promise<T> {
-    const inTurn = async ([{ inTransaction }]: [Changed, unknown]): Promise<T> => {
+    const inTurn = async ([inserted]: [Changed, unknown]): Promise<T> => {
+      const inTransaction = inserted.inTransaction && await this.#hasTransaction();
       // This also checks the format of the tables.
       if (!this.#host.hasChecked) await this.#host.missingTables(this.#on);
       const result = inTransaction ? await work() : undefined;
@@ -145,6 +155,20 @@ export class MysqlWriter implements Writer {
     if (this.#hasTurned || this.#host.database === undefined) return false;
     this.#on = inDatabase(this.#on, this.#host.database);
     return this.#hasTurned = true;
+  }
+
+  /** A layer does not notice that the server has ended its transaction, and an old one may not notice its own rollback. */
+  async #hasTransaction(): Promise<boolean> {
+    if (this.#on.hasTransaction === undefined) return true;
+    try {
+      if (!withoutSavepoints.has(this.#host)) return await this.#on.hasTransaction();
+    } catch (error) {
+      if (errorNumberOf(error) !== CANNOT_BE_PREPARED) throw error;
+      withoutSavepoints.add(this.#host);
+    }
+    // Prisma has connections of its own, so this cannot wait for a pool that the program's transactions have filled.
+    const committed = await this.#host.read([`SELECT 1 FROM ${TOKEN} FOR UPDATE SKIP LOCKED`, this.#token]);
+    return committed.length === 0;
   }
 
   async #insert(event: NewEvent): Promise<void> {
@@ -225,8 +249,6 @@ export class MysqlWriter implements Writer {
   }
 }
 
-/** Prisma wraps the server's error. The other layers keep its code. */
 function isMissingTable(error: unknown): boolean {
-  const { code, meta } = Object(error);
-  return code === "ER_NO_SUCH_TABLE" || meta?.driverAdapterError?.cause?.kind === "TableDoesNotExist";
+  return Object(error).code === "ER_NO_SUCH_TABLE" || errorNumberOf(error) === NO_SUCH_TABLE;
 }

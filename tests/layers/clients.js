@@ -2,17 +2,18 @@
  * Each database layer as the tests drive it. The tests copy this file next to the layers' packages.
  *
  * A client has `database` for the outbox, `transact(work)`, `run(transaction, sql)` and `close()`. With `isPlain`, a
- * transaction is only a connection, which cannot show that it now has another caller's transaction.
+ * transaction is only a connection, which cannot show that it now has another caller's transaction. `custom` is the second
+ * argument of `outbox`. `transactUnseen(work)` begins a transaction as before the outbox has first seen the layer.
  */
 import { createRequire } from "node:module";
 import { PrismaMariaDb } from "@prisma/adapter-mariadb";
 import { PrismaPg } from "@prisma/adapter-pg";
-import prisma8 from "@prisma/orm-postgres/runtime";
 import BetterSqlite from "better-sqlite3";
 import { drizzle as drizzleOnSqlite } from "drizzle-orm/better-sqlite3";
-import { drizzle as drizzleOnMysql } from "drizzle-orm/mysql2";
-import { drizzle as drizzleOnPg } from "drizzle-orm/node-postgres";
+import { drizzle as drizzleOnMysql, MySql2Session } from "drizzle-orm/mysql2";
+import { drizzle as drizzleOnPg, NodePgSession } from "drizzle-orm/node-postgres";
 import { drizzle as drizzleOnPostgres } from "drizzle-orm/postgres-js";
+import knex from "knex";
 import {
   CamelCasePlugin,
   CompiledQuery,
@@ -21,13 +22,13 @@ import {
   ParseJSONResultsPlugin,
   PostgresDialect,
   SqliteDialect,
+  TransactionBuilder,
 } from "kysely";
 import mysql from "mysql2";
 import pg from "pg";
 import postgres from "postgres";
 import postgres3 from "postgres3";
 import { DataSource } from "typeorm";
-import { contract } from "./contract.js";
 
 export {
   BetterSqlite,
@@ -39,6 +40,13 @@ export {
   postgres3,
   SqliteDialect,
   typeOrm,
+};
+
+/** The methods that the outbox wraps, as the layers have them. */
+const UNWRAPPED = {
+  kysely: TransactionBuilder.prototype.execute,
+  drizzleOnMysql: MySql2Session.prototype.transaction,
+  drizzleOnPg: NodePgSession.prototype.transaction,
 };
 
 const ignore = () => {};
@@ -74,8 +82,9 @@ const tagged = (database) => ({
   close: () => database.end({ timeout: 0 }),
 });
 
-const drizzle = (database) => ({
+const drizzle = (database, unwrapped) => ({
   database,
+  transactUnseen: unwrapped && ((work) => unwrapped.call(database.session, work)),
   transact: (work) => database.transaction(work),
   run: (on, sql) => on.execute(sql),
   // Drizzle never releases a connection whose BEGIN has failed, and a pool of pg would wait for it.
@@ -88,6 +97,7 @@ function kysely(dialect, pool) {
     layer,
     database: pool ?? layer,
     transact: (work) => layer.transaction().execute(work),
+    transactUnseen: (work) => UNWRAPPED.kysely.call(layer.transaction(), work),
     run: (on, sql) => on.executeQuery(CompiledQuery.raw(sql)),
     close: () => layer.destroy(),
   };
@@ -123,10 +133,18 @@ export const CLIENTS = {
     "pg": (url) => plain(pgPool(url), (pool) => pool.connect()),
     "Drizzle on postgres": (url) =>
       drizzle(drizzleOnPostgres(postgres(url, { onnotice: ignore, backoff: 0.05 }))),
-    "Drizzle on pg": (url) => drizzle(drizzleOnPg(pgPool(url))),
+    "Drizzle on pg": (url) => drizzle(drizzleOnPg(pgPool(url)), UNWRAPPED.drizzleOnPg),
     "Kysely": (url) => kysely(new PostgresDialect({ pool: pgPool(url) })),
-    "Prisma 7": (url) => prisma("postgresql", new PrismaPg(pgPool(url), { disposeExternalPool: true })),
-    "Prisma 8"(url) {
+    "Prisma"(url) {
+      const pool = pgPool(url);
+      const client = prisma("postgresql", new PrismaPg(pool));
+      // Prisma 6 never releases a connection whose COMMIT has failed, and the pool would wait for it.
+      return { ...client, close: () => client.close().then(() => void pool.end()) };
+    },
+    async "Prisma 8"(url) {
+      // It cannot be loaded beside the lowest version of pg.
+      const { default: prisma8 } = await import("@prisma/orm-postgres/runtime");
+      const { contract } = await import("./contract.js");
       const database = prisma8({ contract, url });
       return {
         database,
@@ -136,15 +154,25 @@ export const CLIENTS = {
       };
     },
     "TypeORM": (url) => typeOrm({ type: "postgres", url }),
+    "Knex"(url) {
+      const database = knex({ client: "pg", connection: url, log: { warn: ignore } });
+      return {
+        database,
+        custom: { run: async (on, sql, values) => (await on.raw(sql.replace(/\$\d+/g, "?"), values)).rows },
+        transact: (work) => database.transaction(work),
+        run: (on, sql) => on.raw(sql),
+        close: () => database.destroy(),
+      };
+    },
   },
   mariadb: {
     "mysql2": (url) => plain(mysql.createPool(url).promise(), (pool) => pool.getConnection()),
-    "Drizzle": (url) => drizzle(drizzleOnMysql(url)),
+    "Drizzle": (url) => drizzle(drizzleOnMysql(url), UNWRAPPED.drizzleOnMysql),
     "Kysely"(url) {
       const pool = mysql.createPool(url);
       return kysely(new MysqlDialect({ pool }), pool);
     },
-    "Prisma 7": (url) => prisma("mysql", new PrismaMariaDb(url), mysql.createPool(url)),
-    "TypeORM": (url) => typeOrm({ type: "mariadb", url }),
+    "Prisma": (url) => prisma("mysql", new PrismaMariaDb(url), mysql.createPool(url)),
+    "TypeORM": (url) => typeOrm({ type: new URL(url).protocol.slice(0, -1), url }),
   },
 };

@@ -3,6 +3,7 @@
 // test: slow, on node
 import assert from "node:assert/strict";
 import { join } from "node:path";
+import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { event, outbox } from "../../os/mod.ts";
 import { without } from "../../tools/programs.ts";
@@ -11,12 +12,14 @@ import { startServer } from "../../tools/servers/server.ts";
 import { inSql } from "../support/outbox/storages.ts";
 import { DAY, start } from "../support/outbox/world.ts";
 import { cuttingProxy } from "./cutting_proxy.ts";
-import { generatePrisma, installClients } from "./packages.ts";
+import { buildBetterSqlite, generatePrisma, installClients, PRISMA_NEEDS_ENGINE } from "./packages.ts";
 
 const installed = installClients();
 after(() => installed[Symbol.dispose]());
 const { CLIENTS, ...packages } = await import(installed.url);
-const outboxIn = (open) => outbox({ name: "sql", open, close() {} });
+if (process.env.MUON_TEST_LAYERS) delete CLIENTS.postgres["Prisma 8"];
+if (PRISMA_NEEDS_ENGINE) delete CLIENTS.mariadb.Prisma;
+const outboxIn = (open, custom) => outbox({ name: "sql", open, close() {} }, custom);
 
 /** Starts a process whose outbox uses a client, in a database without tables. */
 async function startShop(server, connect) {
@@ -31,7 +34,7 @@ async function startShop(server, connect) {
   await query("CREATE TABLE orders (id text)");
   const proxy = stack.use(await cuttingProxy(server.url));
   const client = stack.adopt(await connect(proxy.url), ({ close }) => close());
-  const events = outboxIn(() => client.database);
+  const events = outboxIn(() => client.database, client.custom);
   const world = stack.use(
     await start(() => inSql({ events, transact: client.transact, query, pause: () => query("SELECT 1") })),
   );
@@ -94,6 +97,44 @@ function layerTests(startWorld) {
     assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), []);
   });
 
+  test("a transaction that was rolled back changes nothing, whether its connection is idle or has the next one", async () => {
+    await using world = await startWorld();
+    const { outbox, client } = world;
+    await world.shop.write("a", "x", { id: "kept", delay: DAY });
+    let ended;
+    await assert.rejects(world.transact((open) => Promise.reject(new Error("no money", ended = open))));
+    async function useEnded() {
+      // Kysely makes further objects for the same transaction.
+      for (const given of [ended, ended.withoutPlugins?.().withSchema("other") ?? ended]) {
+        await assert.rejects(
+          async () => await outbox.publish(given, "a", "x", { delay: DAY }),
+          /transaction/i,
+        );
+        await assert.rejects(async () => await outbox.cancelEvent(given, "a", "kept"), /transaction/i);
+        await assert.rejects(async () => await outbox.first(given, "1"), /transaction/i);
+      }
+    }
+    await useEnded();
+    await world.transact(async (open) => {
+      if (!client.isPlain) await useEnded();
+      assert.equal(await outbox.first(open.withoutPlugins?.() ?? open, "1"), true);
+    });
+    assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), ["kept"]);
+  });
+
+  test("a transaction that has ended without the layer's knowledge takes no event", async () => {
+    await using world = await startWorld();
+    let late;
+    await world.transact(async (open) => {
+      // MySQL does the same to the victim of a deadlock.
+      await world.client.run(open, "ROLLBACK");
+      late = (async () => await world.outbox.publish(open, "a", "x", { delay: DAY }))();
+      await late;
+    }).catch(() => {});
+    await assert.rejects(late, /transaction/i);
+    assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), []);
+  });
+
   test("a rollback between any two statements of the outbox leaves nothing behind", async () => {
     await using world = await startWorld();
     const { outbox, client } = world;
@@ -150,6 +191,20 @@ function layerTests(startWorld) {
     await world.shop.write("a", "after");
     await world.until(() => world.shop.heard.length === 1);
     assert.equal(world.logged(/were dropped/), 1);
+  });
+}
+
+function unseenTransactionTest(startWorld) {
+  test("a transaction that began before the outbox saw the layer takes events until it ends", async () => {
+    await using world = await startWorld();
+    const publish = async (open, id) => await world.outbox.publish(open, "a", id, { id, delay: DAY });
+    const ended = await world.client.transactUnseen((open) => publish(open, "early").then(() => open));
+    await assert.rejects(publish(ended, "idle"), /transaction/i);
+    await world.transact(async (open) => {
+      await assert.rejects(publish(ended, "late"), /transaction/i);
+      await publish(open, "next");
+    });
+    assert.deepEqual(await world.column("SELECT id FROM muon_outbox ORDER BY id"), ["early", "next"]);
   });
 }
 
@@ -219,7 +274,7 @@ function mysqlTests(startWith) {
     await world.until(() => world.shop.heard.length === 1);
   });
 
-  for (const name of ["Kysely", "Prisma 7"]) {
+  for (const name of ["Kysely", "Prisma"].filter((name) => name in CLIENTS.mariadb)) {
     test(`the database of ${name} is refused, with the advice to pass a pool`, async () => {
       await using world = await startWith(CLIENTS.mariadb[name]);
       assert.throws(() => world.shop.mesh.use(outboxIn(() => world.client.layer)), /a pool of mysql2/);
@@ -234,16 +289,22 @@ for (
     mysqlTests,
   ]]
 ) {
-  describe(`on ${engine}`, { skip: without(engine) }, () => {
+  const program = engine === "mariadb" && process.env.MUON_TEST_MYSQL ? "mysql" : engine;
+  describe(`on ${program}`, { skip: without(program) }, () => {
     let server;
     before(async () => {
       generatePrisma(join(installed.path, database), { database, generator: "prisma-client-js" });
-      server = await startServer(engine);
+      server = await startServer(program);
     }, { timeout: 120_000 });
     after(() => server[Symbol.asyncDispose]());
 
     for (const [name, connect] of Object.entries(CLIENTS[engine])) {
-      describe(`with ${name}`, () => layerTests(() => startShop(server, connect)));
+      describe(`with ${name}`, () => {
+        layerTests(() => startShop(server, connect));
+        if (/Kysely|Drizzle(?! on postgres)/.test(name)) {
+          unseenTransactionTest(() => startShop(server, connect));
+        }
+      });
     }
     moreTests((connect) => startShop(server, connect));
 
@@ -287,6 +348,24 @@ const SQLITE = {
 
 // Programs on Deno and Bun use their runtime's own client.
 for (const [name, connect] of currentRuntime() === "node" ? Object.entries(SQLITE) : []) {
+  buildBetterSqlite();
+
+  test(`${name} on better-sqlite3 adds no event of a transaction that has ended to the next one`, async () => {
+    await using world = await start(() => inSql(connect(new packages.BetterSqlite(":memory:"))));
+    const shop = await world.process("a");
+    const outbox = shop.mesh.use(world.events);
+    const ended = [];
+    for (const word of ["first", "second"]) {
+      await world.transact((open) => {
+        outbox.publish(open, "a", word);
+        for (const given of ended) assert.throws(() => outbox.publish(given, "a", "late"), /transaction/i);
+        ended.push(open);
+      });
+    }
+    await world.clock.advance(6_000);
+    assert.deepEqual(shop.heard, ["first", "second"]);
+  });
+
   test(`${name} on better-sqlite3 publishes after a commit, and not after a rollback`, async () => {
     await using world = await start(() => inSql(connect(new packages.BetterSqlite(":memory:"))));
     const shop = await world.process("a");
@@ -302,5 +381,28 @@ for (const [name, connect] of currentRuntime() === "node" ? Object.entries(SQLIT
       false,
       0,
     ]);
+  });
+}
+
+// Kysely 0.27 has no `startTransaction`.
+if (currentRuntime() === "node" && "startTransaction" in packages.Kysely.prototype) {
+  test("on better-sqlite3, what startTransaction of Kysely returns takes events until it ends", async () => {
+    const database = new packages.BetterSqlite(":memory:");
+    const layer = new packages.Kysely({ dialect: new packages.SqliteDialect({ database }) });
+    await using world = await start(() => inSql(SQLITE.Kysely(database)));
+    const shop = await world.process("a");
+    const outbox = shop.mesh.use(world.events);
+    const ended = [];
+    for (const end of ["commit", "rollback", "commit"]) {
+      const open = await layer.startTransaction().execute();
+      outbox.publish(open, "a", end);
+      for (const given of ended) {
+        assert.throws(() => outbox.publish(given, "a", "late"), { status: "aborted" });
+      }
+      await open[end]().execute();
+      ended.push(open);
+    }
+    await world.clock.advance(6_000);
+    assert.deepEqual(shop.heard, ["commit", "commit"]);
   });
 }
