@@ -207,15 +207,24 @@ and the server, as in a network, then on loopback, where the CPU is the limit.`,
     rows: rows("deno_kv", "time", { deno: ["muon: set", "limit: set"] }),
   }, {
     text:
-      `Eight writers save a row with an event in PostgreSQL, and each event is relayed to a subscriber. They are compared with
-transactions that insert two rows and relay nothing. Each rate is that of 10,000 events.`,
-    head: "rows with events a second",
-    rows: Object.entries({ first: "at first", last: "after 100,000" }).flatMap(([measure, when]) =>
-      rows("outbox_postgres", measure, {
-        [`outbox, ${when}`]: ["muon: outbox", BARE],
-        [`bucket, ${when}`]: ["muon: bucket", BARE],
-      })
+      `An outbox in PostgreSQL on loopback publishes a backlog of 10,000 orders with keys, on two topics. It is compared with
+100 concurrent calls of \`publish\`: until the broker has stored the events, and until a subscriber has handled them.`,
+    head: "events a second",
+    rows: ["postgres", "redis"].flatMap((broker) =>
+      ["5 ms away", "on loopback"].flatMap((place) =>
+        ["stored", "handled"].flatMap((measure) =>
+          rows(`relay_${broker}`, measure, {
+            [`${broker}, ${place}: ${measure}`]: [`muon: ${place}`, `limit: ${place}`],
+          })
+        )
+      )
     ),
+  }, {
+    text:
+      `Eight writers save a row with an event in PostgreSQL, and the \`memory\` broker delivers the event. This is their rate
+after 100,000 events, whose rows the server must remove, as a share of their first rate.`,
+    head: "share of the first rate",
+    rows: rows("outbox_postgres", "kept", { outbox: ["muon: outbox"], bucket: ["muon: bucket"] }),
   }, {
     text:
       `Caches, 64 operations at a time, and databases for tables, 16 at a time. Each is compared with its bare client at the

@@ -3,11 +3,10 @@
  *
  *   server.ts <engine> <delay in ms>
  */
-import { once } from "node:events";
-import { type AddressInfo, connect, createServer } from "node:net";
 import process from "node:process";
 import { startServer } from "../../tools/servers/server.ts";
 import type { ServerName } from "../../tools/servers/servers.ts";
+import { delayed } from "../delay.ts";
 import { usageOf } from "../server_cpu.ts";
 import { serve } from "../load.ts";
 
@@ -19,13 +18,5 @@ const DURABLE: Partial<Record<ServerName, string[]>> = {
   mysql: ["--innodb-flush-log-at-trx-commit=1", "--sync-binlog=1"],
 };
 const server = await startServer(name, { args: DURABLE[name] ?? [] });
-const delay = Number(process.argv[3]);
-const proxy = createServer({ noDelay: true }, (client) => {
-  const upstream = connect({ host: "127.0.0.1", port: server.port, noDelay: true });
-  upstream.on("error", () => client.destroy()).pipe(client);
-  client.on("data", (data) => setTimeout(() => upstream.write(data), delay));
-  client.on("error", () => {}).on("close", () => upstream.destroy());
-});
-await once(proxy.listen(0, "127.0.0.1"), "listening");
-const address = delay === 0 ? server.address : `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+const address = await delayed(server, Number(process.argv[3]));
 serve(address, { usage: () => usageOf(server) });

@@ -9,6 +9,7 @@ import { ENGINE, mysql, mysqlEvents, transaction } from "../../tests/fixtures/my
 import { orderPlaced } from "../../tests/fixtures/orders.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { firstTests } from "../../tests/support/outbox/first_suite.ts";
+import { laneTests } from "../../tests/support/outbox/lane_suite.ts";
 import { lockTests } from "../../tests/support/outbox/lock_suite.ts";
 import { operatorTests } from "../../tests/support/outbox/operator_suite.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
@@ -34,7 +35,7 @@ const inMysql: Transact = (caller, work) => {
 async function storageIn(pool) {
   await pool.query("DROP TABLE IF EXISTS muon_outbox, muon_outbox_locks, muon_handled");
   return inSql({
-    events: outbox({ name: "sql", open: () => pool, close() {} }),
+    database: { name: "sql", open: () => pool, close() {} },
     transact: (work) => transaction(pool, work),
     query: async (statement) => (await pool.query(statement))[0],
     putOld: (...values) =>
@@ -92,6 +93,7 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
     relayTests(() => storageIn(pool));
     tableTests(() => storageIn(pool));
     firstTests(() => storageIn(pool));
+    laneTests(() => storageIn(pool));
     lockTests(() => storageIn(pool));
     operatorTests(() => storageIn(pool), "mysql");
 
@@ -122,6 +124,54 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
       const { mesh } = await world.process("a", undefined, { open() {} });
       const publishing = transaction(clerk, (open) => mesh.use(events).publish(open, "a", "x"));
       await assert.rejects(publishing, /muon sql outbox --dialect mysql/);
+    });
+
+    test("timers that are due together do not wait for an open transaction", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      for (const word of numbers(3)) await shop.write("a", word, { delay: DAY });
+      await transaction(pool, async (open) => {
+        await shop.mesh.use(world.events).publish(open, "a", "open");
+        world.clock.block(DAY);
+        await world.until(() => shop.heard.length === 3);
+      });
+    });
+
+    test("the outbox stays in its database when the pool's connections use another", async () => {
+      await using world = await start(() => storageIn(pool));
+      await pool.query("CREATE DATABASE tenant");
+      const single = createPool({ uri: server.url, connectionLimit: 1 });
+      const events = outbox({ name: "sql", open: () => single, close: () => single.end() });
+      const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(events) });
+      const opened = shop.mesh.use(events);
+      await events.ready(opened);
+      await single.query("USE tenant");
+      await transaction(single, async (open) => {
+        await opened.publish(open, "a", "timer", { id: "1", delay: DAY });
+        assert.equal(await opened.cancelEvent(open, "a", "1"), true);
+        assert.deepEqual([await opened.first(open, "paid"), await opened.first(open, "paid")], [true, false]);
+      });
+      world.clock.block(DAY);
+      await transaction(single, (open) => opened.publish(open, "a", "now"));
+      await world.until(() => shop.heard.includes("now"));
+      assert.deepEqual([await world.query("SHOW TABLES FROM tenant"), world.logged(/"(warn|error)"/)], [
+        [],
+        0,
+      ]);
+    });
+
+    test("the outbox is not ready while the server is read-only", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", []);
+      await pool.query("CREATE USER writer");
+      await pool.query("GRANT SELECT, INSERT, UPDATE, DELETE ON test.* TO writer");
+      const writer = createPool({ host: "127.0.0.1", port: server.port, user: "writer", database: "test" });
+      const events = outbox({ name: "sql", open: () => writer, close: () => writer.end() });
+      const opened = (await world.process("a", undefined, { open() {} })).mesh.use(events);
+      await pool.query("SET GLOBAL read_only = 1");
+      await assert.rejects(events.ready(opened), /cannot be written.*read-only/)
+        .finally(() => pool.query("SET GLOBAL read_only = 0"));
+      await events.ready(opened);
     });
 
     test("locks and leases have the names that other releases use", async () => {

@@ -10,6 +10,7 @@ import { until } from "../../tests/support/engines.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { relays } from "../../tests/support/outbox/client_settings.ts";
 import { firstTests } from "../../tests/support/outbox/first_suite.ts";
+import { laneTests } from "../../tests/support/outbox/lane_suite.ts";
 import { lockTests } from "../../tests/support/outbox/lock_suite.ts";
 import { operatorTests } from "../../tests/support/outbox/operator_suite.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
@@ -36,7 +37,7 @@ const inPostgres: Transact = async (caller, work) => {
 async function storageIn(sql) {
   await sql`DROP TABLE IF EXISTS muon_outbox, muon_handled`;
   return inSql({
-    events: outbox({ name: "sql", open: () => sql, close() {} }),
+    database: { name: "sql", open: () => sql, close() {} },
     transact: (work) => sql.begin(work),
     query: async (statement) => [...await sql.unsafe(statement)],
     putOld: (id, header, body) =>
@@ -119,6 +120,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     relayTests(() => storageIn(pool));
     tableTests(() => storageIn(pool));
     firstTests(() => storageIn(pool));
+    laneTests(() => storageIn(pool));
     lockTests(() => storageIn(pool));
     operatorTests(() => storageIn(pool), "postgres");
 

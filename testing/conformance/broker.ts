@@ -18,6 +18,7 @@ import { testQueues } from "./broker/queues.ts";
 import { testRedelivery } from "./broker/redelivery.ts";
 import { testRefusals } from "./broker/refusals.ts";
 import { testRetries } from "./broker/retries.ts";
+import { testSequences } from "./broker/sequences.ts";
 import { ifApplicable, notApplicable } from "./not_applicable.ts";
 
 export { type BrokerHarness, type BrokerProcess, type BrokerSettings, messageOf } from "./broker/harness.ts";
@@ -86,6 +87,7 @@ export function testBroker(suite: BrokerSuite): void {
     testFaults(run);
     testLater(run);
     testIdentity(run);
+    testSequences(run);
     testQueues(run);
     testCapacity(suite.bounded ?? true ? run : lacking("no limit of waiting messages can be set"), SETTINGS);
     testRefusals(run);

@@ -9,6 +9,7 @@ import { z } from "zod";
 import { MuonError, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
+import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { eventually } from "../command.ts";
 import type { Run } from "./run.ts";
 
@@ -67,6 +68,29 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
       scheduled: () => [{ topic: "order.overdue", count: 12, next: now + 300_000 }],
       deleteQueue: () => true,
     });
+  },
+  async "a relay is stalled"({ shop }) {
+    const broker = Object.assign(createMemoryBroker({ system: shop.options({ seed: 62 }).system }), {
+      publish: () => Promise.reject(new MuonError("unavailable", "connection refused")),
+    });
+    const seller = await shop.start((service) => service, {
+      name: "shop.seller",
+      broker,
+      settings: { kv: "memory:" },
+    });
+    await seller.use(kv("orders", z.number())).set("1", 1, { publish: event("order.placed", "1") });
+    await shop.clock.advance(15_000);
+  },
+  async "events are stranded"({ shop }) {
+    const seller = await shop.start((service) => service, { name: "shop.seller" });
+    const stranded = [{ table: "tenant1.muon_outbox", events: 3 }];
+    seller.use(outboxes).add(
+      {
+        name: "sql",
+        stalled() {},
+        backlog: () => Promise.resolve({ lanes: [], refused: 0, stranded }),
+      } as never,
+    );
   },
   async "an outbox is stuck"({ shop }) {
     const orders = kv("orders", z.number());

@@ -83,7 +83,9 @@ type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Pro
 
 /** What differs between SQL databases. */
 export interface SqlDatabase extends Pick<Storage, "putOld" | "pause" | "polls"> {
-  readonly events: Resource<AnyOutbox>;
+  /** The resource of the database, or else an outbox on it. */
+  readonly database?: Resource<never>;
+  readonly events?: Resource<AnyOutbox>;
   transact<T>(work: (transaction: unknown) => T | Promise<T>): Promise<T>;
   query(sql: string): Promise<Record<string, unknown>[]>;
   /** Returns the statements that mark the tables with a version of their format. */
@@ -92,6 +94,7 @@ export interface SqlDatabase extends Pick<Storage, "putOld" | "pause" | "polls">
 
 /** A storage in SQL. */
 export interface SqlStorage extends Storage, SqlDatabase {
+  readonly events: Resource<AnyOutbox>;
   first(mesh: Pick<Mesh, "use">, id: string): Promise<boolean>;
   /** Returns the first column of a result as texts. */
   column(sql: string): Promise<string[]>;
@@ -99,11 +102,12 @@ export interface SqlStorage extends Storage, SqlDatabase {
 
 /** An outbox in a database. */
 export function inSql(database: SqlDatabase): SqlStorage {
-  const { events, transact, query } = database;
+  const { events = outbox(database.database!), transact, query } = database;
   const first: SqlStorage["first"] = (mesh, id) => transact((open) => mesh.use(events).first(open, id));
   const column = async (sql: string) => (await query(sql)).map((row) => String(Object.values(row)[0]));
   return {
     ...database,
+    events,
     first,
     column,
     open(mesh) {
@@ -121,7 +125,7 @@ export function inSql(database: SqlDatabase): SqlStorage {
 /** A database of SQLite, whose one connection all processes share. */
 export function inSqlite(_clock?: VirtualClock, sql = new DatabaseSync(":memory:")) {
   const storage = inSql({
-    events: outbox({ name: "sql", open: () => sql, close() {} }),
+    database: { name: "sql", open: () => sql, close() {} },
     async transact(work) {
       await undefined;
       sql.exec("BEGIN");

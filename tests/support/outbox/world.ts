@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { connect, jsonLogger, type Mesh, type MeshOptions, MuonError } from "../../../mod.ts";
+import { connect, createService, jsonLogger, type Mesh, type MeshOptions, MuonError } from "../../../mod.ts";
 import type { OutboxPublishOptions } from "../../../os/outbox/outbox.ts";
 import type { Broker, Message } from "../../../runtime/broker/broker.ts";
 import type { ScheduledMessages } from "../../../runtime/broker/scheduled.ts";
@@ -75,6 +75,12 @@ function recordingBroker(address: string, { fails, clock }: { fails: Fails; cloc
   return { broker, tried, heard, times, messages };
 }
 
+async function startService(options: Parameters<typeof createService>[0]): Promise<Mesh> {
+  const service = createService(options);
+  await service.start();
+  return service;
+}
+
 /** Creates a storage without processes. */
 export async function start<S extends Storage>(create: CreateStorage<S>) {
   const clock = new SteppedClock(Date.now());
@@ -92,18 +98,19 @@ export async function start<S extends Storage>(create: CreateStorage<S>) {
     }
   }
 
-  /** Starts a process. `open`: what it does first, instead of opening the outbox. */
+  /** Starts a process. `open`: what it does first, instead of opening the outbox. `service`: the name of its service. */
   async function process(
     address: string,
     fails: Fails = () => undefined,
-    more: MeshOptions & { clock?: VirtualClock; open?(mesh: Mesh): unknown } = {},
+    more: MeshOptions & { clock?: VirtualClock; open?(mesh: Mesh): unknown; service?: string } = {},
   ) {
-    const { clock: own = clock, open = storage.open, ...options } = more;
+    const { clock: own = clock, open = storage.open, service, ...options } = more;
     const { broker, ...records } = recordingBroker(address, { fails, clock });
     Object.assign(broker, { namespace: options.namespace });
     const system = createVirtualSystem({ clock: own, seed: meshes.length + 1 });
     const log = jsonLogger((line) => lines.push(line));
-    const mesh = await connect({ ...inMemory(), ...storage.options, ...options, system, broker, log });
+    const all = { ...inMemory(), ...storage.options, broker, ...options, system, log };
+    const mesh = service === undefined ? await connect(all) : await startService({ ...all, name: service });
     meshes.push(mesh);
     await open(mesh);
     return {

@@ -1,0 +1,82 @@
+/**
+ * Publishes orders with keys, on two topics in turn.
+ *
+ *   load.ts direct|outbox
+ */
+import process from "node:process";
+import { setTimeout } from "node:timers/promises";
+import postgres from "postgres";
+import { createService, type Interceptor, SILENT } from "../../mod.ts";
+import { event, outbox } from "../../os/mod.ts";
+import { loop, measure, settings } from "../load.ts";
+
+const { address, calls, inflight } = settings();
+const [database, broker] = address.split(" ") as [string, string];
+
+const sql = postgres(database, { onnotice() {} });
+const events = outbox({ name: "sql", open: () => sql }, { lane: "service" });
+const counts = { stored: 0, handled: 0 };
+const countStored: Interceptor = (next) => async (invocation) => {
+  const receipt = await next(invocation);
+  if (invocation.kind === "event") counts.stored++;
+  return receipt;
+};
+const service = createService({
+  name: "shop",
+  registry: "memory",
+  address: "127.0.0.1:0",
+  broker,
+  log: SILENT,
+  uses: [events],
+  callInterceptors: [countStored],
+});
+for (const topic of ["handled.0", "handled.1"]) {
+  service.subscribe(topic, () => void counts.handled++, { queue: "q" });
+}
+await service.start();
+
+function orderOf(n: number): object {
+  const items = [1, 2, 3].map((item) => ({
+    sku: `SKU-${n % 97}-${item}`,
+    quantity: item,
+    cents: 1_299 * item,
+  }));
+  return {
+    id: `order-${n}`,
+    customer: `customer-${n % 1_000}`,
+    mail: "ada@example.com",
+    currency: "EUR",
+    items,
+  };
+}
+
+/** Returns the events a second until all are stored, or handled. Only the topics `handled.*` have a subscriber. */
+async function rateOf(until: keyof typeof counts, count: number): Promise<number> {
+  const orders = Array.from(
+    { length: count },
+    (_, n) => event(`${until}.${n % 2}`, orderOf(n), { key: `customer-${n % 1_000}` }),
+  );
+  const end = counts[until] + count;
+  const isDirect = process.argv[2] === "direct";
+  if (!isDirect) await sql.begin((tx) => service.use(events).publishAll(tx, orders));
+  const began = performance.now();
+  if (isDirect) {
+    await loop(
+      async (n) => void await service.publish(orders[n]!.topic.name, orders[n]!.event, orders[n]!.options),
+      count,
+      {
+        inflight,
+      },
+    );
+  }
+  while (counts[until] < end) await setTimeout(1);
+  return count / (performance.now() - began) * 1_000;
+}
+
+await rateOf("stored", calls);
+await rateOf("handled", calls / 4);
+await measure(async () => ({
+  calls: 2 * calls,
+  stored: await rateOf("stored", calls),
+  handled: await rateOf("handled", calls),
+}));

@@ -1,0 +1,74 @@
+/**
+ * Tests that a broker which stores a sequence of messages in batches keeps their order.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { type Delivery, type Message, type Receipt, RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { notApplicable } from "../not_applicable.ts";
+import { type BrokerHarness, ids, messageOf, type Run, TOPIC, until } from "./harness.ts";
+
+const OTHER_TOPIC = "user.deleted";
+
+/** Publishes messages as an outbox does: each as soon as the broker has queued the message before it. */
+async function publishInSequence(
+  { here }: BrokerHarness,
+  messages: readonly (readonly [topic: string, message: Message])[],
+): Promise<readonly PromiseSettledResult<Receipt>[]> {
+  const sequence = {};
+  const receipts: Promise<Receipt>[] = [];
+  for (const [topic, message] of messages) {
+    const queued = Promise.withResolvers<boolean>();
+    const receipt = here.publish(topic, message, {
+      inSequence: { sequence, queued: () => queued.resolve(true) },
+    });
+    receipts.push(receipt);
+    const isQueued = await Promise.race([queued.promise, receipt.catch(() => {})]);
+    if (receipts.length === 1 && isQueued !== true) notApplicable("the broker takes no batches");
+  }
+  return await Promise.allSettled(receipts);
+}
+
+/** Collects the deliveries of a topic, one at a time. */
+async function collectInOrder({ there }: BrokerHarness, topic: string): Promise<Delivery[]> {
+  const got: Delivery[] = [];
+  await there.subscribe(topic, (delivery) => void got.push(delivery), { queue: "mail", concurrency: 1 });
+  return got;
+}
+
+/** Defines the tests of this file. */
+export function testSequences(run: Run): void {
+  run("the messages of a sequence arrive in their order, each on its topic", async (harness) => {
+    const topics = [TOPIC, OTHER_TOPIC];
+    const got = [await collectInOrder(harness, TOPIC), await collectInOrder(harness, OTHER_TOPIC)];
+    const sent = Array.from(
+      { length: 30 },
+      (_, n) => [topics[n % 3 % 2]!, { ...messageOf(`${n}`), key: "ada" }] as const,
+    );
+    const results = await publishInSequence(harness, sent);
+    assert.deepEqual(
+      results.map((result) => result.status === "fulfilled" && result.value),
+      sent.map(([, { id }]) => ({ id, accepted: 1 })),
+    );
+    await until(harness, () => got.flat().length === sent.length);
+    assert.deepEqual(
+      got.map(ids),
+      topics.map((topic) => sent.filter(([name]) => name === topic).map(([, { id }]) => id)),
+    );
+  });
+
+  run("a message that is refused does not keep the rest of its sequence from arriving", async (harness) => {
+    const { tooLarge } = harness;
+    if (tooLarge === undefined) notApplicable("the broker takes messages of any size");
+    const got = await collectInOrder(harness, TOPIC);
+    const messages = [messageOf("1"), { ...messageOf("2"), body: new Uint8Array(tooLarge) }, messageOf("3")];
+    const [, large] = await publishInSequence(
+      harness,
+      messages.map((message) => [TOPIC, { ...message, key: "ada" }]),
+    );
+    assert.ok(large?.status === "rejected" && large.reason instanceof RefusedMessage);
+    await until(harness, () => ids(got).includes("3"));
+    assert.deepEqual([...new Set(ids(got))], ["1", "3"]);
+  });
+}

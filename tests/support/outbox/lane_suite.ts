@@ -1,0 +1,228 @@
+/** How the services on one SQL database share its outbox, with and without lanes of their own. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MuonError } from "../../../mod.ts";
+import { event, outbox } from "../../../os/mod.ts";
+import { RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { SteppedClock } from "../stepped_time.ts";
+import type { SqlStorage } from "./storages.ts";
+import { type CreateStorage, DAY, down, numbers, start } from "./world.ts";
+
+async function startWorld(create: CreateStorage<SqlStorage>) {
+  const world = await start(create);
+  const response = Promise.withResolvers<void>();
+  /** The events that any broker has accepted, in their order. */
+  const heard: string[] = [];
+
+  /** Starts a service. `lane`: its option. `fails`: as for `world.process`. */
+  async function service(name: string, { lane = "service", fails = (..._) => undefined, ...more } = {}) {
+    const events = outbox(world.database, { lane });
+    const record = async (topic, word) => await fails(topic, word) ?? void heard.push(word);
+    const open = (mesh) => events.ready(mesh.use(events));
+    const process = await world.process("a", record, { ...more, service: name, open });
+    /** Writes events in one transaction. A word that has a colon begins with its key. */
+    const write = (words: readonly string[], options = {}) =>
+      world.transact((open) =>
+        process.mesh.use(events).publishAll(
+          open,
+          words.map((word) => event(name, word, { key: /^(.*):/.exec(word)?.[1], ...options })),
+        )
+      );
+    return { ...process, write };
+  }
+
+  /** Starts a service whose broker does not respond until `respond`. It keeps its lease meanwhile. */
+  async function slowService(name: string, words: readonly string[], options = {}) {
+    const clock = new SteppedClock(world.clock.wall());
+    const slow = await service(name, { ...options, fails: () => response.promise, clock });
+    await slow.write(words);
+    await world.until(() => slow.tried.length === 1, 1, clock);
+    // A lease ends by the server's clock, or in SQLite by the wall clock of whoever asks.
+    const renewing = setInterval(() => clock.advance(500), 500);
+    void response.promise.then(() => clearInterval(renewing));
+    return slow;
+  }
+
+  async function leave(name: string, words: readonly string[], options = {}) {
+    const writer = await service(name, { ...options, fails: down });
+    await writer.write(words);
+    await writer.stop();
+  }
+
+  return {
+    ...world,
+    heard,
+    service,
+    slowService,
+    leave,
+    respond: response.resolve,
+    /** Waits without letting so much time pass that a lease of SQLite ends. */
+    soon: (holds: () => unknown) => world.until(holds, 1),
+    [Symbol.asyncDispose]: () => (response.resolve(), world[Symbol.asyncDispose]()),
+  };
+}
+
+/** Adds the tests for one database. */
+export function laneTests(create: CreateStorage<SqlStorage>): void {
+  for (const [lane, other] of [["service", "service"], ["service", "common"], ["common", "service"]]) {
+    test(`an event in a ${lane} lane passes the backlog of a ${other} lane`, async () => {
+      await using world = await startWorld(create);
+      await world.slowService("billing", numbers(150), { lane: other });
+      const accounts = await world.service("accounts", { lane });
+      await accounts.write(["ada:reset"]);
+      await world.soon(() => world.heard.length === 1);
+      assert.deepEqual([accounts.heard, accounts.tried.length], [["ada:reset"], 1]);
+      world.respond();
+      await world.soon(() => world.heard.length >= 151);
+      assert.deepEqual(world.heard.slice(1), numbers(150));
+    });
+  }
+
+  test("an event waits for an earlier event of its key in another lane, and other keys pass it", async () => {
+    await using world = await startWorld(create);
+    await world.slowService("billing", ["0", "ada:billed"]);
+    const accounts = await world.service("accounts");
+    // More events wait than a page has.
+    const waiting = numbers(120).map((number) => `ada:${number}`);
+    await accounts.write([...waiting, "bob:reset", "no key"]);
+    await world.soon(() => world.heard.length === 2);
+    assert.deepEqual(world.heard, ["bob:reset", "no key"]);
+    world.respond();
+    await world.until(() => world.heard.length === 124, 10);
+    assert.deepEqual(world.heard.slice(2), ["0", "ada:billed", ...waiting]);
+  });
+
+  test("the common lane keeps its whole order while its next event waits for a key", async () => {
+    await using world = await startWorld(create);
+    await world.slowService("billing", ["ada:billed"]);
+    const accounts = await world.service("accounts", { lane: "common" });
+    await accounts.write(["bob:before", "ada:reset", "bob:after"]);
+    await world.soon(() => world.heard.length === 1);
+    await accounts.stop();
+    assert.deepEqual(world.heard, ["bob:before"]);
+    world.respond();
+    await world.service("mailer", { lane: "common" });
+    await world.until(() => world.heard.length === 4, 10);
+    assert.deepEqual(world.heard, ["bob:before", "ada:billed", "ada:reset", "bob:after"]);
+  });
+
+  test("events for any broker and events in a service's lane keep the order of their key", async () => {
+    await using world = await startWorld(create);
+    await world.leave("billing", ["ada:1"]);
+    await world.leave("billing", ["ada:2"], { lane: "common" });
+    await world.leave("accounts", ["ada:3"]);
+    await world.query("UPDATE muon_outbox SET refused = 'waits for any' WHERE position = 2");
+    await world.service("accounts");
+    await world.until(() => world.heard.length === 3);
+    assert.deepEqual(world.heard, ["ada:1", "ada:2", "ada:3"]);
+  });
+
+  for (const lane of ["service", "common"]) {
+    test(`a process with a ${lane} lane publishes the events and timers of services that are gone`, async () => {
+      await using world = await startWorld(create);
+      await world.leave("denied", ["denied"]);
+      const gone = await world.service("gone", { fails: down });
+      await gone.write(["1", "2"]);
+      await gone.write(["timer"], { delay: DAY });
+      await gone.stop();
+      const fails = (topic) => topic === "denied" ? new MuonError("permission_denied", "no") : undefined;
+      const shop = await world.service("shop", { lane, fails });
+      await world.until(() => world.heard.length === 2);
+      world.clock.block(DAY);
+      await world.until(() => world.heard.length === 3);
+      // The lane that this process may not publish holds up no other lane.
+      await shop.write(["own"]);
+      await world.soon(() => world.heard.length === 4);
+      assert.deepEqual(world.heard, ["1", "2", "timer", "own"]);
+    });
+  }
+
+  test("a lane is left to its service while it moves", async () => {
+    await using world = await startWorld(create);
+    const billing = await world.service("billing");
+    const accounts = await world.service("accounts");
+    for (const word of numbers(5)) {
+      await Promise.all([billing.write([word]), world.clock.advance(0)]);
+      await world.until(() => billing.heard.length > Number(word));
+    }
+    assert.deepEqual([billing.heard, accounts.tried], [numbers(5), []]);
+  });
+
+  test("a service publishes what its lane has at its start, and leaves no lease", async () => {
+    await using world = await startWorld(create);
+    await world.leave("billing", ["1"]);
+    const billing = await world.service("billing");
+    await world.soon(() => world.heard.length === 1);
+    await billing.stop();
+    assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), []);
+  });
+
+  sharedLimitTests(create);
+}
+
+/** Adds the tests of the common lane, for an outbox in SQL or in a store. */
+export function sharedLimitTests(create: CreateStorage): void {
+  const refusesLarge = (_, word) => word.startsWith("large") ? new RefusedMessage("too large") : undefined;
+
+  async function leaveAs(world, service: string, words: readonly string[]) {
+    const writer = await world.process("a", down, { service });
+    for (const word of words) await writer.write("a", word);
+    await writer.stop();
+  }
+
+  test("an event that another service's limits refuse is published by its own service, in its order", async () => {
+    await using world = await start(create);
+    await leaveAs(world, "media", ["large", "next"]);
+    const strict = await world.process("a", refusesLarge, { service: "strict" });
+    await world.until(() => strict.tried.length > 0, 1);
+    const media = await world.process("a", undefined, { service: "media" });
+    await world.until(() => media.heard.length === 2, 1);
+    assert.deepEqual([media.heard, strict.heard, (await media.state()).refused], [["large", "next"], [], 0]);
+  });
+
+  test("such events wait aside for a service that is away, and hold up others only once", async () => {
+    await using world = await start(create);
+    await leaveAs(world, "media", ["large 1", "1", "large 2", "2"]);
+    const strict = await world.process("a", refusesLarge, { service: "strict" });
+    await world.until(async () => strict.heard.length === 2 && (await strict.state()).refused === 2);
+    const [first, second] = ["large 1", "large 2"].map((word) =>
+      strict.tried.filter((one) => one.word === word)
+    );
+    assert.deepEqual([first.at(-1).time - first[0].time >= 3_000, second.length], [true, 1]);
+    assert.equal(world.logged(/cannot publish an event of another service.*"writer":"media"/), 2);
+
+    const others = [
+      await world.process("a", undefined, { service: "med" }),
+      await world.process("b", undefined, { service: "media" }),
+    ];
+    await Promise.all([strict, ...others].map((process) => process.stop()));
+    assert.deepEqual(others.flatMap(({ tried }) => tried), []);
+    const media = await world.process("a", undefined, { service: "media" });
+    await world.until(() => media.heard.length === 2);
+    assert.deepEqual(media.heard, ["large 1", "large 2"]);
+  });
+
+  test("a running service takes back an event that was left to it", async () => {
+    await using world = await start(create);
+    let away = true;
+    const media = await world.process("a", () => away ? down() : undefined, { service: "media" });
+    await media.write("a", "large");
+    await world.until(() => media.tried.length > 0);
+    const strict = await world.process("a", refusesLarge, { service: "strict" });
+    await world.until(() => world.logged(/cannot publish an event of another service/) > 0);
+    await strict.stop();
+    away = false;
+    await world.until(() => media.heard.length === 1);
+  });
+
+  test("a service sets aside for good what its own limits refuse", async () => {
+    await using world = await start(create);
+    const media = await world.process("a", refusesLarge, { service: "media" });
+    for (const word of ["large", "next"]) await media.write("a", word);
+    await world.until(async () => (await media.state()).refused === 1);
+    await media.stop();
+    const next = await world.process("a", undefined, { service: "media" });
+    await next.stop();
+    assert.deepEqual([media.tried.map(({ word }) => word), next.tried], [["large", "next"], []]);
+  });
+}
