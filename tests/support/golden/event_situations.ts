@@ -69,29 +69,10 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
       deleteQueue: () => true,
     });
   },
-  async "a relay is stalled"({ shop }) {
-    const broker = Object.assign(createMemoryBroker({ system: shop.options({ seed: 62 }).system }), {
-      publish: () => Promise.reject(new MuonError("unavailable", "connection refused")),
-    });
-    const seller = await shop.start((service) => service, {
-      name: "shop.seller",
-      broker,
-      settings: { kv: "memory:" },
-    });
-    await seller.use(kv("orders", z.number())).set("1", 1, { publish: event("order.placed", "1") });
-    await shop.clock.advance(15_000);
-  },
-  async "events are stranded"({ shop }) {
-    const seller = await shop.start((service) => service, { name: "shop.seller" });
-    const stranded = [{ table: "tenant1.muon_outbox", events: 3 }];
-    seller.use(outboxes).add(
-      {
-        name: "sql",
-        stalled() {},
-        backlog: () => Promise.resolve({ lanes: [], refused: 0, stranded }),
-      } as never,
-    );
-  },
+  "a relay is stalled": (run) =>
+    startSeller(run, { stalled: "the broker does not take the events of order.placed: connection refused" }),
+  "events are stranded": (run) =>
+    startSeller(run, { stranded: [{ table: "tenant1.muon_outbox", events: 3 }] }),
   async "an outbox is stuck"({ shop }) {
     const orders = kv("orders", z.number());
     const placed = topic("order.placed", z.string());
@@ -109,6 +90,13 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
     await seller.use(orders).set("2", 1, { publish: event(placed, "2", { delay: 60_000 }) });
   },
 };
+
+/** Starts a service whose outbox reports some trouble. */
+async function startSeller({ shop }: Run, { stalled, ...state }: { stalled?: string; stranded?: object[] }) {
+  const seller = await shop.start((service) => service, { name: "shop.seller" });
+  const backlog = () => Promise.resolve({ lanes: [], refused: 0, ...state });
+  seller.use(outboxes).add({ name: "sql", stalled: () => stalled, backlog } as never);
+}
 
 function useStoringBroker(run: Run, members: object): void {
   const broker = createMemoryBroker({ system: run.options.system });
