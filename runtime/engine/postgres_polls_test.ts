@@ -46,3 +46,11 @@ test("a statement that hangs holds up no poll, and gets no successor until it en
   sent[1].resolve([{ holds0: false }]);
   assert.equal(await next, false);
 });
+
+test("only sessions of one process with the same login share their polls", () => {
+  const [clock, other] = [new VirtualClock(), new VirtualClock()];
+  const polls = PostgresPolls.shared(clock, "ann");
+  assert.notEqual(PostgresPolls.shared(clock, "bob"), polls);
+  assert.notEqual(PostgresPolls.shared(other, "ann"), polls);
+  assert.equal(PostgresPolls.shared(clock, "ann"), polls);
+});
