@@ -44,9 +44,9 @@ test("events that wait for a lease return by how long handlers take, which one s
   const wait = () => admit(gate, { id: "1", waits: true }, { concurrency: 1, now: START })?.until - START;
   wait();
   assert.deepEqual([wait(), wait()], [100, 200]);
-  release(gate, "other", 120);
+  release(gate, "other", { ms: 120, now: START });
   assert.equal(wait(), 240);
-  release(gate, "other", 300_000);
+  release(gate, "other", { ms: 300_000, now: START });
   assert.equal(wait(), 310);
   gate.leases.second = START + 1;
   assert.equal(admit(gate, { id: "3", waits: false }, { concurrency: 2, now: START }).until, START + 35);

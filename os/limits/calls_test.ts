@@ -136,3 +136,28 @@ test("by can refuse a call itself, whatever its input is", async () => {
   const { client } = await start(world, { rate: 1, by });
   assert.equal(await statusOf(client.send(null)), "unauthenticated");
 });
+
+test("a higher rate applies to a key that has used up a lower rate", async () => {
+  await using world = new LimitWorld();
+  const slow = await start(world, { rate: 1 / 3_600, burst: 2 });
+  await Promise.all([slow.client.send("a"), slow.client.send("a")]);
+  const { client } = await start(world, { rate: 10, burst: 1 });
+  await assert.rejects(client.send("a"), {
+    details: [{ type: "google.rpc.RetryInfo", value: { retryDelay: "0.100s" } }],
+  });
+  for (let n = 0; n < 3; n++) {
+    await world.clock.advance(100);
+    assert.deepEqual([await statusOf(client.send("a")), await statusOf(client.send("a"))], ["ok", FULL]);
+  }
+});
+
+test("nodes with two rates together keep the higher rate, also if the lower rate has a large burst", async () => {
+  await using world = new LimitWorld();
+  const nodes = [await start(world, { rate: 1 / 60, burst: 5 }), await start(world, { rate: 2, burst: 1 })];
+  const passed = [0, 0];
+  for (let n = 0; n < 200; n++) {
+    if (await statusOf(nodes[n % 2].client.send("a")) === "ok") passed[n % 2]++;
+    await world.clock.advance(50);
+  }
+  assert.deepEqual(passed, [5, 19]);
+});

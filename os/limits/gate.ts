@@ -34,3 +34,63 @@ export function nextTurn(restedAt: number, { rate, burst }: GateRate, now: numbe
   const at = Math.max(now, Math.round(from - (burst - 1) * interval));
   return { at, restedAt: from + interval };
 }
+
+/** The turns that were taken at a gate, as they are stored. */
+export interface TurnCount {
+  /** As in {@link nextTurn}. */
+  restedAt: number;
+  /**
+   * The count of a higher rate, while `restedAt` is further ahead than that rate could have brought it. Nodes with the lower
+   * rate may still run, and would get a new burst each time if `restedAt` itself were moved back.
+   *
+   * @default {the rate was not raised}
+   */
+  raised?: { readonly restedAt: number; readonly beside: number } | undefined;
+}
+
+/** A rate, and the time in ms since the epoch. */
+export interface RateNow {
+  /** The rate of this node. */
+  readonly pace: GateRate;
+  /** The present. */
+  readonly now: number;
+}
+
+/** How far the clock of another node may be ahead without being taken for a lower rate, in ms. */
+const SKEW = 1_000;
+
+/** Returns the `restedAt` that holds for a rate. What a lower rate has left counts as one used burst at most. */
+export function restedAtFor(count: TurnCount, { pace, now }: RateNow): number {
+  if (!isFromLowerRate(count, { pace, now })) return count.restedAt;
+  // Each turn of a node with the lower rate changes `restedAt`, and so uses up the burst again.
+  if (count.raised?.beside !== count.restedAt || isFromLowerRate(count.raised, { pace, now })) {
+    count.raised = { restedAt: now + burstTime(pace), beside: count.restedAt };
+  }
+  return count.raised.restedAt;
+}
+
+/** Counts a turn. `restedAt` is what {@link nextTurn} has returned for {@link restedAtFor}. */
+export function takeTurn(count: TurnCount, restedAt: number, { pace, now }: RateNow): void {
+  if (isFromLowerRate(count, { pace, now })) {
+    count.restedAt += 1_000 / pace.rate;
+    count.raised = { restedAt, beside: count.restedAt };
+  } else {
+    count.restedAt = restedAt;
+  }
+}
+
+/** Takes back a turn that was counted. */
+export function returnTurn(count: TurnCount, { rate }: GateRate): void {
+  const raised = count.raised?.beside === count.restedAt ? count.raised : undefined;
+  count.restedAt -= 1_000 / rate;
+  count.raised = raised && { restedAt: raised.restedAt - 1_000 / rate, beside: count.restedAt };
+}
+
+function isFromLowerRate({ restedAt }: TurnCount, { pace, now }: RateNow): boolean {
+  return restedAt > now + burstTime(pace) + SKEW;
+}
+
+/** Returns how long a gate needs to rest after a whole burst, in ms. */
+function burstTime({ rate, burst }: GateRate): number {
+  return burst * 1_000 / rate;
+}

@@ -65,7 +65,7 @@ class Lease {
     const context = this.#call.context!;
     const ms = clock.now() - this.#began;
     this.#timer.cancel();
-    const released = gates.change(name, (gate) => release(gate, id, ms)).catch((error) =>
+    const released = gates.change(name, (gate, now) => release(gate, id, { ms, now })).catch((error) =>
       gates.failed(error)
     );
     context.waitUntil(released);

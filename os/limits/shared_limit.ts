@@ -11,11 +11,12 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { retryInfo } from "../../runtime/util/rate_limit.ts";
 import { digest } from "../responses/digest.ts";
-import { admit, type Arrival, type GateLimits, giveBack, type Refusal } from "./admission.ts";
+import { admit, type Arrival, type GateLimits, giveBack, type Refusal, UNRECOGNIZED } from "./admission.ts";
 import { gateStore } from "./gate_store.ts";
 import { type KeyFunction, keyOf } from "./key.ts";
 import { type LeaseAddress, runLeased } from "./lease.ts";
 import { checkOwnQueues, placeOf } from "./placement.ts";
+import { Rechecks } from "./rechecks.ts";
 
 /** The checked options of a shared limit. */
 export interface SharedLimit extends GateLimits {
@@ -29,6 +30,7 @@ export interface SharedLimit extends GateLimits {
 interface Passage extends LeaseAddress {
   readonly call: Invocation;
   readonly limits: GateLimits;
+  readonly rechecks: Rechecks;
 }
 
 /** The id of the errors of limits. */
@@ -43,12 +45,20 @@ const waits = new WeakSet<object>();
 export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
   /** Where the limit stands, by service. */
   const places = new Map<string, string>();
+  const rechecks = new Rechecks(limits.pace);
   const interceptor: Interceptor = (next) => async (call) => {
     const key = await keyOf(call, by);
     const gates = call.use(gateStore);
     // The start does not see a limit that another interceptor wraps.
     const scope = name ?? [call.service, places.get(call.service) ?? [call.endpoint, limits]];
-    const passage = { call, limits, gates, name: nameOf(scope, key), id: uuid(gates.system.entropy) };
+    const passage = {
+      call,
+      limits,
+      rechecks,
+      gates,
+      name: nameOf(scope, key),
+      id: uuid(gates.system.entropy),
+    };
     return await (call.kind === "event" ? passEvent(passage, next) : passCall(passage, next));
   };
   const needs: InterceptorNeeds = {
@@ -80,12 +90,15 @@ async function passCall(passage: Passage, next: Handler): Promise<unknown> {
 }
 
 async function passEvent(passage: Passage, next: Handler): Promise<unknown> {
-  const { gates, name, limits: { pace } } = passage;
+  const { gates, name, rechecks, limits: { pace } } = passage;
   const { clock } = gates.system;
-  const until = await turnOfEvent(passage).catch((error) => {
-    gates.failed(error);
-    return clock.wall() + Math.min(OUTAGE_PAUSE.most, Math.max(OUTAGE_PAUSE.least, gates.outage));
-  });
+  const until = await turnOfEvent(passage).then(
+    (turn) => turn && rechecks.returnOf(turn, clock),
+    (error) => {
+      gates.failed(error);
+      return clock.wall() + Math.min(OUTAGE_PAUSE.most, Math.max(OUTAGE_PAUSE.least, gates.outage));
+    },
+  );
   if (until !== undefined) {
     const wait = { retry: Math.ceil(until - clock.wall()), counted: false };
     waits.add(wait);
@@ -103,19 +116,20 @@ async function passEvent(passage: Passage, next: Handler): Promise<unknown> {
   return result;
 }
 
-/** Returns when an event should come again; `undefined` if it has passed. */
+/** Returns until when an event has to wait; `undefined` if it has passed. */
 async function turnOfEvent(passage: Passage): Promise<number | undefined> {
-  const { gates, name, id, limits } = passage;
+  const { gates, name, id, limits, rechecks } = passage;
   const booking = bookingOf(passage);
+  const horizon = rechecks.horizon(gates.system.clock);
   if (limits.pace === undefined || booking === undefined) {
-    // An event without an id cannot be recognized. If it always counted as new, it would never reach its turn.
-    return (await ask(passage, { waits: true, booked: 0 }))?.until;
+    return (await ask(passage, { waits: true, booked: UNRECOGNIZED, horizon }))?.until;
   }
   const booked = await gates.booked(booking);
-  if (booked !== undefined && booked > gates.system.clock.wall()) return booked;
   return await gates.change(name, (gate, now, bookings) => {
-    const until = admit(gate, { id, waits: true, booked }, { ...limits, now })?.until;
-    if (until !== booked) bookings.set(booking, until);
+    const until = admit(gate, { id, waits: true, booked, horizon }, { ...limits, now })?.until;
+    // An event that waits only for a lease stays due.
+    const turn = until === Infinity ? Math.min(booked ?? now, now) : until;
+    if (turn !== booked) bookings.set(booking, turn);
     return until;
   });
 }

@@ -27,6 +27,7 @@ export class LimitWorld extends AuthWorld {
   /** The events that have reached their method, each with the time in ms. */
   readonly began: string[] = [];
   deliveries = 0;
+  reads = 0;
   commits = 0;
   readonly #zero = this.clock.now();
 
@@ -38,7 +39,10 @@ export class LimitWorld extends AuthWorld {
       return {
         name: "played",
         can: { ...kv.can, steps: 4 },
-        get: (key) => node.around(() => kv.get(key)),
+        get: (key) => {
+          this.reads++;
+          return node.around(() => kv.get(key));
+        },
         commit: (steps) => {
           assert.ok(steps.length <= 4);
           this.commits++;
