@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { decode, encode } from "./replay/facts.ts";
 
 const by = (customer) => customer;
 
@@ -135,5 +136,123 @@ describe("the limit of a workflow", () => {
     const { run } = await timed(world).node({ by, runs: 1 });
     await assert.rejects(run().start(5), /limit.by must return a text: it returned 5/);
     assert.deepEqual(world.keys(), []);
+  });
+});
+
+describe("runs that wait for a rate", () => {
+  const ids = (count) => Array.from({ length: count }, (_, n) => `a${n}`);
+  const timesOf = (began) => began.map((line) => Number(line.split(" ")[1]));
+
+  for (const rate of [0.1, 4, 100]) {
+    test(`begin in order and on time at ${rate} a second, with a few commits each`, async () => {
+      await using world = new WorkflowWorld({ polls: true });
+      const { began, node, start } = timed(world);
+      const nodes = [await node({ rate, burst: 1 }), await node({ rate, burst: 1 })];
+      const count = rate < 1 ? 10 : 120;
+      await start(nodes[0], ...ids(count));
+      assert.equal(
+        (await world.status(nodes[0].run(`a${count - 1}`))).reason,
+        "Its key begins runs as fast as the limit allows",
+      );
+      await world.clock.advance(count * 1_000 / rate + 1_000);
+      assert.deepEqual(began, ids(count).map((id, n) => `${id} ${n * 1_000 / rate}`));
+      assert.deepEqual([world.keys("gate"), world.keys("queue")], [[], []]);
+      const commits = nodes.flatMap(({ operations }) => operations).filter(({ name }) => name === "commit");
+      assert.ok(commits.length < 12 * count, `${commits.length} commits`);
+    });
+  }
+
+  test("keep no turn if they are canceled, at the front or in the queue", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const { began, node, start } = timed(world);
+    const only = await node({ rate: 1 / 60 });
+    await start(only, ...ids(6));
+    for (const id of ["a3", "a1", "a2"]) await only.run(id).cancel();
+    await world.clock.advance(90_000);
+    await only.run("a5").cancel();
+    await start(only, "a6");
+    await world.clock.advance(90_000);
+    assert.deepEqual(began, ["a0 0", "a4 60000", "a6 120000"]);
+    assert.deepEqual([world.keys("gate"), world.keys("queue")], [[], []]);
+  });
+
+  for (const count of [2, 40]) {
+    for (
+      const [what, limit, spacing] of [["raised", { rate: 10, burst: 1 }, 100], ["removed", undefined, 0]]
+    ) {
+      test(`follow a rate that is ${what}, if ${count - 1} wait`, async () => {
+        await using world = new WorkflowWorld();
+        const { began, node, start } = timed(world);
+        const slow = await node({ rate: 1 / 3_600 });
+        await start(slow, ...ids(count));
+        await world.clock.advance(10_000);
+        await slow.stop();
+        await node(limit);
+        await world.clock.advance(4_000);
+        const times = timesOf(began.slice(1));
+        assert.equal(times.length, count - 1);
+        assert.ok(times.slice(1).every((time, n) => time - times[n] >= spacing), `${times}`);
+      });
+    }
+  }
+
+  test("follow a rate that is lowered", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    const fast = await node({ rate: 1 });
+    await start(fast, ...ids(5));
+    await fast.stop();
+    await node({ rate: 0.1 });
+    await world.clock.advance(MINUTE);
+    assert.deepEqual(timesOf(began), [0, 1_000, 2_000, 12_000, 22_000]);
+  });
+
+  test("follow a higher rate also if a node with the lower rate has given out the last turn", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    const slow = await node({ rate: 1 / 3_600 });
+    await node({ rate: 10, burst: 1 });
+    await start(slow, ...ids(3));
+    await slow.stop();
+    await world.clock.advance(6_000);
+    assert.deepEqual(timesOf(began), [0, 5_100, 5_200]);
+  });
+
+  test("begin after the turns that preview 4 has given out, whatever the rate is", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    const only = await node({ rate: 1 });
+    await start(only, "a0", "a1");
+    const [{ key, value }] = world.memory.list("muon.flow/gate/");
+    world.memory.commit([{
+      key,
+      value: encode({ ...decode(value), restedAt: world.clock.wall() + MINUTE }),
+    }]);
+    await only.run("a1").cancel();
+    await start(await node({ rate: 10, burst: 1 }), "a2", "a3");
+    await world.clock.advance(2 * MINUTE);
+    assert.deepEqual(began, ["a0 0", "a2 60000", "a3 60100"]);
+  });
+
+  test("do not keep a node busy if a restore has lost their queue", async () => {
+    await using world = new WorkflowWorld();
+    const { node, start } = timed(world);
+    await start(await node({ rate: 1 / 3_600 }), ...ids(3));
+    world.memory.commit(world.memory.list("muon.flow/queue/").map(({ key }) => ({ key, value: null })));
+    const { operations } = await node({ rate: 10 });
+    await world.clock.advance(1_000);
+    assert.ok(operations.length < 50, `${operations.length} operations`);
+  });
+
+  test("do not revive a run with a turn that preview 4 has canceled", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    const slow = await node({ rate: 1 / 3_600 });
+    await start(slow, ...ids(3));
+    await slow.stop();
+    world.changeHead({ state: "canceled", ended: world.clock.wall(), gate: undefined }, "a1");
+    await node({ rate: 10, burst: 1 });
+    await world.clock.advance(1_000);
+    assert.deepEqual([began, world.head("a1").state], [["a0 0", "a2 100"], "canceled"]);
   });
 });

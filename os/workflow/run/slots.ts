@@ -20,6 +20,8 @@ import type { Claim } from "./ownership.ts";
 export interface SlotsOptions extends ExecutionOptions {
   /** Called when a slot is free again, with the time at which a run is then due. */
   readonly onFree: (due: number | undefined) => void;
+  /** Called when further runs have got their turns. */
+  readonly onAdmitted: () => void;
 }
 
 /** A new run whose start has made this node its owner. */
@@ -166,8 +168,9 @@ export class Slots {
   }
 
   async #claim(slot: Slot, stored: StoredHead): Promise<void> {
-    const { runs, log, system: { clock } } = this.#options.parts;
+    const { runs, gates, log, system: { clock } } = this.#options.parts;
     if (stored.head.ended !== undefined) return await deleteRun(runs, stored);
+    if (await gates.beginning(stored.head)) this.#options.onAdmitted();
     const head = this.claimed(stored.head);
     const { takeovers = 0 } = head;
     if (takeovers >= MAX_TAKEOVERS) {

@@ -7,7 +7,7 @@
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
-import type { Timer } from "../../../runtime/system/clock.ts";
+import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import type { EngineParts } from "../parts.ts";
 import { DueRuns } from "./due_runs.ts";
 import { Slots } from "./slots.ts";
@@ -15,6 +15,8 @@ import { Wakeup } from "./wakeup.ts";
 
 /** Time between two looks for the runs that other nodes have left, in ms. */
 const POLL = 1_000;
+/** Time between two looks at all gates of a rate, in ms: at least, and for each page of gates. */
+const GATE_PAUSE = { least: 5_000, page: 1_000 } as const;
 /** How long a worker on the edge begins steps, in ms. An alarm of Cloudflare may take 15 minutes, and a step 5. */
 const EDGE_SHIFT = 9 * 60_000;
 
@@ -54,14 +56,9 @@ export class Worker {
 
   /** Works until the service stops, and then until its runs are parked. */
   async workUntilStop(job: HostedJob): Promise<void> {
-    const { gates, log } = this.#parts;
     await Promise.all([
       this.#work(job, { stopping: job.stopping, endsWhenIdle: false }),
-      gates.admitAfterDeploy(job.stopping).catch((error) =>
-        log.warn("cannot apply the limit to queued runs; they wait for the next start or end of their key", {
-          error,
-        })
-      ),
+      this.#applyLimit(job.stopping),
     ]);
   }
 
@@ -81,6 +78,32 @@ export class Worker {
     this.#slots?.abandon();
   }
 
+  /** With a rate, once is not enough: nodes with the earlier code give out turns until the deploy is over. */
+  async #applyLimit(stopping: AbortSignal): Promise<void> {
+    const { gates, log, system: { clock } } = this.#parts;
+    let isFailing = false;
+    while (!stopping.aborted) {
+      let pages = 0;
+      try {
+        pages = await gates.admitAfterDeploy(stopping);
+        isFailing = false;
+      } catch (error) {
+        if (!isFailing && !stopping.aborted) {
+          log.warn(
+            "cannot apply the limit to queued runs; they wait for the next start or end of their key",
+            {
+              error,
+            },
+          );
+        }
+        isFailing = true;
+      }
+      if (!gates.hasRate) return;
+      const pause = Math.max(GATE_PAUSE.least, pages * GATE_PAUSE.page);
+      await sleep(clock, pause, { signal: stopping, background: true, routine: true }).catch(() => {});
+    }
+  }
+
   async #work(
     job: HostedJob,
     { stopping, endsWhenIdle }: { readonly stopping: AbortSignal; readonly endsWhenIdle: boolean },
@@ -91,6 +114,7 @@ export class Worker {
       parts: this.#parts,
       host: job.host,
       isStopping: () => stopping.aborted,
+      onAdmitted: () => this.expect(clock.wall()),
       onFree: (due) => {
         this.expect(due);
         if (endsWhenIdle || this.#next <= clock.wall()) wakeup.raise();

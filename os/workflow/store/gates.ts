@@ -2,37 +2,54 @@
  * The option `limit` of a workflow. A run takes its place at the gate of its key in the commit of its start, and hands the
  * place on in the commit of its end. So no place is lost with a node.
  *
+ * Runs wait for the rate in the same queue. While they do, a run that has its turn also has a place, and lets the next runs
+ * in when it begins. If a node of an earlier release begins that run, its end lets them in at the latest.
+ *
  * @module
  */
 
 import { valueText } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { CONFLICT } from "../../kv/turns.ts";
-import { nextTurn } from "../../limits/gate.ts";
+import type { RateNow } from "../../limits/gate.ts";
 import { digest } from "../../responses/digest.ts";
 import { type KvStep, MAX_TTL } from "../../store/kv.ts";
 import type { WorkflowSettings } from "../options.ts";
 import { decode, encode } from "../replay/facts.ts";
 import { dueAt, type Head } from "./head.ts";
+import { idOf } from "./keys.ts";
+import {
+  bookTurn,
+  canBeginSooner,
+  cancelTurn,
+  isBookedOut,
+  noteForeignTurns,
+  type Pacing,
+} from "./pacing.ts";
 import type { RunStore } from "./run_store.ts";
 
 /** The stored gate of one key. */
-interface Gate {
+interface Gate extends Pacing {
   /** Number of runs that have a place. */
   running: number;
   /** Number of runs that wait for a place. */
   waiting: number;
   /** The number that the last of those got in the queue. */
   last: number;
-  /** As in `nextTurn`. */
-  restedAt: number;
 }
 
 /** What a gate decides about a run. */
 export type Admission = Pick<Head, "state" | "due" | "gate" | "queued" | "reason">;
 
-/** The most runs that one commit lets in. More than one fit only after the limit was raised. */
+/** The most runs that one commit lets in. More than one fit at a high rate, or after the limit was raised. */
 const MOST_ADMITTED = 16;
+/** The most gates that one read lists. */
+const PAGE = 256;
+/** Why a run waits. */
+const REASONS = {
+  runs: "Its key has as many runs as the limit allows",
+  rate: "Its key begins runs as fast as the limit allows",
+} as const;
 
 /** The gates of one workflow. */
 export class Gates {
@@ -44,6 +61,11 @@ export class Gates {
     this.#runs = runs;
     this.#limit = limit;
     this.#clock = clock;
+  }
+
+  /** Whether the limit has a rate. */
+  get hasRate(): boolean {
+    return this.#rateNow().pace.rate < Infinity;
   }
 
   /**
@@ -71,7 +93,7 @@ export class Gates {
     const { gate, revision } = await this.#read(name);
     const steps = await this.#admitWaiting(name, gate);
     let admission: Admission;
-    if (gate.waiting === 0 && this.#room(gate) > 0) admission = this.#admit(name, gate);
+    if (gate.waiting === 0 && this.#isOpen(gate)) admission = this.#admit(name, gate, { id, isLast: true });
     else {
       gate.waiting++;
       gate.last++;
@@ -80,14 +102,14 @@ export class Gates {
         state: "waiting",
         gate: name,
         queued: gate.last,
-        reason: "Its key has as many runs as the limit allows",
+        reason: this.#room(gate) > 0 && this.hasRate ? REASONS.rate : REASONS.runs,
       };
     }
     return { steps: [...steps, this.#writing(name, gate, revision)], admission };
   }
 
   /** Returns the steps with which a run gives up its place, or leaves the queue. */
-  async leaving({ gate: name, queued }: Head): Promise<KvStep[]> {
+  async leaving({ gate: name, queued, unclaimed, due }: Head): Promise<KvStep[]> {
     if (name === undefined) return [];
     const { gate, revision } = await this.#read(name);
     if (queued !== undefined) {
@@ -95,65 +117,107 @@ export class Gates {
       return [{ key: this.#runs.keys.queue(name, queued), value: null }, this.#writing(name, gate, revision)];
     }
     gate.running--;
+    if (unclaimed && gate.booked !== undefined && gate.booked.at === due) cancelTurn(gate);
     const steps = await this.#admitWaiting(name, gate);
     return [...steps, this.#writing(name, gate, revision)];
   }
 
-  /** Lets in the queued runs for which a deploy has made room. The next end of their key may be months away. */
-  async admitAfterDeploy(stopping: AbortSignal): Promise<void> {
-    const { keys } = this.#runs;
+  /** Call it before a run is claimed, so that no crash can come between. Returns whether it has let further runs in. */
+  async beginning({ gate: name, unclaimed, state }: Head): Promise<boolean> {
+    if (name === undefined || !unclaimed || !(this.hasRate || state === "waiting")) return false;
+    return await this.inTurn(name, () => this.#admitSome(name));
+  }
+
+  /**
+   * Lets in the runs that a deploy has left waiting, as the next start or end of their key may be months away. Returns the
+   * number of pages that it has read.
+   */
+  async admitAfterDeploy(stopping: AbortSignal): Promise<number> {
     let after: string | undefined;
-    while (!stopping.aborted) {
-      const [first] = await this.#runs.list(keys.of("queue"), { after, limit: 1 });
-      if (first === undefined) return;
-      const name = first.key.split("/").at(-2)!;
-      if (!await this.inTurn(name, () => this.#admitSome(name))) {
-        after = keys.queue(name, Number.MAX_SAFE_INTEGER);
+    for (let pages = 1;; pages++) {
+      const page = await this.#runs.list(this.#runs.keys.of("gate"), { after, limit: PAGE });
+      for (const { key, value } of page) {
+        const name = idOf(key);
+        let isBehind = this.#isBehind(gateOf(value));
+        while (isBehind && !stopping.aborted) isBehind = await this.inTurn(name, () => this.#admitSome(name));
       }
+      if (page.length < PAGE || stopping.aborted) return pages;
+      after = page.at(-1)!.key;
     }
   }
 
-  /** Returns whether the queue has become shorter. */
+  /** Returns whether the queue has become shorter, or a run begins sooner. */
   async #admitSome(name: string): Promise<boolean | typeof CONFLICT> {
     const { gate, revision } = await this.#read(name);
+    if (!this.#isBehind(gate)) return false;
     const steps = await this.#admitWaiting(name, gate);
-    if (steps.length === 0) return false;
     return await this.#runs.commit([...steps, this.#writing(name, gate, revision)]) === undefined
       ? CONFLICT
-      : true;
+      : steps.length > 0;
   }
 
   /** Whatever changes the queue also changes the gate. So if these reads are stale, their commit is refused. */
   async #admitWaiting(name: string, gate: Gate): Promise<KvStep[]> {
+    const steps = canBeginSooner(gate, this.#rateNow()) ? await this.#rebook(name, gate) : [];
+    if (gate.waiting <= 0 || !this.#isOpen(gate)) return steps;
     const limit = Math.min(gate.waiting, this.#room(gate), MOST_ADMITTED);
-    if (limit <= 0) return [];
-    const steps: KvStep[] = [];
-    for (const { key, value } of await this.#runs.list(this.#runs.keys.under("queue", name), { limit })) {
-      const stored = await this.#runs.head(decode(value));
+    const front = await this.#runs.list(this.#runs.keys.under("queue", name), { limit });
+    for (const entry of front) {
+      if (!this.#isOpen(gate)) break;
+      const stored = await this.#runs.head(decode(entry.value));
       gate.waiting--;
-      steps.push({ key, value: null });
+      steps.push({ key: entry.key, value: null });
       if (stored?.head.queued === undefined) continue;
-      steps.push(...this.#runs.replacing(stored, { ...stored.head, ...this.#admit(name, gate) }));
+      const admission = this.#admit(name, gate, { id: stored.id, isLast: entry === front.at(-1) });
+      steps.push(...this.#runs.replacing(stored, { ...stored.head, ...admission }));
     }
     return steps;
   }
 
-  #admit(name: string, gate: Gate): Admission {
-    const { runs = Infinity, rate = Infinity, burst = 1 } = this.#limit ?? {};
-    const now = Math.floor(this.#clock.wall());
-    const { at, restedAt } = nextTurn(gate.restedAt, { rate, burst }, now);
-    gate.restedAt = restedAt;
-    // A queue may be left from code that had `runs`. Each end must then still let further runs in.
-    const takesPlace = runs < Infinity || gate.waiting > 0;
+  /** Returns the steps that move the run with a distant turn to its turn at the present rate. */
+  async #rebook(name: string, gate: Gate): Promise<KvStep[]> {
+    const { id, at } = gate.booked!;
+    const stored = await this.#runs.head(id);
+    // A node of an earlier release may have canceled the run.
+    if (!stored?.head.unclaimed || stored.head.gate !== name || stored.head.due !== at) {
+      gate.booked = undefined;
+      return [];
+    }
+    cancelTurn(gate);
+    return this.#runs.replacing(stored, { ...stored.head, ...this.#giveTurn(gate, id) });
+  }
+
+  /** @param run `isLast`: whether no further run is let in by the same commit. */
+  #admit(name: string, gate: Gate, run: { readonly id: string; readonly isLast: boolean }): Admission {
+    const turn = this.#giveTurn(gate, run.id);
+    // A queue may be left from code that had `runs`. Without a rate, each end must then still let further runs in.
+    const leadsQueue = gate.waiting > 0 && (run.isLast || !this.hasRate);
+    const takesPlace = this.#room(gate) < Infinity || leadsQueue || !this.#isOpen(gate);
     if (takesPlace) gate.running++;
-    const isEarly = rate < Infinity && at > now;
-    return {
-      state: isEarly ? "waiting" : "running",
-      due: dueAt(isEarly ? at : now),
-      gate: takesPlace ? name : undefined,
-      queued: undefined,
-      reason: isEarly ? "Its key begins runs as fast as the limit allows" : undefined,
-    };
+    return { ...turn, gate: takesPlace ? name : undefined, queued: undefined };
+  }
+
+  #giveTurn(gate: Gate, id: string): Pick<Head, "state" | "due" | "reason"> {
+    const { pace, now } = this.#rateNow();
+    const at = bookTurn(gate, id, { pace, now });
+    return at > now
+      ? { state: "waiting", due: dueAt(at), reason: REASONS.rate }
+      : { state: "running", due: now, reason: undefined };
+  }
+
+  /** Whether a run waits for longer than the limit requires. */
+  #isBehind(gate: Gate): boolean {
+    return (gate.waiting > 0 && this.#isOpen(gate)) || canBeginSooner(gate, this.#rateNow());
+  }
+
+  /** Whether a further run may be let in. */
+  #isOpen(gate: Gate): boolean {
+    return this.#room(gate) > 0 && !isBookedOut(gate, this.#clock.wall());
+  }
+
+  #rateNow(): RateNow {
+    const { rate = Infinity, burst = 1 } = this.#limit ?? {};
+    return { pace: { rate, burst }, now: Math.floor(this.#clock.wall()) };
   }
 
   #room({ running }: Gate): number {
@@ -162,8 +226,10 @@ export class Gates {
 
   async #read(name: string): Promise<{ readonly gate: Gate; readonly revision: number }> {
     const entry = await this.#runs.get(this.#runs.keys.of("gate", name));
-    if (entry === undefined) return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0 }, revision: 0 };
-    return { gate: decode(entry.value), revision: entry.revision };
+    if (entry === undefined) {
+      return { gate: { running: 0, waiting: 0, last: 0, restedAt: 0, counted: 0 }, revision: 0 };
+    }
+    return { gate: gateOf(entry.value), revision: entry.revision };
   }
 
   /** A gate without runs is kept only as long as its rate needs it. */
@@ -173,4 +239,10 @@ export class Gates {
     const ttl = Math.min(MAX_TTL, Math.ceil(gate.restedAt - this.#clock.wall()));
     return ttl > 0 ? { ...step, ttl } : { ...step, value: null };
   }
+}
+
+function gateOf(value: Uint8Array): Gate {
+  const gate = decode<Gate>(value);
+  noteForeignTurns(gate);
+  return gate;
 }
