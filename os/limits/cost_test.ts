@@ -1,3 +1,4 @@
+// test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";
