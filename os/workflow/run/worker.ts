@@ -99,7 +99,7 @@ export class Worker {
         isFailing = true;
       }
       if (!gates.hasRate) return;
-      const pause = Math.max(GATE_PAUSE.least, pages * GATE_PAUSE.page);
+      const pause = untilBeat(clock, Math.max(GATE_PAUSE.least, pages * GATE_PAUSE.page));
       await sleep(clock, pause, { signal: stopping, background: true, routine: true }).catch(() => {});
     }
   }

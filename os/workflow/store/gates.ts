@@ -135,7 +135,11 @@ export class Gates {
   async admitAfterDeploy(stopping: AbortSignal): Promise<number> {
     let after: string | undefined;
     for (let pages = 1;; pages++) {
-      const page = await this.#runs.list(this.#runs.keys.of("gate"), { after, limit: PAGE });
+      const page = await this.#runs.list(this.#runs.keys.of("gate"), {
+        after,
+        limit: PAGE,
+        poll: after === undefined,
+      });
       for (const { key, value } of page) {
         const name = idOf(key);
         let isBehind = this.#isBehind(gateOf(value));
