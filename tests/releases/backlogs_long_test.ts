@@ -20,59 +20,59 @@ function assertRate(began, rate) {
   assert.ok(most <= 2.5 * rate + 1, `${most} in two seconds`);
 }
 
+/** Returns functions that start nodes on one store and one broker, and when each event or run has begun. */
+function cluster(old, name) {
+  const began = new Map();
+  const running = { now: 0, most: 0 };
+  const url = (part) => `sqlite://${join(old.folder, `${name}-${part}.db`)}`;
+  const create = async (muon, more = {}) =>
+    muon.createService({
+      ...await optionsOf(muon, { broker: url("events"), settings: { kv: url("kv") } }),
+      ...more,
+    });
+
+  async function subscriber(folder, limits, takes = 0) {
+    const muon = await releaseIn(folder);
+    const service = (await create(muon, { name: "mailer" })).subscribe("mail", async (id) => {
+      began.set(id, Date.now());
+      running.most = Math.max(running.most, ++running.now);
+      await sleep(takes);
+      running.now--;
+    }, { queue: "mail", interceptors: [muon.limit({ ...limits, shared: true })] });
+    await service.start();
+    return service;
+  }
+
+  async function worker(folder, limit) {
+    const muon = await releaseIn(folder);
+    @muon.Service("mailer")
+    class Mailer {
+      @muon.Workflow({ limit })
+      async send(_, flow) {
+        await flow.step("send", () => void began.set(flow.id, Date.now()));
+        // The end of a run must not be what lets the next runs in.
+        await flow.sleep("pause", 3_600_000);
+      }
+    }
+    const service = (await create(muon)).handle(Mailer);
+    await service.start();
+    const run = (id) => muon.workflows(service, "mailer").send(id);
+    return { run, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() };
+  }
+
+  return { began, running, subscriber, worker };
+}
+
+const ids = (prefix, count) => Array.from({ length: count }, (_, n) => `${prefix}${n}`);
+const publish = (service, events) => Promise.all(events.map((id) => service.publish("mail", id)));
+const start = (node, runs) => Promise.all(runs.map((id) => node.run(id).start()));
+
 for (const old of releasesSince("eefecb9").map(release)) {
   const { skip, commit } = old;
 
-  /** Returns functions that start nodes on one store and one broker, and when each event or run has begun. */
-  function cluster(name) {
-    const began = new Map();
-    const running = { now: 0, most: 0 };
-    const url = (part) => `sqlite://${join(old.folder, `${name}-${part}.db`)}`;
-    const create = async (muon, more = {}) =>
-      muon.createService({
-        ...await optionsOf(muon, { broker: url("events"), settings: { kv: url("kv") } }),
-        ...more,
-      });
-
-    async function subscriber(folder, limits, takes = 0) {
-      const muon = await releaseIn(folder);
-      const service = (await create(muon, { name: "mailer" })).subscribe("mail", async (id) => {
-        began.set(id, Date.now());
-        running.most = Math.max(running.most, ++running.now);
-        await sleep(takes);
-        running.now--;
-      }, { queue: "mail", interceptors: [muon.limit({ ...limits, shared: true })] });
-      await service.start();
-      return service;
-    }
-
-    async function worker(folder, limit) {
-      const muon = await releaseIn(folder);
-      @muon.Service("mailer")
-      class Mailer {
-        @muon.Workflow({ limit })
-        async send(_, flow) {
-          await flow.step("send", () => void began.set(flow.id, Date.now()));
-          // The end of a run must not be what lets the next runs in.
-          await flow.sleep("pause", 3_600_000);
-        }
-      }
-      const service = (await create(muon)).handle(Mailer);
-      await service.start();
-      const run = (id) => muon.workflows(service, "mailer").send(id);
-      return { run, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() };
-    }
-
-    return { began, running, subscriber, worker };
-  }
-
-  const ids = (prefix, count) => Array.from({ length: count }, (_, n) => `${prefix}${n}`);
-  const publish = (service, events) => Promise.all(events.map((id) => service.publish("mail", id)));
-  const start = (node, runs) => Promise.all(runs.map((id) => node.run(id).start()));
-
   test(`events keep their rate beside a node of ${commit} that has booked far ahead`, { skip }, async () => {
     using _ = keepAlive();
-    const { began, subscriber } = cluster("rate");
+    const { began, subscriber } = cluster(old, "rate");
     const limits = { rate: 20, burst: 1 };
     await using released = await subscriber(old.folder, limits);
     await publish(released, ids("old", 350));
@@ -88,7 +88,7 @@ for (const old of releasesSince("eefecb9").map(release)) {
     { skip },
     async () => {
       using _ = keepAlive();
-      const { began, subscriber } = cluster("raised");
+      const { began, subscriber } = cluster(old, "raised");
       await using released = await subscriber(old.folder, { rate: 1 });
       await publish(released, ids("old", 300));
       await sleep(3_000);
@@ -102,7 +102,7 @@ for (const old of releasesSince("eefecb9").map(release)) {
 
   test(`events keep their concurrency beside a node of ${commit}`, { skip }, async () => {
     using _ = keepAlive();
-    const { began, running, subscriber } = cluster("slots");
+    const { began, running, subscriber } = cluster(old, "slots");
     await using released = await subscriber(old.folder, { concurrency: 5 }, 200);
     await publish(released, ids("old", 100));
     await using current = await subscriber(ROOT, { concurrency: 5 }, 200);
@@ -114,7 +114,7 @@ for (const old of releasesSince("eefecb9").map(release)) {
   for (const [name, first, second] of [["an upgrade", old.folder, ROOT], ["a rollback", ROOT, old.folder]]) {
     test(`runs keep their rate in ${name} with ${commit}, and all begin`, { skip }, async () => {
       using _ = keepAlive();
-      const { began, worker } = cluster(name.replace(" ", "-"));
+      const { began, worker } = cluster(old, name.replace(" ", "-"));
       const limit = { rate: 10, burst: 1 };
       const zero = Date.now();
       await using leaving = await worker(first, limit);
