@@ -152,17 +152,18 @@ export class Spawned implements AsyncDisposable {
    * Waits until it has said something, on either stream.
    *
    * @param pattern What it says.
+   * @param patience How long to wait, in ms.
    * @returns The match.
-   * @throws {Error} When it ends without, or has not said it within 30 s, with all it did say.
+   * @throws {Error} When it ends without, or has not said it in time, with all it did say.
    */
-  async ready(pattern: RegExp): Promise<RegExpExecArray> {
-    const deadline = Date.now() + PATIENCE;
+  async ready(pattern: RegExp, patience: number = PATIENCE): Promise<RegExpExecArray> {
+    const deadline = Date.now() + patience;
     for (;;) {
       const found = pattern.exec(this.#text.stdout) ?? pattern.exec(this.#text.stderr);
       if (found !== null) return found;
       if (this.#ended) throw this.#error(`ended without saying ${pattern}`);
       const left = deadline - Date.now();
-      if (left <= 0) throw this.#error(`did not say ${pattern} within ${PATIENCE / 1000} s`);
+      if (left <= 0) throw this.#error(`did not say ${pattern} within ${patience / 1000} s`);
       await this.#change(left);
     }
   }

@@ -24,8 +24,8 @@ export const settings = config(
 
 const sql: Resource<postgres.Sql> = {
   name: "sql",
-  // By default, the driver waits up to 20 seconds before it reconnects.
-  open: ({ setting }) => postgres(setting("sql"), { backoff: () => 0.5 }),
+  // By default, the driver waits up to 20 seconds before it reconnects, and for minutes if a connection falls silent.
+  open: ({ setting }) => postgres(setting("sql"), { backoff: () => 0.5, query_timeout: 10 }),
   close: (sql) => sql.end(),
 };
 export const db: Resource<PostgresJsDatabase> = {

@@ -1,4 +1,4 @@
-/** `examples/billing` as processes on PostgreSQL, through crashes, a restart of the database and a deploy. */
+/** `examples/billing` as processes on PostgreSQL, through crashes, an outage of the database and a deploy. */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
@@ -7,12 +7,18 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { without } from "../../tools/programs.ts";
+import { LAST_RELEASE } from "../../tools/releases.ts";
 import { psql } from "../../tools/servers/postgres.ts";
-import { billingProject } from "./project.ts";
+import type { Spawned } from "../processes.ts";
+import { release } from "../support/releases.ts";
+import { behindPgBouncer, withStandby } from "./databases.ts";
+import { type BillingOptions, billingProject } from "./project.ts";
 
 const CUSTOMERS = { old: 12, new: 4 };
 const ALL = CUSTOMERS.old + CUSTOMERS.new;
 const PERIODS = 12;
+/** A subscription also changes at the start of its trial, at the reminder, and at its end. */
+const CHANGES = PERIODS + 3;
 
 /** Makes each charge slow, so that a fault can come between a charge and its record. Repeated charges are noted. */
 const SLOW_CHARGES = [
@@ -21,6 +27,26 @@ const SLOW_CHARGES = [
     'BEGIN INSERT INTO repeats SELECT key FROM charges WHERE key = NEW.key; PERFORM pg_sleep(0.4); RETURN NEW; END'`,
   "CREATE TRIGGER slowly BEFORE INSERT ON charges FOR EACH ROW EXECUTE FUNCTION slowly()",
 ];
+
+/** Fails the last charge of each run until the constraint is dropped, so that a slow deploy still finds runs to continue. */
+const HOLD_LAST_CHARGES = `ALTER TABLE charges ADD CONSTRAINT held CHECK (invoice NOT LIKE '%/${PERIODS}')`;
+
+/** Notes each committed change of a subscription. Every tenth fails at its commit, after its event was written. */
+const NOTED_CHANGES = [
+  "CREATE TABLE changes (account uuid, state text, writer text)",
+  "CREATE SEQUENCE commits",
+  `CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    IF nextval('commits') % 10 = 0 THEN RAISE 'the test refuses this commit'; END IF;
+    INSERT INTO changes VALUES (NEW.account, NEW.state, current_setting('application_name'));
+    RETURN NULL;
+  END $$`,
+  `CREATE CONSTRAINT TRIGGER note AFTER INSERT OR UPDATE ON subscriptions INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION note()`,
+];
+/** These two have the same rows if each committed change has one event, and no other event exists. Each event makes a mail. */
+const COMMITTED = "SELECT mail, state FROM changes JOIN accounts ON id = account";
+const ANNOUNCED =
+  `SELECT "to", CASE WHEN subject = 'paid' THEN 'active' WHEN subject LIKE 'trial%' THEN 'trial' ELSE subject END FROM mails`;
 
 /** New runs get a step before all others, and a higher price. */
 function secondVersion(code: string): string {
@@ -44,67 +70,113 @@ async function subscribe(site: string, mail: string): Promise<void> {
   await post("/subscription", { card: "good" }, { authorization: `Bearer ${cookie.split(/[=;]/)[1]}` });
 }
 
-test(
-  "no customer is charged twice or not at all",
-  { skip: without("postgres"), timeout: 600_000 },
-  async () => {
-    await using project = await billingProject({ day: 200 });
-    const { postgres } = project;
-    const count = (rows: string): number => Number(psql(postgres, `SELECT count(*) FROM ${rows}`));
-    psql(postgres, ...SLOW_CHARGES);
-    const startNodes = () => Promise.all([project.startNode("node"), project.startNode("bun")]);
-    let nodes = await startNodes();
-    const site = await project.startSite();
+/** Asserts that no customer is charged twice or not at all, and that exactly the committed changes have events. */
+async function runYear(options: Partial<BillingOptions>): Promise<void> {
+  await using project = await billingProject({ day: 200, ...options });
+  const { database, folder, releaseFolder = folder } = project;
+  const folders = new Set([releaseFolder, folder]);
+  const count = (rows: string): number => Number(psql(database.primary, `SELECT count(*) FROM ${rows}`));
+  psql(database.primary, ...SLOW_CHARGES, ...NOTED_CHANGES, HOLD_LAST_CHARGES);
+  const startNodes = (): Promise<Spawned[]> =>
+    Promise.all([project.startNode("node", releaseFolder), project.startNode("bun")]);
+  // As in an upgrade, the release creates the tables.
+  let nodes = [await project.startNode("bun", releaseFolder), await project.startNode("node")];
+  const site = await project.startSite();
 
-    async function until(rows: string, least: number): Promise<void> {
-      for (const end = Date.now() + 180_000; count(rows) < least; await sleep(100)) {
-        assert.ok(
-          Date.now() < end,
-          `fewer than ${least} ${rows}\n${nodes.map(({ stderr }) => stderr).join("\n")}`,
-        );
-      }
+  async function until(rows: string, least: number): Promise<void> {
+    for (const end = Date.now() + 180_000; count(rows) < least; await sleep(100)) {
+      assert.ok(
+        Date.now() < end,
+        `fewer than ${least} ${rows}\n${nodes.map(({ stderr }) => stderr).join("\n")}`,
+      );
     }
-    async function duringChargeAfter(period: number): Promise<void> {
-      await until("charges", period * CUSTOMERS.old);
-      await until("pg_stat_activity WHERE wait_event = 'PgSleep'", 2);
-    }
+  }
+  async function duringChargeAfter(period: number): Promise<void> {
+    await until("charges", period * CUSTOMERS.old);
+    await until("pg_stat_activity WHERE wait_event = 'PgSleep'", 2);
+  }
 
-    for (let i = 0; i < CUSTOMERS.old; i++) {
-      await subscribe(site, `old${i}@example.com`);
-    }
-    await duringChargeAfter(1);
-    await Promise.all(nodes.map((node) => node.stop("SIGKILL")));
-    nodes = await startNodes();
+  for (let i = 0; i < CUSTOMERS.old; i++) {
+    await subscribe(site, `old${i}@example.com`);
+  }
+  await duringChargeAfter(1);
+  await Promise.all(nodes.map((node) => node.stop("SIGKILL")));
+  nodes = await startNodes();
 
-    await duringChargeAfter(3);
-    await postgres.kill();
-    await postgres.restart();
+  await duringChargeAfter(3);
+  await database.fail();
+  // These nodes must serve each customer again. After the deploy, new connections would hide a step or a relay that hangs.
+  psql(
+    database.primary,
+    "CREATE TABLE before_outage AS SELECT account, count(*) FROM changes GROUP BY account",
+  );
+  await until(
+    `before_outage JOIN accounts ON id = account WHERE count < (SELECT count(*) FROM mails WHERE "to" = mail)`,
+    CUSTOMERS.old,
+  );
 
-    await duringChargeAfter(5);
-    const file = join(project.folder, "billing.ts");
+  await duringChargeAfter(5);
+  for (const file of [...folders].map((path) => join(path, "billing.ts"))) {
     await writeFile(file, secondVersion(await readFile(file, "utf8")));
-    const oldNodes = nodes;
-    nodes = await startNodes();
-    assert.deepEqual(await Promise.all(oldNodes.map((node) => node.stop())), [0, 0]);
-    assert.ok(count("charges") < PERIODS * CUSTOMERS.old, "the new code has old runs to continue");
-    for (let i = 0; i < CUSTOMERS.new; i++) {
-      await subscribe(site, `new${i}@example.com`);
-    }
+  }
+  const oldNodes = nodes;
+  nodes = await startNodes();
+  assert.deepEqual(await Promise.all(oldNodes.map((node) => node.stop())), [0, 0]);
+  assert.ok(count("charges") < PERIODS * CUSTOMERS.old, "the new code has old runs to continue");
+  psql(database.primary, "ALTER TABLE charges DROP CONSTRAINT held");
+  for (let i = 0; i < CUSTOMERS.new; i++) {
+    await subscribe(site, `new${i}@example.com`);
+  }
 
-    await until("mails WHERE subject = 'ended'", ALL);
-    assert.deepEqual({
-      invoices: count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
-      atOldPrice: count("charges WHERE cents = 1000"),
-      atNewPrice: count("charges WHERE cents = 1200"),
-      receipts: count("mails WHERE subject = 'paid'"),
-      ended: count("subscriptions WHERE state = 'ended'"),
-    }, {
-      invoices: PERIODS * ALL,
-      atOldPrice: PERIODS * CUSTOMERS.old,
-      atNewPrice: PERIODS * CUSTOMERS.new,
-      receipts: PERIODS * ALL,
-      ended: ALL,
-    });
-    assert.ok(count("repeats") > 0, "a fault came between a charge and its record");
-  },
+  await until("mails WHERE subject = 'ended'", ALL);
+  await until("mails", CHANGES * ALL);
+  assert.deepEqual({
+    invoices: count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
+    atOldPrice: count("charges WHERE cents = 1000"),
+    atNewPrice: count("charges WHERE cents = 1200"),
+    receipts: count("mails WHERE subject = 'paid'"),
+    ended: count("subscriptions WHERE state = 'ended'"),
+    changes: count("changes"),
+    changesWithoutEvent: count(`(${COMMITTED} EXCEPT ALL ${ANNOUNCED}) AS changes`),
+    eventsWithoutChange: count(`(${ANNOUNCED} EXCEPT ALL ${COMMITTED}) AS events`),
+    writers: count("(SELECT DISTINCT writer FROM changes) AS writers"),
+  }, {
+    invoices: PERIODS * ALL,
+    atOldPrice: PERIODS * CUSTOMERS.old,
+    atNewPrice: PERIODS * CUSTOMERS.new,
+    receipts: PERIODS * ALL,
+    ended: ALL,
+    changes: CHANGES * ALL,
+    changesWithoutEvent: 0,
+    eventsWithoutChange: 0,
+    writers: folders.size,
+  });
+  assert.ok(count("repeats") > 0, "a fault came between a charge and its record");
+}
+
+const timeout = 600_000;
+const skip = without("postgres");
+const last = release(LAST_RELEASE);
+
+test(
+  "no customer is charged twice or not at all, and each change has its event",
+  { skip, timeout },
+  () => runYear({}),
 );
+
+test(
+  "the same holds behind PgBouncer",
+  { skip: without("postgres", "pgbouncer"), timeout },
+  () => runYear({ startDatabase: behindPgBouncer }),
+);
+
+test(
+  "the same holds if a standby is promoted, and open connections fall silent",
+  { skip, timeout },
+  () => runYear({ startDatabase: withStandby, day: 300 }),
+);
+
+test(`the same holds with nodes of ${last.commit} among the current ones`, {
+  skip: skip || last.skip,
+  timeout,
+}, () => runYear({ release: last }));

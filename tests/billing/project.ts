@@ -1,26 +1,30 @@
 /**
- * A copy of `examples/billing` with its packages, and with a PostgreSQL server of its own.
+ * A copy of `examples/billing` with its packages.
  *
  * @module
  */
 
 import assert from "node:assert/strict";
 import { cp, readFile, symlink } from "node:fs/promises";
-import { join } from "node:path";
+import { basename, join } from "node:path";
+import { runNpm } from "../../tools/npm/run.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
-import { startServer } from "../../tools/servers/server.ts";
 import { folderWithPackages, packageFile } from "../layers/packages.ts";
 import { type Spawned, spawnProgram } from "../processes.ts";
 import { builtPackage } from "../support/package.ts";
+import type { Unpacked } from "../support/releases.ts";
+import { type Database, singleServer } from "./databases.ts";
 
 /** The example, with its tables. Disposing it ends its processes. */
 export interface BillingProject extends AsyncDisposable {
   readonly folder: string;
-  readonly postgres: Awaited<ReturnType<typeof startServer>>;
+  /** The folder of the release's example, if there is a release. */
+  readonly releaseFolder: string | undefined;
+  readonly database: Database;
   /** Runs a program to its end, asserts that it succeeds, and returns its output. */
   run(command: readonly string[]): Promise<string>;
-  /** Starts `main.ts`. */
-  startNode(runtime?: "bun" | "node"): Promise<Spawned>;
+  /** Starts the `main.ts` of a folder. The name of the folder is the `application_name` of its connections. */
+  startNode(runtime?: "bun" | "node", folder?: string): Promise<Spawned>;
   /** Does what the script `site` does, and returns the URL of the page. */
   startSite(): Promise<string>;
 }
@@ -28,28 +32,50 @@ export interface BillingProject extends AsyncDisposable {
 /** Node, with the compiler that the example's scripts use. */
 export const TSX: readonly string[] = [binaryOf("node"), "--import", "tsx"];
 
-/** Installs the example. `day`: the length of its days, in ms. */
-export async function billingProject({ day }: { readonly day: number }): Promise<BillingProject> {
+/** Options of {@link billingProject}. */
+export interface BillingOptions {
+  /** The length of the example's days, in ms. */
+  readonly day: number;
+  /** Starts PostgreSQL. @default {singleServer} */
+  readonly startDatabase?: () => Promise<Database>;
+  /** A release whose example is installed, too, with the package of that release. @default {none} */
+  readonly release?: Unpacked;
+}
+
+/** Installs the example. */
+export async function billingProject(
+  { day, startDatabase = singleServer, release }: BillingOptions,
+): Promise<BillingProject> {
   const stack = new AsyncDisposableStack();
-  const folder = stack.use(folderWithPackages()).path;
-  const muon = join(folder, "node_modules/@muon/muon");
-  await cp(join(ROOT, "examples/billing"), folder, { recursive: true });
-  await cp((await builtPackage()).home, muon, { recursive: true });
-  for (const name of ["hono", "ws", "cbor-x", "zod", "jose", "tsx"]) {
-    await symlink(join(ROOT, "node_modules", name), join(folder, "node_modules", name), "junction");
+  async function install(sources: string, home: string): Promise<string> {
+    const { path } = stack.use(folderWithPackages());
+    await cp(join(sources, "examples/billing"), path, { recursive: true });
+    for (const name of ["package.json", "dist"]) {
+      await cp(join(home, name), join(path, "node_modules/@muon/muon", name), { recursive: true });
+    }
+    for (const name of ["hono", "ws", "cbor-x", "zod", "jose", "tsx"]) {
+      await symlink(join(ROOT, "node_modules", name), join(path, "node_modules", name), "junction");
+    }
+    return path;
   }
-  const postgres = stack.use(await startServer("postgres"));
+
+  const folder = await install(ROOT, (await builtPackage()).home);
+  const muon = join(folder, "node_modules/@muon/muon");
+  // Packing builds the release.
+  if (release !== undefined) await runNpm(["pack"], release.folder);
+  const releaseFolder = release && await install(release.folder, release.folder);
+  const database = stack.use(await startDatabase());
   const env = {
-    MUON_SQL: postgres.url,
-    MUON_KV: postgres.url,
-    MUON_BROKER: postgres.url,
-    TEST_SQL: postgres.url,
+    MUON_SQL: database.url,
+    MUON_KV: database.url,
+    MUON_BROKER: database.url,
+    TEST_SQL: database.url,
     MUON_REGISTRY_ADDRESS: join(folder, "registry"),
     XDG_STATE_HOME: join(folder, "state"),
     BILLING_DAY: String(day),
   };
-  const spawn = ([program, ...args]: readonly string[]): Spawned =>
-    stack.use(spawnProgram(program!, { args, cwd: folder, env }));
+  const spawn = ([program, ...args]: readonly string[], cwd = folder): Spawned =>
+    stack.use(spawnProgram(program!, { args, cwd, env: { ...env, PGAPPNAME: basename(cwd) } }));
 
   async function run(command: readonly string[]): Promise<string> {
     const process = spawn(command);
@@ -60,11 +86,12 @@ export async function billingProject({ day }: { readonly day: number }): Promise
   await run([binaryOf("node"), packageFile("drizzle-kit/bin.cjs"), "migrate"]);
   return {
     folder,
-    postgres,
+    releaseFolder,
+    database,
     run,
-    async startNode(runtime = "node") {
-      const node = spawn([...runtime === "node" ? TSX : [binaryOf(runtime)], "main.ts"]);
-      await node.ready(/started/);
+    async startNode(runtime = "node", cwd = folder) {
+      const node = spawn([...runtime === "node" ? TSX : [binaryOf(runtime)], "main.ts"], cwd);
+      await node.ready(/started/, 120_000);
       return node;
     },
     async startSite() {
