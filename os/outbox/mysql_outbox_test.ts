@@ -34,8 +34,10 @@ const inMysql: Transact = (caller, work) => {
 
 async function storageIn(pool) {
   await pool.query("DROP TABLE IF EXISTS muon_outbox, muon_outbox_locks, muon_handled");
+  const database = { name: "sql", open: () => pool, close() {} };
   return inSql({
-    database: { name: "sql", open: () => pool, close() {} },
+    database,
+    events: outbox(database),
     transact: (work) => transaction(pool, work),
     query: async (statement) => (await pool.query(statement))[0],
     putOld: (...values) =>

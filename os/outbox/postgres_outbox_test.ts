@@ -36,8 +36,10 @@ const inPostgres: Transact = async (caller, work) => {
 
 async function storageIn(sql) {
   await sql`DROP TABLE IF EXISTS muon_outbox, muon_handled`;
+  const database = { name: "sql", open: () => sql, close() {} };
   return inSql({
-    database: { name: "sql", open: () => sql, close() {} },
+    database,
+    events: outbox(database),
     transact: (work) => sql.begin(work),
     query: async (statement) => [...await sql.unsafe(statement)],
     putOld: (id, header, body) =>

@@ -1,12 +1,19 @@
 /** How the services on one SQL database share its outbox, with and without lanes of their own. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MuonError } from "../../../mod.ts";
+import { type Mesh, MuonError, type Resource } from "../../../mod.ts";
 import { event, outbox } from "../../../os/mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { SteppedClock } from "../stepped_time.ts";
-import type { SqlStorage } from "./storages.ts";
-import { type CreateStorage, DAY, down, numbers, start } from "./world.ts";
+import type { AnyOutbox, SqlStorage } from "./storages.ts";
+import { type CreateStorage, DAY, down, type Fails, numbers, start } from "./world.ts";
+
+interface ServiceOptions {
+  /** The option of its outbox. */
+  readonly lane?: "service" | "common";
+  readonly fails?: Fails;
+  readonly clock?: SteppedClock;
+}
 
 async function startWorld(create: CreateStorage<SqlStorage>) {
   const world = await start(create);
@@ -14,11 +21,10 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
   /** The events that any broker has accepted, in their order. */
   const heard: string[] = [];
 
-  /** Starts a service. `lane`: its option. `fails`: as for `world.process`. */
-  async function service(name: string, { lane = "service", fails = (..._) => undefined, ...more } = {}) {
-    const events = outbox(world.database, { lane });
-    const record = async (topic, word) => await fails(topic, word) ?? void heard.push(word);
-    const open = (mesh) => events.ready(mesh.use(events));
+  async function service(name: string, { lane = "service", fails, ...more }: ServiceOptions = {}) {
+    const events = outbox(world.database as never, { lane }) as Resource<AnyOutbox>;
+    const record: Fails = async (topic, word) => await fails?.(topic, word) ?? void heard.push(word);
+    const open = (mesh: Mesh) => events.ready!(mesh.use(events));
     const process = await world.process("a", record, { ...more, service: name, open });
     /** Writes events in one transaction. A word that has a colon begins with its key. */
     const write = (words: readonly string[], options = {}) =>
@@ -64,7 +70,9 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
 
 /** Adds the tests for one database. */
 export function laneTests(create: CreateStorage<SqlStorage>): void {
-  for (const [lane, other] of [["service", "service"], ["service", "common"], ["common", "service"]]) {
+  for (
+    const [lane, other] of [["service", "service"], ["service", "common"], ["common", "service"]] as const
+  ) {
     test(`an event in a ${lane} lane passes the backlog of a ${other} lane`, async () => {
       await using world = await startWorld(create);
       await world.slowService("billing", numbers(150), { lane: other });
@@ -117,7 +125,7 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual(world.heard, ["ada:1", "ada:2", "ada:3"]);
   });
 
-  for (const lane of ["service", "common"]) {
+  for (const lane of ["service", "common"] as const) {
     test(`a process with a ${lane} lane publishes the events and timers of services that are gone`, async () => {
       await using world = await startWorld(create);
       await world.leave("denied", ["denied"]);
@@ -125,7 +133,8 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
       await gone.write(["1", "2"]);
       await gone.write(["timer"], { delay: DAY });
       await gone.stop();
-      const fails = (topic) => topic === "denied" ? new MuonError("permission_denied", "no") : undefined;
+      const fails: Fails = (topic) =>
+        topic === "denied" ? new MuonError("permission_denied", "no") : undefined;
       const shop = await world.service("shop", { lane, fails });
       await world.until(() => world.heard.length === 2);
       world.clock.block(DAY);
@@ -162,9 +171,14 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
 
 /** Adds the tests of the common lane, for an outbox in SQL or in a store. */
 export function sharedLimitTests(create: CreateStorage): void {
-  const refusesLarge = (_, word) => word.startsWith("large") ? new RefusedMessage("too large") : undefined;
+  const refusesLarge: Fails = (_, word) =>
+    word.startsWith("large") ? new RefusedMessage("too large") : undefined;
 
-  async function leaveAs(world, service: string, words: readonly string[]) {
+  async function leaveAs(
+    world: Awaited<ReturnType<typeof start>>,
+    service: string,
+    words: readonly string[],
+  ) {
     const writer = await world.process("a", down, { service });
     for (const word of words) await writer.write("a", word);
     await writer.stop();
@@ -185,10 +199,9 @@ export function sharedLimitTests(create: CreateStorage): void {
     await leaveAs(world, "media", ["large 1", "1", "large 2", "2"]);
     const strict = await world.process("a", refusesLarge, { service: "strict" });
     await world.until(async () => strict.heard.length === 2 && (await strict.state()).refused === 2);
-    const [first, second] = ["large 1", "large 2"].map((word) =>
-      strict.tried.filter((one) => one.word === word)
-    );
-    assert.deepEqual([first.at(-1).time - first[0].time >= 3_000, second.length], [true, 1]);
+    const timesOf = (word: string) => strict.tried.filter((one) => one.word === word).map(({ time }) => time);
+    assert.ok(timesOf("large 1").at(-1)! - timesOf("large 1")[0]! >= 3_000);
+    assert.equal(timesOf("large 2").length, 1);
     assert.equal(world.logged(/cannot publish an event of another service.*"writer":"media"/), 2);
 
     const others = [

@@ -79,13 +79,13 @@ export function inKv(
   return { ...storage, memory, listed, hooks, put, keys, values };
 }
 
-type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
+export type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
 
 /** What differs between SQL databases. */
 export interface SqlDatabase extends Pick<Storage, "putOld" | "pause" | "polls"> {
-  /** The resource of the database, or else an outbox on it. */
-  readonly database?: Resource<never>;
-  readonly events?: Resource<AnyOutbox>;
+  readonly events: Resource<AnyOutbox>;
+  /** The resource of the database, for tests that need further outboxes. */
+  readonly database?: Resource<unknown>;
   transact<T>(work: (transaction: unknown) => T | Promise<T>): Promise<T>;
   query(sql: string): Promise<Record<string, unknown>[]>;
   /** Returns the statements that mark the tables with a version of their format. */
@@ -94,7 +94,6 @@ export interface SqlDatabase extends Pick<Storage, "putOld" | "pause" | "polls">
 
 /** A storage in SQL. */
 export interface SqlStorage extends Storage, SqlDatabase {
-  readonly events: Resource<AnyOutbox>;
   first(mesh: Pick<Mesh, "use">, id: string): Promise<boolean>;
   /** Returns the first column of a result as texts. */
   column(sql: string): Promise<string[]>;
@@ -102,12 +101,11 @@ export interface SqlStorage extends Storage, SqlDatabase {
 
 /** An outbox in a database. */
 export function inSql(database: SqlDatabase): SqlStorage {
-  const { events = outbox(database.database!), transact, query } = database;
+  const { events, transact, query } = database;
   const first: SqlStorage["first"] = (mesh, id) => transact((open) => mesh.use(events).first(open, id));
   const column = async (sql: string) => (await query(sql)).map((row) => String(Object.values(row)[0]));
   return {
     ...database,
-    events,
     first,
     column,
     open(mesh) {
@@ -124,8 +122,10 @@ export function inSql(database: SqlDatabase): SqlStorage {
 
 /** A database of SQLite, whose one connection all processes share. */
 export function inSqlite(_clock?: VirtualClock, sql = new DatabaseSync(":memory:")) {
+  const database = { name: "sql", open: () => sql, close() {} };
   const storage = inSql({
-    database: { name: "sql", open: () => sql, close() {} },
+    database,
+    events: outbox(database),
     async transact(work) {
       await undefined;
       sql.exec("BEGIN");

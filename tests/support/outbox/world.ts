@@ -48,7 +48,7 @@ export const down = (): MuonError => new MuonError("unavailable", "the broker is
 export const numbers = (length: number): string[] => Array.from({ length }, (_, n) => `${n}`);
 
 /** Returns what a broker throws for an event, or `undefined` if it accepts it. It may be a promise. */
-type Fails = (topic: string, word: string) => unknown;
+export type Fails = (topic: string, word: string) => unknown;
 
 function recordingBroker(address: string, { fails, clock }: { fails: Fails; clock: VirtualClock }) {
   const tried: { word: string; time: number }[] = [];
