@@ -10,7 +10,7 @@
 
 import type { Clock } from "../../runtime/system/clock.ts";
 import { leaseFor } from "./outbox_store.ts";
-import { COMMON_LANE, LANE_OF_ROW, markOf } from "./sql_rows.ts";
+import { COMMON_LANE, isInLane, LANE_OF_ROW, markOf } from "./sql_rows.ts";
 import type { SqlTable } from "./sql_table.ts";
 
 /** For how long a reason to search a lane holds, in ms. It gives a transaction time to commit. */
@@ -96,7 +96,7 @@ export class LaneFinder {
     if (!isExpected && !this.#waiting.has(lane)) return false;
     const { mark } = this.#table.sql;
     const rows = await this.#table.read([
-      `SELECT position FROM muon_outbox WHERE ${mark} = $1 AND ${LANE_OF_ROW} = $2 ORDER BY ${mark}, position LIMIT 1`,
+      `SELECT position FROM muon_outbox WHERE ${mark} = $1 AND ${isInLane("$2")} ORDER BY ${mark}, position LIMIT 1`,
       ...[markOf(broker), lane],
     ]);
     // The events of another service are left to that service as soon as it publishes them again.

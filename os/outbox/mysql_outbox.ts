@@ -44,6 +44,7 @@ const EXPRESSIONS: Expressions = {
   inserted: "NULL",
   handledKey: "name",
   handledTime: "$1 * 1000",
+  limit: String,
   isOneOf: (column, texts, parameter) => `${column} IN (${texts.map(parameter).join()})`,
 };
 

@@ -41,6 +41,8 @@ const EXPRESSIONS: Expressions = {
   inserted: "floor(extract(epoch FROM time) * 1000)",
   handledKey: "event",
   handledTime: "to_timestamp($1::float8 / 1000)",
+  // The statistics of a queue are always outdated. If a known limit exceeded them, the plan would sort the whole backlog.
+  limit: (count) => `(SELECT ${count})`,
   isOneOf(column, texts, parameter) {
     const set = parameter(JSON.stringify(Object.fromEntries(texts.map((text) => [text, 1]))));
     return `(SELECT ${set}::jsonb) -> ${column} IS NOT NULL`;

@@ -47,7 +47,7 @@ export async function readOverview(
   const ofHead = (column: string): string =>
     `(SELECT ${column} FROM muon_outbox WHERE ${mark} >= $2 ORDER BY ${mark}, muon_outbox.position LIMIT 1)`;
   const columns = [
-    `(SELECT 1 FROM muon_outbox WHERE ${adoptable} LIMIT 1) AS unmarked`,
+    `(SELECT 1 FROM muon_outbox WHERE ${adoptable} ORDER BY ${mark} LIMIT 1) AS unmarked`,
     `${markFrom(1)} AS shared, ${markFrom(2)} AS own, ${markFrom(3)} AS next`,
     `${ofHead("position")} AS head, ${ofHead(LANE_OF_ROW)} AS lane`,
     ...leftMarks.map((_, at) => `${markFrom(at + 4)} AS left${at}`),

@@ -11,6 +11,7 @@ import {
   COMMON_LANE,
   eventOf,
   hasOwnLane,
+  isInLane,
   LANE_OF_ROW,
   markOf,
   oddRows,
@@ -75,7 +76,7 @@ export async function readEvents(
 ): Promise<{ readonly rows: readonly Row[]; readonly isCut: boolean }> {
   const select = (contents: string, count: number): Promise<readonly Row[]> =>
     table.read([
-      `SELECT position, id, topic, muon_outbox.key, refused, ${contents} FROM muon_outbox ${choice} LIMIT ${count}`,
+      `SELECT position, id, topic, muon_outbox.key, refused, ${contents} FROM muon_outbox ${choice} LIMIT ${table.sql.limit(count)}`,
       ...values,
     ]);
   const small = Math.floor(Math.min(bytes / limit, PAGE_BYTES));
@@ -98,7 +99,7 @@ async function readPage(
   const { mark } = table.sql;
   const values: unknown[] = [markOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
   const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
-  if (!ofAllLanes) conditions.push(`${LANE_OF_ROW} = $${values.push(lane)}`);
+  if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
   if (after === undefined) { for (const topic of skip) conditions.push(`topic <> $${values.push(topic)}`); }
   const { rows, isCut } = await readEvents(
     table,

@@ -56,6 +56,14 @@ export const LANE_OF_ROW: string =
     LANE_PREFIX.length + 1
   }, 16) ELSE '' END`;
 
+/**
+ * Returns the condition that a row is in the lane of a parameter. With a plain `=`, PostgreSQL would expect few such rows,
+ * and sort the whole backlog for each page.
+ */
+export function isInLane(parameter: string): string {
+  return `CASE WHEN ${LANE_OF_ROW} = ${parameter} THEN 1 ELSE 0 END <> 0`;
+}
+
 /** Matches the mark of an event that is not refused: its broker, and its time. */
 export const MARK: RegExp = /^waits for (\S+)(?: until (\S+))?$/;
 

@@ -32,6 +32,8 @@ export interface Expressions {
   readonly handledKey: string;
   /** The time $1, given in ms since the epoch, in the form of the column `time` of `muon_handled`. */
   readonly handledTime: string;
+  /** Returns the value of a `LIMIT` for the first rows of an index. */
+  limit(count: number): string;
   /** Returns the condition that a column has one of some texts. `parameter` returns the `$1`, `$2`… for a value. */
   isOneOf(column: string, texts: readonly string[], parameter: (value: string) => string): string;
 }

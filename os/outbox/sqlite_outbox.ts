@@ -60,6 +60,7 @@ const EXPRESSIONS: Expressions = {
   inserted: "NULL",
   handledKey: "event",
   handledTime: "$1",
+  limit: String,
   isOneOf: (column, texts, parameter) =>
     `${column} IN (SELECT value FROM json_each(${parameter(JSON.stringify(texts))}))`,
 };
