@@ -96,7 +96,9 @@ export class LaneFinder {
     if (!isExpected && !this.#waiting.has(lane)) return false;
     const { mark } = this.#table.sql;
     const rows = await this.#table.read([
-      `SELECT position FROM muon_outbox WHERE ${mark} = $1 AND ${isInLane("$2")} ORDER BY ${mark}, position LIMIT 1`,
+      `SELECT position FROM muon_outbox WHERE ${mark} = $1 AND ${
+        isInLane("$2")
+      } ORDER BY ${mark}, position LIMIT 1`,
       ...[markOf(broker), lane],
     ]);
     // The events of another service are left to that service as soon as it publishes them again.

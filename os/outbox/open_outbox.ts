@@ -9,7 +9,7 @@ import { isPromise } from "../../runtime/util/async.ts";
 import type { MysqlPool, PostgresLayer } from "./layer_types.ts";
 import { clientOf, hasMethods, layerOfPool } from "./layers.ts";
 import { MysqlOutbox } from "./mysql_outbox.ts";
-import type { Backlog, Found, OutboxEntry, OutboxStore, Relayed } from "./outbox_store.ts";
+import type { Backlog, Found, OutboxEntry, OutboxStore, PageOptions, Relayed } from "./outbox_store.ts";
 import { PostgresOutbox } from "./postgres_outbox.ts";
 import type { SqlOutbox, SqlOutboxOptions } from "./sql_outbox.ts";
 import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
@@ -105,8 +105,8 @@ class DeferredOutbox implements TransactionalOutbox {
     await (await this.#outbox()).release(lane);
   }
 
-  async oldest(lane: string, skip: ReadonlySet<string>, limit: number): Promise<readonly OutboxEntry[]> {
-    return await (await this.#outbox()).oldest(lane, skip, limit);
+  async oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]> {
+    return await (await this.#outbox()).oldest(lane, skip, page);
   }
 
   async settle(relayed: Relayed): Promise<void> {

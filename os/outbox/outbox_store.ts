@@ -72,6 +72,19 @@ export interface Found {
   readonly isQuiet?: boolean;
 }
 
+/** Options of {@link RelaySource.oldest}. */
+export interface PageOptions {
+  /** Most entries. */
+  readonly limit: number;
+  /**
+   * Entries that are being published. Only a store with a pool gets them. A position after which to read would not do,
+   * because a transaction with an earlier position may commit at any time.
+   *
+   * @default {none}
+   */
+  readonly except?: readonly OutboxEntry[] | undefined;
+}
+
 /** What a relay reads its events from. */
 export interface RelaySource {
   /** How long a statement takes at present, in ms, if it must wait for a connection of a pool. @default {there is no pool} */
@@ -86,8 +99,8 @@ export interface RelaySource {
   lease(lane: string, ms: number): Promise<boolean>;
   /** Ends the lease of a lane. */
   release(lane: string): Promise<void>;
-  /** Returns the oldest entries of a lane, up to `limit`, without those of the topics in `skip`. */
-  oldest(lane: string, skip: ReadonlySet<string>, limit: number): Promise<readonly OutboxEntry[]>;
+  /** Returns the oldest entries of a lane, without those of the topics in `skip`. */
+  oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]>;
   /** Takes entries that `oldest` returned out of their lanes. */
   settle(relayed: Relayed): Promise<void>;
   /** Calls back when an event may have been committed. */

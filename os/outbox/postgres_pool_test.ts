@@ -21,14 +21,14 @@ describe("an outbox on the program's pool", { skip: without("postgres") }, () =>
   after(() => server[Symbol.asyncDispose]());
 
   /** Starts a service on a new database. `prepare` runs before that, as the database's owner. */
-  async function startShop({ prepare = "SELECT 1", isLazy = false, ...options } = {}) {
+  async function startShop({ prepare = "SELECT 1", isLazy = false, lane, ...options } = {}) {
     const database = `shop${++databases}`;
     await using admin = postgres(server.url);
     await admin.unsafe(`CREATE DATABASE ${database}`);
     const owner = postgres(server.url, { database, onnotice() {} });
     await owner.unsafe(prepare);
     const sql = postgres(server.url, { database, onnotice() {}, ...options });
-    const events = outbox({ name: "sql", open: () => sql, close() {} });
+    const events = outbox({ name: "sql", open: () => sql, close() {} }, { lane });
     const [heard, lines] = [[], []];
     const log = jsonLogger((line) => lines.push(line));
     const service = createService({ ...inMemory(), name: "shop", log, uses: isLazy ? [] : [events] })
@@ -148,6 +148,18 @@ describe("an outbox on the program's pool", { skip: without("postgres") }, () =>
     await shop.ready();
     await shop.owner`REVOKE INSERT ON muon_outbox FROM clerk`;
     await assert.rejects(shop.ready(), /cannot be written.*permission denied/);
+  });
+
+  test("a long backlog is not read for each page, also if the server expects an empty table", async () => {
+    await using shop = await startShop({ max: 1, lane: "service" });
+    await shop.owner.unsafe("ALTER TABLE muon_outbox SET (autovacuum_enabled = off)");
+    await shop.sql.begin((open) => shop.publish(open, ...numbers(30_000)));
+    await until(() => shop.heard.length === 30_000);
+    await shop.sql`SELECT pg_stat_force_next_flush()`;
+    await shop.sql`SELECT 1`;
+    const [{ read }] = await shop.owner`SELECT seq_tup_read + idx_tup_fetch AS read FROM pg_stat_user_tables
+      WHERE relname = 'muon_outbox'`;
+    assert.ok(read < 8 * 30_000, `${read} rows were read`);
   });
 
   test("a page that cannot be deleted is not published again", async () => {

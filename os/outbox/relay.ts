@@ -57,6 +57,8 @@ export class Relay implements AsyncDisposable {
   #pageSize = BATCH;
   /** The last page of a store with a pool, until the next round has settled it. */
   #unsettled: Relayed | undefined;
+  /** The page that was read while the last page was published, and its lanes. */
+  #ahead: { readonly lanes: readonly string[]; readonly entries: readonly OutboxEntry[] } | undefined;
 
   constructor(store: RelaySource, { codecs, context }: { codecs: Codecs; context: RelayContext }) {
     const { clock } = context.system;
@@ -158,6 +160,8 @@ export class Relay implements AsyncDisposable {
     const store = this.#store;
     const { system: { clock }, brokerName } = this.#context;
     const { failing } = this.#publisher;
+    const ahead = this.#ahead;
+    this.#ahead = undefined;
     await store.prepare();
     if (clock.now() - this.#cleaned > CLEAN_UP) {
       this.#cleaned = clock.now();
@@ -168,11 +172,11 @@ export class Relay implements AsyncDisposable {
     // In a busy pool, statements that are sent together wait only once.
     if (settles) await Promise.all([this.#settle(), looking.catch(() => {})]);
     const { lanes, next, isQuiet = false } = await looking;
+    const isUninterrupted = String(ahead?.lanes) === String(lanes) &&
+      lanes.every((lane) => this.#leases.holds(lane));
     const held = await this.#leases.hold(lanes);
     // Read after the leases were taken, so that nobody else publishes the same ones.
-    const size = this.#pageSize;
-    const found = await Promise.all(held.map((lane) => store.oldest(lane, failing.skip, size)));
-    const entries = inOrder(found.flat(), size);
+    const entries = ahead !== undefined && isUninterrupted ? ahead.entries : await this.#read(held);
     if (entries.length > 0) return await this.#publish(entries, held);
     failing.prune();
     if (lanes.length === 0) this.#stall.emptied();
@@ -182,6 +186,12 @@ export class Relay implements AsyncDisposable {
     return { state: isBusy ? "busy" : "idle", next, isQuiet };
   }
 
+  async #read(lanes: readonly string[], except?: readonly OutboxEntry[]): Promise<readonly OutboxEntry[]> {
+    const [limit, { skip }] = [this.#pageSize, this.#publisher.failing];
+    const found = await Promise.all(lanes.map((lane) => this.#store.oldest(lane, skip, { limit, except })));
+    return inOrder(found.flat(), limit);
+  }
+
   async #publish(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<Round> {
     const store = this.#store;
     const { clock, platform } = this.#context.system;
@@ -189,8 +199,14 @@ export class Relay implements AsyncDisposable {
     // After a freeze, another process has published the rest.
     const mayGoOn = (): boolean =>
       clock.now() <= this.#end && lanes.every((lane) => this.#leases.holds(lane));
+    // During a backlog, the server reads the next page meanwhile. After a failure, the next round reads it.
+    const readsAhead = store.wait !== undefined && entries.length >= BATCH &&
+      this.#publisher.failing.skip.size === 0;
+    const reading = readsAhead ? this.#read(lanes, entries).catch((): never[] => []) : undefined;
     const { relayed, mustWait } = await this.#publisher.publish(entries, mayGoOn);
     this.#resize(relayed.published.length, clock.now() - began);
+    const next = await reading;
+    if (next?.length && relayed.published.length === entries.length) this.#ahead = { lanes, entries: next };
     if (store.wait === undefined) await store.settle(relayed);
     else this.#unsettled = relayed;
     if (mustWait) {

@@ -12,7 +12,15 @@ import type { Platform } from "../../runtime/system/platform.ts";
 import { LaneFinder } from "./lane_finder.ts";
 import { LossDetector } from "./loss_detector.ts";
 import type { EventName } from "./outbox_entries.ts";
-import type { Backlog, Found, OutboxEntry, OutboxStore, Relayed, RelaySource } from "./outbox_store.ts";
+import type {
+  Backlog,
+  Found,
+  OutboxEntry,
+  OutboxStore,
+  PageOptions,
+  Relayed,
+  RelaySource,
+} from "./outbox_store.ts";
 import { advanceTimer, countEvents, findTimers, moveEvents } from "./sql_backlog.ts";
 import { readOverview } from "./sql_overview.ts";
 import { LARGEST_PAGE, oldestIn, type PageQuery } from "./sql_pages.ts";
@@ -171,9 +179,9 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
     return this.free(this.#leaseOf(lane === ANY_BROKER ? lane : COMMON_LANE));
   }
 
-  oldest(lane: string, skip: ReadonlySet<string>, limit: number): Promise<readonly OutboxEntry[]> {
+  oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]> {
     const broker = this.#options.brokerName();
-    return this.page({ broker, lane: lane === ANY_BROKER ? lane : COMMON_LANE, skip, limit });
+    return this.page({ broker, lane: lane === ANY_BROKER ? lane : COMMON_LANE, skip, ...page });
   }
 
   settle(relayed: Relayed): Promise<void> {
@@ -290,7 +298,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
       }),
       lease: (_, ms) => this.take(this.#leaseOf(lane), ms),
       release: () => this.free(this.#leaseOf(lane)),
-      oldest: (_, skip, limit) => this.page({ broker: brokerName(), lane, skip, limit }),
+      oldest: (_, skip, page) => this.page({ broker: brokerName(), lane, skip, ...page }),
       settle: (relayed) => {
         if (relayed.published.length > 0) this.#finder.published(lane);
         return this.remove(relayed);

@@ -6,7 +6,7 @@
 
 import { countUpTo, PAGE_BYTES } from "../../runtime/broker/pages.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
-import type { OutboxEntry } from "./outbox_store.ts";
+import type { OutboxEntry, PageOptions } from "./outbox_store.ts";
 import {
   COMMON_LANE,
   eventOf,
@@ -24,15 +24,13 @@ import type { SqlTable } from "./sql_table.ts";
 export const LARGEST_PAGE = 6_400;
 
 /** Chooses the oldest events of a lane. */
-export interface PageQuery {
+export interface PageQuery extends PageOptions {
   /** The broker of the process. */
   readonly broker: string;
   /** The id of a service's lane, {@link COMMON_LANE}, or {@link ANY_BROKER}. */
   readonly lane: string;
   /** The topics to leave out. */
   readonly skip: ReadonlySet<string>;
-  /** Most rows to read. */
-  readonly limit: number;
   /**
    * A position up to which all rows have skipped topics. Later rows of these topics then count for the limit, so that no
    * statement is long. @default {the database passes all skipped rows}
@@ -76,7 +74,9 @@ export async function readEvents(
 ): Promise<{ readonly rows: readonly Row[]; readonly isCut: boolean }> {
   const select = (contents: string, count: number): Promise<readonly Row[]> =>
     table.read([
-      `SELECT position, id, topic, muon_outbox.key, refused, ${contents} FROM muon_outbox ${choice} LIMIT ${table.sql.limit(count)}`,
+      `SELECT position, id, topic, muon_outbox.key, refused, ${contents} FROM muon_outbox ${choice} LIMIT ${
+        table.sql.limit(count)
+      }`,
       ...values,
     ]);
   const small = Math.floor(Math.min(bytes / limit, PAGE_BYTES));
@@ -93,13 +93,14 @@ export async function readEvents(
 
 async function readPage(
   table: SqlTable,
-  { broker, lane, skip, limit, after }: PageQuery,
+  { broker, lane, skip, limit, after, except }: PageQuery,
   { ofAllLanes }: { readonly ofAllLanes: boolean },
 ): Promise<readonly OutboxEntry[]> {
   const { mark } = table.sql;
   const values: unknown[] = [markOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
   const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
   if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
+  if (except !== undefined) conditions.push(`position NOT IN (${except.map(({ order }) => order).join()})`);
   if (after === undefined) { for (const topic of skip) conditions.push(`topic <> $${values.push(topic)}`); }
   const { rows, isCut } = await readEvents(
     table,

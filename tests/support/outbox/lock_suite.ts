@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { event } from "../../../os/mod.ts";
 import type { SqlStorage } from "./storages.ts";
-import { type CreateStorage, DAY, numbers, start } from "./world.ts";
+import { type CreateStorage, DAY, down, numbers, start } from "./world.ts";
 
 const TIMERS = "SELECT id FROM muon_outbox WHERE refused LIKE '% until %' ORDER BY id";
 const timer = (id: string) => event("a", id, { id, delay: DAY });
@@ -100,6 +100,28 @@ export function lockTests(create: CreateStorage<SqlStorage>): void {
       await world.until(() => shop.heard.includes("z"));
     });
     assert.equal((await shop.state()).refused, 0);
+  });
+
+  test("a backlog keeps its order when an event fails, or an earlier transaction commits, while pages are read ahead", async () => {
+    await using world = await start(create);
+    const committed = Promise.withResolvers<void>();
+    let failures = 1;
+    const shop = await world.process("a", (_, word) => {
+      if (word === "150" && failures-- > 0) return down();
+      return word === "50" ? committed.promise : undefined;
+    });
+    const outbox = shop.mesh.use(world.events);
+    await world.transact(async (slow) => {
+      await outbox.publish(slow, "a", "early", { key: "ada" });
+      await world.transact((open) => outbox.publishAll(open, numbers(350).map((word) => event("a", word))));
+      await world.until(() => shop.tried.length > 50, 1);
+    });
+    await shop.write("a", "late", { key: "ada" });
+    committed.resolve();
+    await world.until(() => shop.heard.length >= 352, 1);
+    const isNumber = (word: string): boolean => /^\d/.test(word);
+    assert.deepEqual(shop.heard.filter(isNumber), numbers(350));
+    assert.deepEqual(shop.heard.filter((word) => !isNumber(word)), ["early", "late"]);
   });
 
   test("the relay deletes old ids and goes on while a transaction holds the old lock of a timer", async () => {
