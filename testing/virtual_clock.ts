@@ -5,9 +5,16 @@
  */
 
 import type { Clock, Timer, TimerOptions } from "../runtime/system/clock.ts";
+import { type HeapTimer, TimerHeap } from "../runtime/util/timer_heap.ts";
 import { RealWork } from "./real_work.ts";
-import { type HeapTimer, TimerHeap } from "./timer_heap.ts";
 import { realTurn } from "./turns.ts";
+
+interface VirtualTimer extends HeapTimer {
+  /** What it calls. */
+  readonly callback: () => void;
+  /** Whether it only repeats a poll or a renewal. */
+  readonly routine: boolean;
+}
 
 /** The longest advance in which routine timers fire like all others, in ms. */
 const LONGEST_EXACT = 600_000;
@@ -32,7 +39,7 @@ export class VirtualClock implements Clock {
   readonly virtual?: boolean = true;
   #now: number;
   #skew = 0;
-  readonly #timers = new TimerHeap();
+  readonly #timers = new TimerHeap<VirtualTimer>();
   readonly #settle: () => Promise<void>;
   /** Set the timers of {@link at} anew. */
   readonly #afterJump = new Set<() => void>();
@@ -40,7 +47,7 @@ export class VirtualClock implements Clock {
   #turns = 0;
   #order = 0;
   /** Routine timers that are put off, because their last round came after all other timers. */
-  readonly #resting = new Set<HeapTimer>();
+  readonly #resting = new Set<VirtualTimer>();
   /** The end of the latest long advance. No timer rests beyond it. */
   #restUntil = -Infinity;
   /** When the test or a timer that is no routine could last change something. */
@@ -144,7 +151,7 @@ export class VirtualClock implements Clock {
    */
   after(ms: number, callback: () => void, { routine = false }: TimerOptions = {}): Timer {
     if (!(ms >= 0)) throw new RangeError(`Timer delay must be at least 0 ms: current value is ${ms}`);
-    const timer: HeapTimer = { at: this.#now + ms, callback, routine, order: this.#order++, index: -1 };
+    const timer: VirtualTimer = { at: this.#now + ms, callback, routine, order: this.#order++, index: -1 };
     if (routine && this.#now > this.#changedAt && timer.at < this.#restUntil) this.#resting.add(timer);
     else this.#timers.add(timer);
     if (timer === this.#timers.first) this.#handlers?.interrupt();

@@ -5,6 +5,7 @@
  */
 
 import type { Clock } from "../../system/clock.ts";
+import { type HeapTimer, TimerHeap } from "../../util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { Changes } from "../changes.ts";
 
@@ -15,6 +16,11 @@ export const LONGEST_WAIT: number = 2 ** 31 - 1;
 export interface Entry extends StoredMessage {
   /** Number of its deliveries that count. */
   attempts: number;
+}
+
+/** An entry that no member has and no key holds back. */
+interface Offer extends HeapTimer {
+  readonly entry: Entry;
 }
 
 /** Hands out each message to one member at a time, and messages with the same key one after the other. */
@@ -29,8 +35,11 @@ export class KeptQueue {
   lastTaker: object | undefined;
   readonly #clock: Clock;
   readonly #entries = new Set<Entry>();
-  /** The entries that no member has and no key holds back, with the steady time from which they are due. */
-  readonly #due = new Map<Entry, number>();
+  /** The offers that no take has found due yet, by the steady time from which they are due. */
+  readonly #delayed = new TimerHeap<Offer>();
+  /** The other offers. They all have the time 0, so they are taken in the order in which they were made. */
+  readonly #due = new TimerHeap<Offer>();
+  #offers = 0;
   readonly #byKey = new Map<string, Entry[]>();
 
   constructor(name: string | undefined, clock: Clock) {
@@ -47,7 +56,7 @@ export class KeptQueue {
 
   /** Time until the next message is due, in ms. */
   get untilNext(): number {
-    return this.#due.values().reduce((first, due) => Math.min(first, due), Infinity) - this.#clock.now();
+    return this.#due.size > 0 ? 0 : (this.#delayed.first?.at ?? Infinity) - this.#clock.now();
   }
 
   /** Adds a message at the end. */
@@ -66,15 +75,25 @@ export class KeptQueue {
   /** Reserves up to `count` entries that are due. */
   take(count: number): Entry[] {
     const now = this.#clock.now();
-    const taken = this.#due.entries().filter(([, due]) => due <= now).take(count).map(([entry]) => entry)
-      .toArray();
-    for (const entry of taken) this.#due.delete(entry);
+    for (
+      let offer = this.#delayed.first;
+      offer !== undefined && offer.at <= now;
+      offer = this.#delayed.first
+    ) {
+      this.#delayed.remove(offer);
+      this.#due.add({ ...offer, at: 0 });
+    }
+    const taken: Entry[] = [];
+    for (let offer = this.#due.first; offer !== undefined && taken.length < count; offer = this.#due.first) {
+      this.#due.remove(offer);
+      taken.push(offer.entry);
+    }
     return taken;
   }
 
   /** Lets members take an entry after `delay` ms. */
   offer(entry: Entry, delay: number): void {
-    this.#due.set(entry, this.#clock.now() + delay);
+    this.#delayed.add({ entry, at: this.#clock.now() + delay, order: this.#offers++, index: -1 });
     this.changes.wake();
   }
 

@@ -1,5 +1,5 @@
 /**
- * The timers of a virtual clock, in a binary heap.
+ * Timers in a binary heap, for a virtual clock and for queues with delays.
  *
  * @module
  */
@@ -8,10 +8,6 @@
 export interface HeapTimer {
   /** When it is due, in ms. */
   readonly at: number;
-  /** What it calls. */
-  readonly callback: () => void;
-  /** Whether it only repeats a poll or a renewal. */
-  readonly routine: boolean;
   /** Orders timers that are due at the same time. */
   readonly order: number;
   /** Its position in the heap; -1 while it is not in there. */
@@ -19,8 +15,8 @@ export interface HeapTimer {
 }
 
 /** Timers, sorted by time and then by their `order`. */
-export class TimerHeap {
-  readonly #timers: HeapTimer[] = [];
+export class TimerHeap<T extends HeapTimer> {
+  readonly #timers: T[] = [];
 
   /** Number of timers. */
   get size(): number {
@@ -28,17 +24,17 @@ export class TimerHeap {
   }
 
   /** The timer that is due first. */
-  get first(): HeapTimer | undefined {
+  get first(): T | undefined {
     return this.#timers[0];
   }
 
   /** Adds a timer. */
-  add(timer: HeapTimer): void {
+  add(timer: T): void {
     this.#place(timer, this.#timers.push(timer) - 1);
   }
 
   /** Removes a timer, if it is still there. */
-  remove(timer: HeapTimer): void {
+  remove(timer: T): void {
     if (timer.index < 0) return;
     const last = this.#timers.pop()!;
     if (last !== timer) this.#place(last, timer.index);
@@ -46,7 +42,7 @@ export class TimerHeap {
   }
 
   /** Moves the free position up or down until the timer fits there. */
-  #place(timer: HeapTimer, free: number): void {
+  #place(timer: T, free: number): void {
     const timers = this.#timers;
     while (free > 0 && before(timer, timers[(free - 1) >> 1]!)) free = this.#move((free - 1) >> 1, free);
     for (let child = 2 * free + 1; child < timers.length; child = 2 * free + 1) {
