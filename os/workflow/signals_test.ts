@@ -185,3 +185,33 @@ describe("a signal", () => {
     await assert.rejects(run().send("note", "more"), { status: "resource_exhausted" });
   });
 });
+
+describe("a wait that the method reaches after its date", () => {
+  /** Sends a signal before the date and another after it, while a step runs. Returns what `then` returns. */
+  async function reachedLate(then) {
+    await using world = new WorkflowWorld();
+    const timeout = new Date(world.clock.wall() + 3_000);
+    const { run } = await world.node(async (_, flow) => {
+      await flow.step("slow", () => world.sleep(6_000));
+      return await then(async (name, options = { timeout }) => (await flow.wait(name, "bid", options))?.data);
+    }, { signals: { bid: z.string() } });
+    await run().start();
+    await world.clock.advance(3_000);
+    await run().send("bid", "in time");
+    await world.clock.advance(3_000 - 1);
+    await run().send("bid", "late");
+    return await world.until(run().result());
+  }
+
+  test("takes only the signals that were sent in time, and leaves the others to later waits", async () => {
+    const bids = await reachedLate(async (
+      wait,
+    ) => [await wait("a"), await wait("b"), await wait("c", { timeout: 0 })]);
+    assert.deepEqual(bids, ["in time", undefined, "late"]);
+  });
+
+  test("takes no late signal after its beginning has been recorded", async () => {
+    const bids = await reachedLate((wait) => Promise.all([wait("a"), wait("b"), wait("c")]));
+    assert.deepEqual(bids, ["in time", undefined, undefined]);
+  });
+});

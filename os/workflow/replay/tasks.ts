@@ -44,6 +44,8 @@ export interface Pause {
   readonly signals: readonly string[];
   /** Returns its deadline if it begins now; `Infinity`: none. */
   readonly deadlineFrom: (now: number) => number;
+  /** The timeout of a wait, if it is a `Date`. The method may reach the wait after that time. */
+  readonly date?: number | undefined;
   /** Its recorded deadline; `undefined` until its beginning is recorded. */
   until?: number | undefined;
 }
@@ -125,7 +127,15 @@ export function waitOf(
       }`,
     );
   }
-  return { type: "wait", name, signals, deadlineFrom: deadlineOf(options.timeout ?? Infinity) };
+  const timeout = options.timeout ?? Infinity;
+  const deadlineFrom = deadlineOf(timeout);
+  return {
+    type: "wait",
+    name,
+    signals,
+    deadlineFrom,
+    date: typeof timeout === "number" ? undefined : timeout.getTime(),
+  };
 }
 
 function deadlineOf(time: number | Date): (now: number) => number {

@@ -31,7 +31,7 @@ export function endedPauses(
   const ended: EndedPause[] = [];
   for (const pause of pauses) {
     const index = unread.findIndex(({ signal, time }) =>
-      pause.signals.includes(signal) && time <= (pause.until ?? Infinity)
+      pause.signals.includes(signal) && time <= (pause.until ?? pause.date ?? Infinity)
     );
     const deadline = pause.until ?? pause.deadlineFrom(now);
     if (index >= 0) {
@@ -45,7 +45,7 @@ export function endedPauses(
 }
 
 /** Returns the fact with which a pause begins. */
-export function beginningOf({ type, name, deadlineFrom }: Pause, now: number): TaskFact {
-  const until = deadlineFrom(now);
+export function beginningOf({ type, name, date, deadlineFrom }: Pause, now: number): TaskFact {
+  const until = date ?? deadlineFrom(now);
   return { kind: "open", type, name, time: now, ...until < Infinity && { until } };
 }
