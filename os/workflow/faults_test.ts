@@ -356,6 +356,7 @@ describe("a node", () => {
       await world.clock.advance(11_000);
       rounds.push(tried.splice(0).join(" "));
       await node.stop();
+      await world.clock.advance(5 * MINUTE); // The longest lease after takeovers.
       node = await world.node(method);
     }
     assert.deepEqual(rounds, [

@@ -15,7 +15,7 @@ import { CONFLICT } from "../kv/turns.ts";
 import { digest } from "../responses/digest.ts";
 import type { EngineParts } from "./parts.ts";
 import { encodeValue, ERROR_ID, type StartFact } from "./replay/facts.ts";
-import type { Started } from "./run/slots.ts";
+import type { ClaimedRun } from "./run/execution.ts";
 import type { Worker } from "./run/worker.ts";
 import { deleteRun } from "./store/deletion.ts";
 import type { Head } from "./store/head.ts";
@@ -89,14 +89,21 @@ export class Starter {
     let head: Head = { ...admission, version, started: time, input: run.digest, inbox: [], unclaimed: true };
     const facts = [{ ...run.fact, time }];
     const entry = runs.appending(id, 0, facts);
-    const started = Promise.withResolvers<Started | undefined>();
+    const started = Promise.withResolvers<ClaimedRun | undefined>();
     const slots = this.#worker.slotsForNewRuns();
     if (head.state === "running" && slots?.reserve(id, started.promise)) head = slots.claimed(head);
     try {
       const steps = [...runs.replacing({ id, revision: 0 }, head), entry, ...entering?.steps ?? []];
       const revision = await runs.commit(steps, ctx);
       if (revision === undefined) return false;
-      const journal = { facts, entries: 1, bytes: entry.value.length, revision };
+      const journal = {
+        facts,
+        skipped: 0,
+        entries: 1,
+        bytes: entry.value.length,
+        revision,
+        last: entry.value,
+      };
       started.resolve({ claim: { id, head, revision, sentAt }, journal });
       if (head.owner === undefined) this.#worker.expect(head.due);
       return true;

@@ -126,7 +126,7 @@ function partsOf(member: string, settings: WorkflowSettings): WorkflowParts {
 }
 
 /** Loads the engine of a workflow. Subclasses may serve one method under several names of services. */
-export class WorkflowScheduler implements Scheduler, Disposable {
+export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   readonly #context: ResourceContext;
   readonly #member: string;
   readonly #settings: WorkflowSettings;
@@ -175,8 +175,8 @@ export class WorkflowScheduler implements Scheduler, Disposable {
     return await worker.workUntilIdle(job);
   }
 
-  [Symbol.dispose](): void {
-    for (const { worker } of this.#engines.values()) worker.abandon();
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all(Array.from(this.#engines.values(), ({ worker }) => worker.handOver()));
   }
 
   async #load(): Promise<typeof import("./engine.ts")> {

@@ -47,8 +47,6 @@ export interface ReplayOptions {
   readonly begun?: number | undefined;
   /** Calls `continueMethod`, and resolves after all microtasks. */
   readonly inTurn: (continueMethod: () => void) => Promise<void>;
-  /** Called if the method continues by itself, which is a bug. That may happen after its run is parked. */
-  readonly onLateBug?: (reason: string) => void;
 }
 
 /** How a method has ended. It then gets no further facts. */
@@ -70,6 +68,8 @@ export class Replay {
   undoing: RunFact | undefined;
   /** Why the stored run is damaged, or does not fit the code. Then not even the undos are known. */
   mismatch: string | undefined;
+  /** Called if the method continues by itself, which is a bug. That may happen after its run is parked. */
+  onLateBug: ((reason: string) => void) | undefined;
   readonly #options: ReplayOptions;
   readonly #names = new Set<string>();
   readonly #open = new Map<string, PromiseWithResolvers<unknown> & { readonly task: Task }>();
@@ -188,7 +188,7 @@ export class Replay {
     }
     const reason = outcome.as === "bug" ? outcome.reason : `The method has ended by itself. ${ONLY_FLOW}`;
     this.outcome = { as: "bug", reason };
-    this.#options.onLateBug?.(reason);
+    this.onLateBug?.(reason);
   }
 
   #flow(): Flow<Signals> & Throws<Record<string, never>> {
@@ -229,7 +229,7 @@ export class Replay {
       // The promise stays pending: if the method could catch the mistake, it would go on along a wrong path.
       const reason = reasonOf(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
       if (this.undoing === undefined) this.#settle({ as: "bug", reason });
-      else this.#options.onLateBug?.(reason);
+      else this.onLateBug?.(reason);
     }
     return pending.promise as Promise<never>;
   }

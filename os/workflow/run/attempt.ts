@@ -77,6 +77,7 @@ export class Attempt implements Carrier {
   readonly #step: Step;
   readonly #ended = Promise.withResolvers<unknown>();
   #controller: AbortController | undefined;
+  #onFirstUse: (() => void) | undefined;
 
   constructor(scope: AttemptScope, step: Step) {
     this.#scope = scope;
@@ -86,7 +87,14 @@ export class Attempt implements Carrier {
 
   /** Created when it is first read, as a signal costs more than an empty step. */
   get signal(): AbortSignal {
+    if (this.#controller === undefined) this.#onFirstUse?.();
     return (this.#controller ??= new AbortController()).signal;
+  }
+
+  /** Calls back once the work uses its signal, or now if it has done so. Until then, an abort cannot stop the work. */
+  whenAbortable(callback: () => void): void {
+    if (this.#controller === undefined) this.#onFirstUse = callback;
+    else callback();
   }
 
   /** Asks the work to end. */

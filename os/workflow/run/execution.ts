@@ -17,6 +17,7 @@ import { Attempt } from "./attempt.ts";
 import { concluded } from "./conclusion.ts";
 import { activeHead, blockedHead, type Conclusion, decide, type Decision, shareOfLimit } from "./decision.ts";
 import { type Claim, LostRun, Ownership } from "./ownership.ts";
+import type { ParkedRun } from "./parked_runs.ts";
 import { Wakeup } from "./wakeup.ts";
 import { CallLog } from "../../../runtime/server/call_log.ts";
 import { alsoReporting } from "../../../runtime/system/error_reports.ts";
@@ -29,6 +30,16 @@ export interface ExecutionOptions {
   readonly host: JobHost;
   /** Whether the run should be parked as soon as its running steps have ended. */
   readonly isStopping: () => boolean;
+}
+
+/** A run that this node has just claimed, or started as its owner. */
+export interface ClaimedRun {
+  /** The head that this node has written. */
+  readonly claim: Claim;
+  /** Has the facts that `parked` lacks. */
+  readonly journal: Journal;
+  /** The run as this node has left it earlier. @default {the method is called anew} */
+  readonly parked?: ParkedRun | undefined;
 }
 
 /** A run in the memory of its owner. */
@@ -49,27 +60,38 @@ export class Execution {
   /** Settles when {@link Execution.run} has ended. */
   readonly #left = Promise.withResolvers<void>();
 
-  constructor(options: ExecutionOptions, claim: Claim, journal: Journal) {
-    const { parts, host } = options;
+  constructor(options: ExecutionOptions, { claim, journal, parked }: ClaimedRun) {
+    const { parts, host, isStopping } = options;
     this.#options = options;
     this.#id = claim.id;
-    this.#ownership = new Ownership(parts, claim, journal);
-    this.#unapplied = journal.facts;
-    this.#replay = new Replay({
+    this.#ownership = new Ownership(
+      { parts, isStopping, onLapse: (error) => this.#lapse(error) },
+      claim,
+      journal,
+    );
+    this.#unapplied = parked?.unapplied.concat(journal.facts) ?? journal.facts;
+    this.#replay = parked?.replay ?? new Replay({
       workflow: parts.workflow,
       method: host.method,
       id: claim.id,
       version: claim.head.version,
       begun: claim.head.begun,
       inTurn: (continueMethod) => this.#inTurn(continueMethod),
-      onLateBug: (reason) => void this.#blockLate(reason),
     });
+    this.#replay.onLateBug = (reason) => void this.#blockLate(reason);
     this.#replay.mismatch = journal.damage;
   }
 
   /** The head as this node last saw it. */
   get head(): Head {
     return this.#ownership.head;
+  }
+
+  /** What a later claim can continue with; `undefined` unless this node has parked the run. */
+  get parked(): ParkedRun | undefined {
+    const { owner, ended, state } = this.head;
+    if (owner !== undefined || ended !== undefined || state === "blocked") return undefined;
+    return { replay: this.#replay, unapplied: this.#unapplied, end: this.#ownership.journalEnd };
   }
 
   /** Describes the tasks that have not ended; `undefined` during a replay. */
@@ -85,11 +107,16 @@ export class Execution {
     this.#wakeup.raise();
   }
 
+  /** Aborts the running steps. A node that stops then records the finished steps, and parks the run. */
+  interrupt(): void {
+    this.#giveUpAttempts("This node no longer works on the run");
+    this.#wakeup.raise();
+  }
+
   /** Aborts the running steps, and records nothing more. Another node continues when the lease has ended. */
   abandon(): void {
     this.#isAbandoned = true;
-    this.#giveUpAttempts("This node no longer works on the run");
-    this.#wakeup.raise();
+    this.interrupt();
   }
 
   /** Resolves when this node has left the run. Never rejects. */
@@ -97,7 +124,7 @@ export class Execution {
     try {
       while (this.head.owner !== undefined && !this.#isAbandoned) await this.#round();
     } catch (error) {
-      if (error instanceof LostRun) this.#log.info("the run has been taken over, parked or ended meanwhile");
+      if (error instanceof LostRun) this.#reportLoss();
       else if (!this.#isAbandoned) {
         this.#log.warn("cannot record a run; it continues when its lease has ended", { error });
       }
@@ -108,6 +135,28 @@ export class Execution {
 
   get #log(): Logger {
     return this.#options.parts.log.with({ run: this.#id });
+  }
+
+  #reportLoss(): void {
+    if (!this.#ownership.hasLapsed()) {
+      return this.#log.info("the run has been taken over, parked or ended meanwhile");
+    }
+    this.#log.warn(
+      "the run has been taken over, because its lease was not renewed in time; if a step blocks the process, raise the option lease",
+      { lease: this.#options.parts.workflow.settings.lease },
+    );
+  }
+
+  /** Ends the steps that can be aborted, as they could overlap with those of a new owner. The others may still be recorded. */
+  #lapse(error: unknown): void {
+    this.#log.warn("cannot record a run; its lease ends, and this node waits for the store", { error });
+    for (const [name, attempt] of this.#busy) {
+      attempt.whenAbortable(() => {
+        if (this.#busy.get(name) !== attempt || this.#ownership.isSure()) return;
+        this.#giveUpAttempts("The lease of the run has ended", [name]);
+        this.#wakeup.raise();
+      });
+    }
   }
 
   async #round(): Promise<void> {
@@ -230,7 +279,7 @@ export class Execution {
   async #dataOf({ digest }: UnreadSignal): Promise<Uint8Array | undefined> {
     const { runs } = this.#options.parts;
     const key = runs.keys.under("in", this.#id) + digest;
-    const entry = await this.#ownership.whileLeaseLasts((patience) => runs.get(key, patience));
+    const entry = await this.#ownership.untilStoreResponds((patience) => runs.get(key, patience));
     return entry && decode<StoredSignal>(entry.value).value;
   }
 
@@ -249,10 +298,11 @@ export class Execution {
   }
 
   /** The results of these attempts are not recorded, so their steps run again with all their attempts. */
-  #giveUpAttempts(why: string): void {
+  #giveUpAttempts(why: string, names: Iterable<string> = this.#busy.keys()): void {
     const finished = new Set(this.#finished.map(({ name }) => name));
-    for (const [name, attempt] of this.#busy) {
+    for (const name of names) {
       if (finished.has(name)) continue;
+      const attempt = this.#busy.get(name)!;
       this.#busy.delete(name);
       attempt.giveUp(new MuonError("canceled", why, { id: ERROR_ID }));
     }

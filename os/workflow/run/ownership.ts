@@ -12,8 +12,8 @@ import type { KvStep } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
 import type { EngineParts } from "../parts.ts";
 import { ERROR_ID, type Fact } from "../replay/facts.ts";
-import type { Head, StoredHead } from "../store/head.ts";
-import type { Journal, Patience, RunStore } from "../store/run_store.ts";
+import { type Head, leaseOf, type StoredHead } from "../store/head.ts";
+import type { Journal, JournalEnd, Patience, RunStore } from "../store/run_store.ts";
 
 /** A run that this node has claimed. */
 export interface Claim extends StoredHead {
@@ -29,6 +29,16 @@ export interface Change {
   readonly head?: Head | undefined;
 }
 
+/** Options of {@link Ownership}. */
+export interface OwnershipOptions {
+  /** What all parts of the engine share. */
+  readonly parts: EngineParts;
+  /** Whether the node stops, and so waits for the store only while the lease lasts. */
+  readonly isStopping: () => boolean;
+  /** Called if the store is still away at the end of the lease. Another node may then take the run. */
+  readonly onLapse: (error: unknown) => void;
+}
+
 /** Thrown if the run no longer belongs to this node. */
 export class LostRun extends Error {}
 
@@ -37,30 +47,38 @@ const RETRY = 200;
 
 /** The right of this node to add facts to a run. */
 export class Ownership {
-  readonly #parts: EngineParts;
+  readonly #options: OwnershipOptions;
   readonly #runs: RunStore;
   readonly #clock: Clock;
-  readonly #lease: number;
+  /** The option `lease`. It sets the time between renewals, also while takeovers make the lease longer. */
+  readonly #usualLease: number;
   readonly #patience: Patience;
   #stored: StoredHead;
   #renewedAt: number;
   #size: { readonly facts: number; readonly entries: number; readonly bytes: number };
   #lastRevision: number;
+  #lastEntry: Uint8Array;
 
-  constructor(parts: EngineParts, claim: Claim, journal: Journal) {
-    this.#parts = parts;
+  constructor(options: OwnershipOptions, claim: Claim, journal: Journal) {
+    const { parts } = options;
+    this.#options = options;
     this.#runs = parts.runs;
     this.#clock = parts.system.clock;
-    this.#lease = parts.workflow.settings.lease;
+    this.#usualLease = parts.workflow.settings.lease;
     // After a freeze, the run may still be this node's, so the store gets some time even then.
     this.#patience = {
       service: parts.workflow.service,
-      remaining: () => Math.max(this.#leaseLeft(), this.#lease / 3),
+      remaining: () => Math.max(this.#leaseLeft(), this.#usualLease / 3),
     };
     this.#stored = claim;
     this.#renewedAt = claim.sentAt;
-    this.#size = { facts: journal.facts.length, entries: journal.entries, bytes: journal.bytes };
+    this.#size = {
+      facts: journal.skipped + journal.facts.length,
+      entries: journal.entries,
+      bytes: journal.bytes,
+    };
     this.#lastRevision = journal.revision;
+    this.#lastEntry = journal.last;
   }
 
   /** The head as this node last saw it. */
@@ -73,14 +91,24 @@ export class Ownership {
     return this.#size;
   }
 
+  /** Where the journal ends. */
+  get journalEnd(): JournalEnd {
+    return { ...this.#size, last: this.#lastEntry };
+  }
+
   /** Returns the time until the lease should be renewed, in ms. */
   untilRenewal(): number {
-    return this.#leaseLeft() - this.#lease * 2 / 3;
+    return this.#leaseLeft() - (this.#lease - this.#usualLease / 3);
   }
 
   /** Whether a step may begin. A process that was frozen may just have read the success of an old commit. */
   isSure(): boolean {
-    return this.#leaseLeft() > this.#lease / 10;
+    return this.#leaseLeft() > Math.max(RETRY, this.#usualLease / 10);
+  }
+
+  /** Whether the lease has ended. The run still belongs to this node until another node claims it. */
+  hasLapsed(): boolean {
+    return this.#leaseLeft() <= 0;
   }
 
   /**
@@ -89,7 +117,7 @@ export class Ownership {
    * @throws {LostRun}
    */
   async refresh(): Promise<void> {
-    const stored = await this.whileLeaseLasts((patience) => this.#runs.head(this.#stored.id, patience));
+    const stored = await this.untilStoreResponds((patience) => this.#runs.head(this.#stored.id, patience));
     if (this.head.owner === undefined || stored?.head.owner !== this.head.owner) throw new LostRun();
     this.#stored = stored;
   }
@@ -100,22 +128,26 @@ export class Ownership {
    * @throws {LostRun}
    */
   commit(change: Change): Promise<boolean> {
-    const { gates } = this.#parts;
+    const { gates } = this.#options.parts;
     const { gate } = this.head;
     if (gate === undefined || change.head?.ended === undefined) return this.#commit(change, []);
     return gates.inTurn(gate, async () => {
-      return await this.#commit(change, await this.whileLeaseLasts(() => gates.leaving(this.head)));
+      return await this.#commit(change, await this.untilStoreResponds(() => gates.leaving(this.head)));
     });
   }
 
-  /** Repeats an operation of the store while the store is away, until the lease has ended. */
-  async whileLeaseLasts<T>(operation: (patience: Patience) => Promise<T>): Promise<T> {
-    for (;;) {
+  /** Repeats an operation while the store is away, also after the lease has ended: other nodes may be cut off, too. */
+  async untilStoreResponds<T>(operation: (patience: Patience) => Promise<T>): Promise<T> {
+    const { isStopping, onLapse } = this.#options;
+    for (let isReported = false;;) {
       try {
         return await operation(this.#patience);
       } catch (error) {
-        const isOver = this.head.owner === undefined || this.#leaseLeft() <= RETRY || this.#runs.store.closed;
+        const lapses = this.#leaseLeft() <= RETRY;
+        const isOver = this.head.owner === undefined || (lapses && isStopping()) || this.#runs.store.closed;
         if (isOver || !isRetryable(error)) throw error;
+        if (lapses && !isReported) onLapse(error);
+        isReported ||= lapses;
         await sleep(this.#clock, RETRY);
       }
     }
@@ -127,7 +159,9 @@ export class Ownership {
     const { facts, entries, bytes } = this.#size;
     const sentAt = this.#clock.now();
     const renews = change.head?.owner !== undefined;
-    const head = renews ? { ...change.head!, due: Math.ceil(this.#clock.wall() + this.#lease) } : change.head;
+    const head = renews
+      ? { ...change.head!, due: Math.ceil(this.#clock.wall() + leaseOf(change.head!, this.#usualLease)) }
+      : change.head;
     const entry = change.facts.length === 0 ? undefined : runs.appending(id, entries, change.facts);
     const steps = [
       ...head === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, head),
@@ -137,7 +171,7 @@ export class Ownership {
       ...further,
     ];
     // Only these very steps are repeated, so it does not matter which of the attempts takes effect.
-    let revision = await this.whileLeaseLasts((patience) => runs.commit(steps, patience));
+    let revision = await this.untilStoreResponds((patience) => runs.commit(steps, patience));
     if (revision === undefined) {
       await this.refresh();
       revision = await this.#revisionOfOwn(entry);
@@ -153,6 +187,7 @@ export class Ownership {
         bytes: bytes + entry.value.length,
       };
       this.#lastRevision = revision;
+      this.#lastEntry = entry.value;
     }
     return true;
   }
@@ -162,7 +197,7 @@ export class Ownership {
     const { entries } = this.#size;
     const [last, next] = await Promise.all(
       [entries - 1, entries].map((index) =>
-        this.whileLeaseLasts((patience) =>
+        this.untilStoreResponds((patience) =>
           this.#runs.get(this.#runs.keys.log(this.#stored.id, index), patience)
         )
       ),
@@ -175,6 +210,10 @@ export class Ownership {
     throw new MuonError("data_loss", "The journal in the store is not what this node has written", {
       id: ERROR_ID,
     });
+  }
+
+  get #lease(): number {
+    return leaseOf(this.head, this.#usualLease);
   }
 
   /** Other nodes go by the wall clock, which can be set back. The steady clock may stand still while a machine sleeps. */

@@ -10,11 +10,10 @@ import { uuid } from "../../../runtime/system/entropy.ts";
 import type { RunInContext } from "../../../runtime/system/platform.ts";
 import { encode } from "../replay/facts.ts";
 import { deleteRun } from "../store/deletion.ts";
-import { type Head, MAX_TAKEOVERS, type StoredHead, SUSPECT_TAKEOVERS } from "../store/head.ts";
-import type { Journal } from "../store/run_store.ts";
+import { type Head, leaseOf, MAX_TAKEOVERS, type StoredHead, SUSPECT_TAKEOVERS } from "../store/head.ts";
 import type { DueRun } from "./due_runs.ts";
-import { Execution, type ExecutionOptions } from "./execution.ts";
-import type { Claim } from "./ownership.ts";
+import { type ClaimedRun, Execution, type ExecutionOptions } from "./execution.ts";
+import { ParkedRuns } from "./parked_runs.ts";
 
 /** Options of {@link Slots}. */
 export interface SlotsOptions extends ExecutionOptions {
@@ -22,14 +21,6 @@ export interface SlotsOptions extends ExecutionOptions {
   readonly onFree: (due: number | undefined) => void;
   /** Called when further runs have got their turns. */
   readonly onAdmitted: () => void;
-}
-
-/** A new run whose start has made this node its owner. */
-export interface Started {
-  /** The head that the start has written. */
-  readonly claim: Claim;
-  /** Has only the first fact. */
-  readonly journal: Journal;
 }
 
 interface Slot {
@@ -43,6 +34,10 @@ interface Slot {
 
 /** How long a slot stays taken after its store has failed, in ms. Otherwise the node would try again without a pause. */
 const PAUSE = 1_000;
+/** How long owners have to renew their leases after an outage of the store, in ms. */
+const GRACE = 1_000;
+/** How long a node tries to park its runs after the time for its stop is over, in ms. */
+const HAND_OVER = 1_000;
 
 /** The runs of one workflow that this node works on. */
 export class Slots {
@@ -54,6 +49,9 @@ export class Slots {
   #suspect: Slot | undefined;
   /** The ids of further such runs, which wait for that slot. */
   readonly #otherSuspects = new Set<string>();
+  readonly #parked = new ParkedRuns();
+  /** Until when this node takes over no run from another owner, on the steady clock. */
+  #graceEnd = -Infinity;
   #isAbandoned = false;
 
   constructor(options: SlotsOptions) {
@@ -81,20 +79,21 @@ export class Slots {
   /** Returns a head with a new claim of this node. */
   claimed(head: Head): Head {
     const { system: { clock, entropy }, workflow } = this.#options.parts;
+    const takeovers = head.owner === undefined ? head.takeovers : (head.takeovers ?? 0) + 1;
     return {
       ...head,
       // A blocked run stays blocked until its replay has succeeded.
       ...head.state === "waiting" && { state: "running", reason: undefined },
       owner: uuid(entropy),
-      due: Math.ceil(clock.wall() + workflow.settings.lease),
+      due: Math.ceil(clock.wall() + leaseOf({ takeovers }, workflow.settings.lease)),
       unclaimed: undefined,
       begun: head.unclaimed ? Math.floor(clock.wall()) : head.begun,
-      takeovers: head.owner === undefined ? head.takeovers : (head.takeovers ?? 0) + 1,
+      takeovers,
     };
   }
 
   /** Keeps a slot for a run whose start is being committed. Returns `false` if there is none. */
-  reserve(id: string, starting: Promise<Started | undefined>): boolean {
+  reserve(id: string, starting: Promise<ClaimedRun | undefined>): boolean {
     return this.#occupy(id, async (slot) => {
       const started = await starting;
       if (started === undefined) slot.isTouched = true;
@@ -135,8 +134,21 @@ export class Slots {
     await Promise.all([...this.#taken.values()].map(({ freed }) => freed));
   }
 
-  /** Aborts all steps. */
-  abandon(): void {
+  /** Takes note that the store responds again. The leases that have ended meanwhile say nothing about their owners. */
+  noteEndOfOutage(): void {
+    this.#graceEnd = this.#options.parts.system.clock.now() + GRACE;
+  }
+
+  /** Aborts all steps, and parks their runs. So other nodes neither wait for the leases nor count a takeover. */
+  async handOver(): Promise<void> {
+    const { parts: { system: { clock } }, isStopping } = this.#options;
+    if (isStopping()) {
+      for (const { execution } of this.#taken.values()) execution?.interrupt();
+      const late = Promise.withResolvers<void>();
+      const timer = clock.after(HAND_OVER, late.resolve, { background: false });
+      await Promise.race([this.drained(), late.promise]);
+      timer.cancel();
+    }
     this.#isAbandoned = true;
     for (const { execution } of this.#taken.values()) execution?.abandon();
   }
@@ -170,6 +182,9 @@ export class Slots {
   async #claim(slot: Slot, stored: StoredHead): Promise<void> {
     const { runs, gates, log, system: { clock } } = this.#options.parts;
     if (stored.head.ended !== undefined) return await deleteRun(runs, stored);
+    // If the owner renews its lease meanwhile, the store refuses the claim.
+    const grace = stored.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
+    if (grace > 0) await sleep(clock, grace);
     if (await gates.beginning(stored.head)) this.#options.onAdmitted();
     const head = this.claimed(stored.head);
     const { takeovers = 0 } = head;
@@ -194,17 +209,27 @@ export class Slots {
     const claim = await runs.replace(stored, head);
     // Another node has claimed the run, or a call has changed its head and left it due.
     if (claim === undefined) slot.isTouched = true;
-    else await this.#execute(slot, { claim: { ...claim, sentAt }, journal: await runs.journal(stored.id) });
+    else await this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#read(stored.id) });
   }
 
-  async #execute(slot: Slot, { claim, journal }: Started): Promise<void> {
+  /** Reads the journal of a run, or only its new facts if this node still has the run's method. */
+  async #read(id: string): Promise<Omit<ClaimedRun, "claim">> {
+    const { runs } = this.#options.parts;
+    const parked = this.#parked.take(id);
+    const journal = parked && await runs.journalAfter(id, parked.end);
+    return journal === undefined ? { journal: await runs.journal(id) } : { journal, parked };
+  }
+
+  async #execute(slot: Slot, run: ClaimedRun): Promise<void> {
     if (this.#isAbandoned) return;
-    const execution = new Execution(this.#options, claim, journal);
+    const execution = new Execution(this.#options, run);
     slot.execution = execution;
     if (slot.isTouched) execution.refresh();
     await (this.#options.host.inScope?.(() => execution.run()) ?? execution.run());
+    const { parked } = execution;
+    if (parked !== undefined) this.#parked.keep(run.claim.id, parked);
     // The end of a run with a place may have let another run in.
-    const hasFreedPlace = claim.head.gate !== undefined && execution.head.ended !== undefined;
+    const hasFreedPlace = run.claim.head.gate !== undefined && execution.head.ended !== undefined;
     slot.due = hasFreedPlace ? execution.head.ended : execution.head.due;
   }
 

@@ -73,9 +73,9 @@ export class Worker {
     return next;
   }
 
-  /** Aborts all steps, because the time for the stop is over. */
-  abandon(): void {
-    this.#slots?.abandon();
+  /** Aborts all steps and leaves their runs to other nodes, because the time for the stop is over. */
+  async handOver(): Promise<void> {
+    await this.#slots?.handOver();
   }
 
   /** With a rate, once is not enough: nodes with the earlier code give out turns until the deploy is over. */
@@ -155,6 +155,7 @@ export class Worker {
     let next = clock.wall() + POLL;
     try {
       const look = await this.#due.look({ room: slots.room, ahead, poll, skips: (id) => slots.skips(id) });
+      if (this.#isFailing) slots.noteEndOfOutage();
       this.#isFailing = false;
       if (look.due.length === 0 || !await job.isLeftToOthers?.()) {
         // Starts may have taken the room meanwhile.

@@ -80,6 +80,16 @@ export interface StoredHead {
 export const SUSPECT_TAKEOVERS = 3;
 /** After this many takeovers, the run is blocked until it is resumed. */
 export const MAX_TAKEOVERS = 10;
+/** Takeovers do not make a lease longer than this, in ms. */
+const LONGEST_GROWN_LEASE = 300_000;
+
+/**
+ * Returns the lease of a claim, in ms. It doubles from the second takeover in a row: the owners may be alive, and in a step
+ * that blocks their process.
+ */
+export function leaseOf({ takeovers = 0 }: Pick<Head, "takeovers">, configured: number): number {
+  return Math.max(configured, Math.min(configured * 2 ** (takeovers - 1), LONGEST_GROWN_LEASE));
+}
 
 /** Returns the head of a run that ends now. */
 export function endedHead(

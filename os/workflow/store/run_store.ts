@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
+import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { Store, StoreCall } from "../../kv/stores.ts";
 import { weaknessOf } from "../../store/abilities.ts";
 import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";
@@ -17,16 +18,26 @@ export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
 
 /** The facts of a run, and what its owner needs to add further facts. */
 export interface Journal {
-  /** All facts, oldest first. */
+  /** The facts that were read, oldest first. */
   readonly facts: readonly Fact[];
+  /** Number of earlier facts, which the reader already had. */
+  readonly skipped: number;
   /** Number of entries in the store. Each has the facts of one commit. */
   readonly entries: number;
   /** The size of all entries. */
   readonly bytes: number;
   /** The revision of the last entry. */
   readonly revision: number;
+  /** The value of the last entry. */
+  readonly last: Uint8Array;
   /** What is wrong with the entry after these facts. @default {the journal is whole} */
   readonly damage?: string;
+}
+
+/** Where a journal ended at some time. */
+export interface JournalEnd extends Pick<Journal, "entries" | "bytes" | "last"> {
+  /** Number of all facts. */
+  readonly facts: number;
 }
 
 /** The most steps of a commit, and the most bytes of a value, that a store must allow. */
@@ -142,13 +153,27 @@ export class RunStore {
   }
 
   /** Reads the journal of a run. */
-  async journal(id: string): Promise<Journal> {
-    const read = { facts: [] as Fact[], entries: 0, bytes: 0, revision: 0 };
+  journal(id: string): Promise<Journal> {
+    return this.#journalFrom(id, { skipped: 0, entries: 0, bytes: 0, revision: 0, last: new Uint8Array() });
+  }
+
+  /**
+   * Reads what was added to a journal. Returns `undefined` if the journal has been replaced: by a new run with the same id,
+   * a restore or a failover. These may repeat a revision, so the check compares the last entry, whose facts have times.
+   */
+  async journalAfter(id: string, { facts, entries, bytes, last }: JournalEnd): Promise<Journal | undefined> {
+    const entry = await this.get(this.keys.log(id, entries - 1));
+    if (entry?.value.length !== last.length || !hasAt(entry.value, 0, last, last.length)) return undefined;
+    return await this.#journalFrom(id, { skipped: facts, entries, bytes, revision: entry.revision, last });
+  }
+
+  async #journalFrom(id: string, known: Omit<Journal, "facts" | "damage">): Promise<Journal> {
+    const read = { ...known, facts: [] as Fact[] };
     const damaged = (): Journal => ({
       ...read,
       damage: `Entry ${read.entries} of the journal is missing or damaged`,
     });
-    let after: string | undefined;
+    let after = known.entries === 0 ? undefined : this.keys.log(id, known.entries - 1);
     for (;;) {
       const page = await this.list(this.keys.under("log", id), { after, limit: JOURNAL_PAGE });
       for (const { key, value, revision } of page) {
@@ -158,6 +183,7 @@ export class RunStore {
         read.entries++;
         read.bytes += value.length;
         read.revision = revision;
+        read.last = value;
       }
       if (page.length < JOURNAL_PAGE) return read.entries === 0 ? damaged() : read;
       after = page.at(-1)!.key;
