@@ -34,6 +34,8 @@ export interface OutboxEntry {
   readonly event: WaitingEvent | undefined;
   /** Whether later entries of its lane were left out, because the entries up to here are large. @default {false} */
   readonly endsPage?: boolean;
+  /** Whether it waits for an earlier event of its key in the lane of a service. All later entries wait, too. @default {false} */
+  readonly waits?: boolean;
 }
 
 /** What became of a batch of entries. */

@@ -252,9 +252,9 @@ export class Relay implements AsyncDisposable {
   }
 }
 
-/** Merges the pages of several lanes, as far as no entry can overtake an entry that was not read. */
+/** Merges the pages of several lanes, as far as no entry can overtake an entry that was not read, or that waits. */
 function inOrder(entries: readonly OutboxEntry[], size: number): OutboxEntry[] {
   const sorted = entries.toSorted((a, b) => a.order - b.order).slice(0, size);
-  const last = sorted.findIndex(({ endsPage }) => endsPage);
-  return last < 0 ? sorted : sorted.slice(0, last + 1);
+  const end = sorted.findIndex(({ waits }, at) => waits || sorted[at - 1]?.endsPage);
+  return end < 0 ? sorted : sorted.slice(0, end);
 }

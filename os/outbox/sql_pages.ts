@@ -38,7 +38,7 @@ export interface PageQuery extends PageOptions {
   readonly after?: number | undefined;
 }
 
-/** Returns the oldest events of a lane, without those whose key has an earlier event in another lane. */
+/** Returns the oldest events of a lane. Those whose key has an earlier event in another lane are left out, or marked. */
 export async function oldestIn(table: SqlTable, query: PageQuery): Promise<readonly OutboxEntry[]> {
   const { lane, limit } = query;
   // Unless services have lanes, the broker's oldest events are those of the common lane, and no key has an earlier event.
@@ -54,9 +54,8 @@ export async function oldestIn(table: SqlTable, query: PageQuery): Promise<reado
   const waits = ({ event, order }: OutboxEntry): boolean => (firstOfKey.get(event?.key) ?? Infinity) < order;
   if (!entries.some(waits)) return entries;
   if (lane === COMMON_LANE || lane === ANY_BROKER) {
-    // These lanes keep the order of all their events.
-    const free = entries.slice(0, entries.findIndex(waits));
-    return free.map((entry) => entry === free.at(-1) ? { ...entry, endsPage: true } : entry);
+    // These lanes keep the order of all their events, also between each other.
+    return entries.map((entry) => ({ ...entry, waits: waits(entry) }));
   }
   const free = entries.filter((entry) => !waits(entry));
   const mayFindMore = free.length === 0 && page.length === limit && limit < LARGEST_PAGE;

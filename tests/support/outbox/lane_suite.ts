@@ -125,6 +125,16 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual(world.heard, ["ada:1", "ada:2", "ada:3"]);
   });
 
+  test("an event for any broker does not pass an event of the common lane that waits for a key", async () => {
+    await using world = await startWorld(create);
+    await world.leave("billing", ["ada:1"]);
+    await world.leave("accounts", ["bob:1", "ada:2", "bob:2", "bob:3"], { lane: "common" });
+    await world.query("UPDATE muon_outbox SET refused = 'waits for any' WHERE position = 5");
+    await world.service("accounts", { lane: "common" });
+    await world.until(() => world.heard.length === 5);
+    assert.deepEqual(world.heard, ["bob:1", "ada:1", "ada:2", "bob:2", "bob:3"]);
+  });
+
   for (const lane of ["service", "common"] as const) {
     test(`a process with a ${lane} lane publishes the events and timers of services that are gone`, async () => {
       await using world = await startWorld(create);
