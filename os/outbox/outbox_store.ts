@@ -70,6 +70,8 @@ export interface Found {
   readonly lanes: readonly string[];
   /** When the next event is due, in ms since the epoch. */
   readonly next: number;
+  /** Whether the look has added due events to other relays' lanes, and the next look would add more. @default {false} */
+  readonly hasMoreDue?: boolean;
   /** Whether nothing has happened for a while, so that the relay may look less often. @default {false} */
   readonly isQuiet?: boolean;
 }

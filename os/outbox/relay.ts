@@ -171,7 +171,7 @@ export class Relay implements AsyncDisposable {
     const looking = store.look(brokerName());
     // In a busy pool, statements that are sent together wait only once.
     if (settles) await Promise.all([this.#settle(), looking.catch(() => {})]);
-    const { lanes, next, isQuiet = false } = await looking;
+    const { lanes, next, hasMoreDue, isQuiet = false } = await looking;
     const isUninterrupted = String(ahead?.lanes) === String(lanes) &&
       lanes.every((lane) => this.#leases.holds(lane));
     const held = await this.#leases.hold(lanes);
@@ -181,6 +181,7 @@ export class Relay implements AsyncDisposable {
     failing.prune();
     if (lanes.length === 0) this.#stall.emptied();
     if (failing.brokerIsAway) return { state: "failed", error: this.#publisher.failure };
+    if (hasMoreDue) return { state: "more" };
     // The look may have seen the page that was being settled.
     const isBusy = lanes.length > (settles ? held.length : 0);
     return { state: isBusy ? "busy" : "idle", next, isQuiet };

@@ -156,6 +156,17 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     });
   }
 
+  test("many timers of a lane that are due together are published without a pause", async () => {
+    await using world = await startWorld(create);
+    const billing = await world.service("billing");
+    await billing.write(numbers(450), { delay: DAY });
+    world.clock.block(DAY);
+    await billing.write(["wakes the relay"]);
+    await world.until(() => world.heard.length > 0, 5);
+    await world.until(() => world.heard.length === 451, 0);
+    assert.deepEqual(world.heard.filter((word) => /^\d/.test(word)), numbers(450));
+  });
+
   test("a lane is left to its service while it moves", async () => {
     await using world = await startWorld(create);
     const billing = await world.service("billing");
