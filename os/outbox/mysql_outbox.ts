@@ -229,20 +229,20 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   /** A locked row is being canceled, or moved by another process. */
-  protected admit({ lane, after, due }: AdmittedMarks): Promise<unknown> {
+  protected admit({ lane, after, due }: AdmittedMarks): Promise<number> {
     return this.#transact("admit", async (on) => {
       const rows = await on.query([
         `SELECT position FROM muon_outbox FORCE INDEX (marks) WHERE refused > $1 AND refused <= $2
           ORDER BY refused, position LIMIT ${BATCH} FOR UPDATE SKIP LOCKED`,
         ...[after, due],
       ]);
-      if (rows.length === 0) return;
+      if (rows.length === 0) return 0;
       await on.change([
         `INSERT INTO muon_outbox (${COLUMNS}, refused) SELECT ${COLUMNS}, $1 FROM ${BY_POSITION}
           WHERE position IN (${positionsOf(rows)}) ORDER BY refused, position`,
         lane,
       ]);
-      await on.change([`${deletion(rows)} AND refused > $1`, after]);
+      return await changed(on, [`${deletion(rows)} AND refused > $1`, after]);
     });
   }
 

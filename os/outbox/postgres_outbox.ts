@@ -262,8 +262,8 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     return (await this.read([adoption(where), markOf(ANY_BROKER), this.tables!.lockName])).length;
   }
 
-  protected admit({ lane, after, due }: AdmittedMarks): Promise<unknown> {
-    return this.#pool.query([ADMIT, after, due, lane], { due: TAKE_DUE });
+  protected async admit({ lane, after, due }: AdmittedMarks): Promise<number> {
+    return (await this.#pool.query([ADMIT, after, due, lane], { due: TAKE_DUE })).length;
   }
 
   async #writeNothing(): Promise<void> {

@@ -12,14 +12,15 @@ import type { Platform } from "../../runtime/system/platform.ts";
 import { LaneFinder } from "./lane_finder.ts";
 import { LossDetector } from "./loss_detector.ts";
 import type { EventName } from "./outbox_entries.ts";
-import type {
-  Backlog,
-  Found,
-  OutboxEntry,
-  OutboxStore,
-  PageOptions,
-  Relayed,
-  RelaySource,
+import {
+  type Backlog,
+  BATCH,
+  type Found,
+  type OutboxEntry,
+  type OutboxStore,
+  type PageOptions,
+  type Relayed,
+  type RelaySource,
 } from "./outbox_store.ts";
 import { advanceTimer, countEvents, findTimers, moveEvents } from "./sql_backlog.ts";
 import { readOverview } from "./sql_overview.ts";
@@ -146,8 +147,11 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
    * @param where A condition that only rows without a mark meet.
    */
   protected abstract adopt(where: string): Promise<number>;
-  /** Moves a batch of the rows with marks after `after` and up to `due` to the end of `lane`, in the order of the marks. */
-  protected abstract admit(marks: AdmittedMarks): Promise<unknown>;
+  /**
+   * Moves a batch of the rows with marks after `after` and up to `due` to the end of `lane`, in the order of the marks.
+   * Returns their number.
+   */
+  protected abstract admit(marks: AdmittedMarks): Promise<number>;
 
   prepare(): Promise<void> {
     return this.#prepared ??= this.repair().then(() => this.losses.found([]), (error) => {
@@ -253,13 +257,17 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
     let overview = await readOverview(this, { broker, adoptable, services });
     const { hasUnmarked, next, heirs } = overview;
     const [lane, now] = [markOf(broker), Math.floor(clock.wall())];
+    let admitted = 0;
     if (hasUnmarked || next <= now || heirs.length > 0) {
       this.#adopted ||= hasUnmarked;
       if (hasUnmarked) await this.adopt(adoptable);
-      if (next <= now) await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now) });
+      if (next <= now) {
+        admitted = await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now) });
+      }
       for (const service of heirs) await this.#takeBack(leftMarkOf({ service, broker }), lane);
       for (const own of [COMMON_LANE, ...this.#ownLanes]) this.#finder.expect(own);
       for (const own of this.#ownLanes) this.#watchers.get(own)?.();
+      if (admitted === BATCH) await this.pause();
       overview = await readOverview(this, { broker, adoptable, services });
     }
     const { head, hasShared } = overview;
@@ -268,7 +276,11 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
       (head.lane === COMMON_LANE || await this.#finder.hasEvents(broker, COMMON_LANE));
     // Events for any broker were written without a namespace.
     const takesShared = hasShared && this.namespace === undefined;
-    return { lanes: [...takesShared ? [ANY_BROKER] : [], ...hasCommon ? [broker] : []], next: overview.next };
+    return {
+      lanes: [...takesShared ? [ANY_BROKER] : [], ...hasCommon ? [broker] : []],
+      next: overview.next,
+      hasMoreDue: admitted > 0 && overview.next <= now,
+    };
   }
 
   /** Returns the rows that another service has left to a service of this process to their lane. */

@@ -266,12 +266,13 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return (await this.write([adoption(where), markOf(ANY_BROKER), this.#clock.wall()])).length;
   }
 
-  protected admit({ lane, after, due }: AdmittedMarks): Promise<unknown> {
+  protected async admit({ lane, after, due }: AdmittedMarks): Promise<number> {
     const columns = "id, topic, key, header, body";
-    return this.write(
+    const moved = await this.write(
       [`INSERT INTO muon_outbox (${columns}, refused) SELECT ${columns}, $3 ${DUE}`, after, due, lane],
-      [`DELETE FROM muon_outbox WHERE position IN (SELECT position ${DUE})`, after, due],
+      [`DELETE FROM muon_outbox WHERE position IN (SELECT position ${DUE}) RETURNING position`, after, due],
     );
+    return moved.length;
   }
 
   /** Tables may be missing if the outbox was opened by this call, or if they were dropped. Then this transaction creates them. */
