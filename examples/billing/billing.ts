@@ -47,7 +47,13 @@ export class Billing {
   }
 
   /** The id of a run is its account. The run is kept for good, so that nobody gets a second trial. */
-  @Workflow({ input: Start, signals, retention: Infinity, interceptors: [allow("internal")] })
+  @Workflow({
+    input: Start,
+    signals,
+    onFault: "block",
+    retention: Infinity,
+    interceptors: [allow("internal")],
+  })
   async subscription({ card }: Input<typeof Start>, flow: BillingFlow): Promise<void> {
     const type = await bill(flow, card);
     await announce(flow, "end", { type, until: null });

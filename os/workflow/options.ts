@@ -64,6 +64,14 @@ export interface WorkflowOptions<
   readonly lease?: number;
   /** How long a run is kept after its end, in ms; `Infinity`: for ever. @default {7 days} */
   readonly retention?: number;
+  /**
+   * What a fault does that only a deploy or an operator can mend: a step has used up its default attempts, gets
+   * `unimplemented` or `unauthenticated`, or returns an output that cannot be recorded; or the journal is full. With `fail`,
+   * the step throws or the run fails. With `block`, the run is blocked, and nothing is undone.
+   *
+   * @default {"fail"}
+   */
+  readonly onFault?: "block" | "fail";
   /** Limits the runs by a key, over all nodes. @default {no limit} */
   readonly limit?: WorkflowLimit<Parsed<I>>;
 }
@@ -90,6 +98,7 @@ const OTHER_NAMES = [
   "http",
   "expose",
   "limit",
+  "onFault",
 ];
 
 /**
@@ -101,7 +110,8 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
   checkNames(options, { names: [...OTHER_NAMES, ...Object.keys(DEFAULTS)], of: "@Workflow" });
   const problem = schemaProblem(options, "input") ?? schemaProblem(options, "output") ??
     errorsProblem(options) ??
-    interceptorsProblem(options) ?? signalsProblem(options) ?? exposeProblem(options.expose);
+    interceptorsProblem(options) ?? signalsProblem(options) ?? exposeProblem(options.expose) ??
+    onFaultProblem(options.onFault);
   if (problem !== undefined) throw new TypeError(problem);
   if (options.interceptors?.some((interceptor) => "installShortcut" in interceptor)) {
     throw new TypeError(
@@ -151,6 +161,11 @@ function signalsProblem(options: WorkflowOptions): string | undefined {
 function exposeProblem(expose: unknown = []): string | undefined {
   if (Array.isArray(expose) && expose.every((name) => OPERATIONS.includes(name))) return undefined;
   return `expose must be a list of ${OPERATIONS.join(", ")}: current value is ${JSON.stringify(expose)}`;
+}
+
+function onFaultProblem(onFault: unknown = "fail"): string | undefined {
+  if (onFault === "block" || onFault === "fail") return undefined;
+  return `onFault must be "block" or "fail": current value is ${valueText(onFault)}`;
 }
 
 function limitOf(limit: WorkflowLimit<unknown>): Required<WorkflowLimit<unknown>> {

@@ -66,7 +66,7 @@ export interface WorkflowDecorator<I, O, S extends Signals, E> {
  *
  * @example
  * ```ts
- * @Workflow({ input: z.string() })
+ * @Workflow({ input: z.string(), onFault: "block" })
  * async trial(user: string, flow: Flow) {
  *   await flow.sleep("trial", 14 * 86_400_000);
  *   await flow.step("charge", (ctx, { key }) => ctx.client<Payments>("payments").charge(user, { idempotencyKey: key }));

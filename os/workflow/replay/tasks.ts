@@ -24,6 +24,8 @@ export interface Step {
   readonly undo: StepOptions<unknown>["undo"];
   /** How a failed attempt is repeated. */
   readonly retry: RetryPolicy;
+  /** Whether the method has set `retry.attempts`. Then the step never gets further attempts. */
+  readonly hasOwnAttempts: boolean;
   /** Timeout of one attempt, in ms. */
   readonly timeout: number;
   /** Number of recorded attempts that have failed. */
@@ -96,6 +98,7 @@ export function stepOf(name: string, work: Step["work"], options: StepOptions<un
     work,
     undo,
     retry,
+    hasOwnAttempts: options.retry?.attempts !== undefined,
     timeout: timeout > LONGEST_TIMER ? Infinity : timeout,
     failures: 0,
   };

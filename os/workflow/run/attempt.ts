@@ -7,7 +7,8 @@
 import { retryDelay } from "../../../runtime/broker/delivery_policy.ts";
 import { ACCOUNT, CARRIED, decodeAccount } from "../../../runtime/events/event_credentials.ts";
 import type { JobHost } from "../../../runtime/mesh/jobs.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { declaredOf } from "../../../runtime/model/declared_detail.ts";
+import { MuonError, type Status } from "../../../runtime/model/errors.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/model/span.ts";
 import { isSampled, TRACEPARENT } from "../../../runtime/model/trace.ts";
@@ -39,6 +40,9 @@ export interface AttemptScope {
   /** Has the metadata and the account that steps inherit. */
   readonly start: StartFact;
 }
+
+/** With these, the called service lacks a deploy, or this service lacks valid credentials. */
+const SETUP_FAULTS: readonly Status[] = ["unimplemented", "unauthenticated"];
 
 /** The context of a step. Its log names the run and the step, where that of an event names a topic. */
 class StepContext extends ServerCall {
@@ -73,6 +77,8 @@ class StepContext extends ServerCall {
 export class Attempt implements Carrier {
   readonly peer = { address: "workflow" };
   readonly deadline: number | undefined;
+  /** Whether it has ended with a fault that blocks its run. */
+  blocksRun = false;
   readonly #scope: AttemptScope;
   readonly #step: Step;
   readonly #ended = Promise.withResolvers<unknown>();
@@ -125,6 +131,7 @@ export class Attempt implements Carrier {
       this.giveUp(new MuonError("deadline_exceeded", message, { id: ERROR_ID }));
     });
     let end: SpanEnd = {};
+    let hasReturned = false;
     try {
       (ctx.span?.within?.(() => this.#work(ctx)) ?? this.#work(ctx)).then(
         this.#ended.resolve,
@@ -132,6 +139,7 @@ export class Attempt implements Carrier {
       );
       clock.track?.(this.#ended.promise);
       const output = await this.#ended.promise;
+      hasReturned = true;
       const value = type === "undo" ? undefined : encodeValue(output, `output of ${labelOf(this.#step)}`);
       return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };
     } catch (thrown) {
@@ -139,6 +147,7 @@ export class Attempt implements Carrier {
       end = { status: error.status, detail: error.detail };
       ctx.log.warn(`${type} failed`, { attempt: this.#step.failures + 1, error: thrown });
       if (ctx.span === undefined) recorder?.keep({ ...what, ...end, ms: clock.wall() - began }, traceparent);
+      this.blocksRun = this.#isBlockedBy(error, hasReturned);
       return { ...this.#factOf(error), began, reason: reasonOf(thrown) };
     } finally {
       timer?.cancel();
@@ -157,10 +166,22 @@ export class Attempt implements Carrier {
       : undo!(ctx, decode(output), { ...attempt, stepKey: keyOf("step") }));
   }
 
+  /** @param hasReturned Whether the work has succeeded, so that the error is about its output. */
+  #isBlockedBy(error: MuonError, hasReturned: boolean): boolean {
+    const { type, retry, failures, hasOwnAttempts } = this.#step;
+    const isLast = failures + 1 >= retry.attempts;
+    if (this.#scope.parts.workflow.settings.onFault !== "block" || type === "undo") return false;
+    if (isLast && hasOwnAttempts) return false;
+    if (isFailure(error)) return isLast;
+    return hasReturned || (SETUP_FAULTS.includes(error.status) && declaredOf(error) === undefined);
+  }
+
   #factOf(error: MuonError): TaskFact {
     const { clock, random } = this.#scope.parts.system;
     const { type, name, retry, failures } = this.#step;
     const time = Math.floor(clock.wall());
+    // The head says when a blocked run is tried again, so the step is due as soon as the run is resumed.
+    if (this.blocksRun) return { kind: "retry", type, name, time, until: time };
     if (!isFailure(error) || failures + 1 >= retry.attempts) {
       return { kind: "error", type, name, time, value: encodeError(error) };
     }

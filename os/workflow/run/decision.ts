@@ -10,6 +10,7 @@ import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact
 import type { Replay } from "../replay/replay.ts";
 import { describeTask, isStep, labelOf, type Pause, type Step, type Task } from "../replay/tasks.ts";
 import { dueAt, endedHead, type Head, type UnreadSignal } from "../store/head.ts";
+import type { Attempt } from "./attempt.ts";
 import { beginningOf, endedPauses } from "./pauses.ts";
 
 /** What the owner knows of a run, after the method has got all recorded facts. */
@@ -20,16 +21,18 @@ export interface Situation {
   readonly conclusion: Conclusion | undefined;
   /** The head as the owner last saw it. */
   readonly head: Head;
-  /** The size of the journal. */
+  /** The size of the journal. Its `facts` leave out the attempts that are repeated. */
   readonly size: Readonly<Record<"facts" | "entries" | "bytes", number>>;
-  /** The names of the steps that run, or whose facts are not recorded yet. */
-  readonly busy: Pick<ReadonlySet<string>, "has" | "size">;
+  /** The attempts that run, or whose facts are not recorded yet, by name. */
+  readonly busy: ReadonlyMap<string, Pick<Attempt, "blocksRun">>;
   /** Those facts, oldest first. */
   readonly finished: readonly TaskFact[];
   /** Whether the node stops, and so begins no step. */
   readonly isStopping: boolean;
   /** How long a run is kept after its end, in ms. */
   readonly retention: number;
+  /** Whether a full journal blocks the run, instead of failing it. */
+  readonly blocksWhenFull: boolean;
   /** The present time, in ms since the epoch. */
   readonly now: number;
 }
@@ -54,8 +57,10 @@ export interface Decision {
   readonly next?: number;
 }
 
-/** A run fails when its journal reaches one of these sizes. Its undos may then add as much again. */
+/** A run fails or is blocked when its journal reaches one of these sizes. Its undos may then add as much again. */
 export const MAX_JOURNAL = { facts: 10_000, bytes: 16 * 2 ** 20 } as const;
+const FULL_JOURNAL =
+  `The journal has reached its limit of ${MAX_JOURNAL.facts} facts or 16 MiB. Let a long run start a successor`;
 /** A commit takes no further fact after this many facts or bytes of values. So an entry stays below 900 kB. */
 const BATCH = { facts: 64, bytes: 256 * 1_024 } as const;
 const MOST_LISTED = 100;
@@ -77,7 +82,7 @@ export function decide(situation: Situation): Decision {
   if (failure !== undefined) {
     return { facts: [{ kind: "undo", time: now, value: failure.value, reason: failure.reason }] };
   }
-  if (conclusion === undefined) return proceed(situation, replay.tasks());
+  if (conclusion === undefined) return blockForFault(situation) ?? proceed(situation, replay.tasks());
   if (conclusion.as === "bug") {
     return busy.size > 0
       ? { facts: batchOf(finished) }
@@ -113,16 +118,40 @@ export function activeHead(head: Head, { undoing }: Replay, tasks: readonly Task
   };
 }
 
-function failureOf({ head, conclusion, size }: Situation): Pick<RunFact, "value" | "reason"> | undefined {
+function failureOf(
+  { head, conclusion, size, blocksWhenFull }: Situation,
+): Pick<RunFact, "value" | "reason"> | undefined {
   if (head.canceled) return {};
   if (conclusion?.as === "failed") return conclusion;
-  if (conclusion !== undefined || shareOfLimit(size) < 1) return undefined;
+  if (conclusion !== undefined || blocksWhenFull || shareOfLimit(size) < 1) return undefined;
   const error = new MuonError(
     "out_of_range",
-    `The journal has reached its limit of ${MAX_JOURNAL.facts} facts or 16 MiB. Let a long run start a successor`,
+    FULL_JOURNAL,
     { id: ERROR_ID },
   );
   return { value: encodeError(error), reason: reasonOf(error) };
+}
+
+/**
+ * Blocks a run that has met a fault; `undefined` if it has not. No step begins any more, and the running steps are recorded
+ * first. The last failed attempt is recorded together with the block, as its step would otherwise be due at once.
+ */
+function blockForFault({ replay, head, size, busy, finished, now }: Situation): Decision | undefined {
+  const faults = finished.filter(({ name }) => busy.get(name)!.blocksRun);
+  const [fault] = faults;
+  if (fault === undefined && shareOfLimit(size) < 1) return undefined;
+  if (busy.size > faults.length) {
+    return { facts: batchOf(finished.filter(({ name }) => !busy.get(name)!.blocksRun)) };
+  }
+  const active = activeHead(head, replay, replay.tasks());
+  // Time does not empty a journal, so that run waits for an operator.
+  if (fault === undefined) return { leave: { ...blockedHead(active, FULL_JOURNAL, now), due: undefined } };
+  const facts = batchOf(faults);
+  if (facts.length < faults.length) return { facts };
+  return {
+    facts,
+    leave: blockedHead(active, `An attempt of ${labelOf(fault)} has failed: ${fault.reason}`, now),
+  };
 }
 
 /** Undos run one at a time, after the last step has ended. */

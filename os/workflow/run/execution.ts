@@ -187,6 +187,7 @@ export class Execution {
       finished: this.#finished,
       isStopping: isStopping(),
       retention: workflow.settings.retention,
+      blocksWhenFull: workflow.settings.onFault === "block",
       now,
     });
     for (const step of decision.begin ?? []) if (ownership.isSure()) this.#begin(step);
@@ -237,7 +238,11 @@ export class Execution {
     const { head } = this;
     const isUndoing = this.#replay.undoing !== undefined || facts[0]?.kind === "undo";
     const state = isUndoing ? "undoing" : "running";
-    const hasRecovered = facts.length > 0 && (head.takeovers !== undefined || head.blocks !== undefined);
+    // A failed attempt shows that the node is alive, but not that the cause of a block is gone.
+    const blocks = head.blocks !== undefined && facts.every(({ kind }) => kind === "retry")
+      ? head.blocks
+      : undefined;
+    const hasRecovered = facts.length > 0 && (head.takeovers !== undefined || head.blocks !== blocks);
     if (state === head.state && taken === undefined && !hasRecovered && this.#ownership.untilRenewal() > 0) {
       return undefined;
     }
@@ -247,7 +252,7 @@ export class Execution {
     return {
       ...activeHead(head, this.#replay, this.#replay.tasks().filter(({ name }) => !ending.has(name))),
       ...facts[0]?.kind === "undo" && { state, reason: facts[0].reason, open: undefined },
-      ...hasRecovered && { takeovers: undefined, blocks: undefined },
+      ...hasRecovered && { takeovers: undefined, blocks },
       inbox: head.inbox.filter((signal) => signal !== taken),
     };
   }

@@ -73,7 +73,7 @@ export class Ownership {
     this.#stored = claim;
     this.#renewedAt = claim.sentAt;
     this.#size = {
-      facts: journal.skipped + journal.facts.length,
+      facts: journal.skipped + countOf(journal.facts),
       entries: journal.entries,
       bytes: journal.bytes,
     };
@@ -182,7 +182,7 @@ export class Ownership {
     }
     if (entry !== undefined) {
       this.#size = {
-        facts: facts + change.facts.length,
+        facts: facts + countOf(change.facts),
         entries: entries + 1,
         bytes: bytes + entry.value.length,
       };
@@ -223,4 +223,9 @@ export class Ownership {
       (this.head.due ?? 0) - this.#clock.wall(),
     );
   }
+}
+
+/** Attempts that are repeated do not count, or else an outage would use up a journal. Its bytes still limit them. */
+function countOf(facts: readonly Fact[]): number {
+  return facts.reduce((count, { kind }) => kind === "retry" ? count : count + 1, 0);
 }

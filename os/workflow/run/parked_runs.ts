@@ -32,7 +32,7 @@ export class ParkedRuns {
 
   /** Keeps a run if its journal is long, and forgets the oldest runs to make room. */
   keep(id: string, run: ParkedRun): void {
-    if (run.end.facts < FEWEST_FACTS) return;
+    if (Math.max(run.end.facts, run.end.entries) < FEWEST_FACTS) return;
     this.take(id);
     this.#runs.set(id, run);
     this.#bytes += run.end.bytes;

@@ -20,7 +20,7 @@ export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
 export interface Journal {
   /** The facts that were read, oldest first. */
   readonly facts: readonly Fact[];
-  /** Number of earlier facts, which the reader already had. */
+  /** {@link JournalEnd.facts} of the earlier entries, which the reader already had. */
   readonly skipped: number;
   /** Number of entries in the store. Each has the facts of one commit. */
   readonly entries: number;
@@ -36,7 +36,7 @@ export interface Journal {
 
 /** Where a journal ended at some time. */
 export interface JournalEnd extends Pick<Journal, "entries" | "bytes" | "last"> {
-  /** Number of all facts. */
+  /** Number of the facts that count towards the limit of a journal. */
   readonly facts: number;
 }
 
