@@ -135,7 +135,7 @@ export interface InSequence {
   readonly sequence: object;
   /**
    * Promises that later messages of the sequence are stored after this message, and not at all if it fails with another
-   * error than {@link RefusedMessage}.
+   * error than {@link RefusedMessage}. That holds within each order that the broker promises its subscribers and readers.
    */
   queued(): void;
 }

@@ -59,15 +59,18 @@ export interface DriverBase extends AsyncDisposable {
     options: { readonly signal?: AbortSignal | undefined },
   ): Promise<number>;
   /**
-   * Sends messages together, and returns for each what `publish` would. The server must get them in their order. After a
-   * failure, it may have some of the first messages, but none that follows a missing message.
+   * Sends messages together, and returns for each what `publish` would. It must keep every order that the broker promises
+   * its subscribers and readers, such as that of a topic, or of a key within a topic. So after a failure, the server has no
+   * message that follows a missing message in such an order.
+   *
+   * Messages that have no number in the result are sent again with `publish`. So are all messages if it throws.
    *
    * @default {an outbox publishes one message at a time}
    */
   publishAll?(
     messages: readonly TopicMessage[],
     options: { readonly signal?: AbortSignal | undefined },
-  ): Promise<readonly number[]>;
+  ): Promise<readonly (number | undefined)[]>;
   /** Reads the stored messages of a topic. The signal is also aborted when the broker closes. */
   read?(topic: string, options: ReadOptions & { readonly signal: AbortSignal }): AsyncIterable<StoredMessage>;
   /** Keeps messages for later. */

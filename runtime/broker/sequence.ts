@@ -35,7 +35,7 @@ export class Sequence {
       most: MOST,
       sizeOf: ({ message }) => message.body.length,
       send: async (items) => {
-        const results = await this.#together(items) ?? await this.#oneByOne(items);
+        const results = await this.#oneByOne(items, await this.#together(items));
         const byItem = new Map(items.map((item, at) => [item, results[at]!]));
         return (item) => byItem.get(item)!;
       },
@@ -49,19 +49,23 @@ export class Sequence {
     throw result.error;
   }
 
-  /** Returns `undefined` after a failure. Its error may be the fault of any one message, so it is not passed on. */
-  async #together(items: readonly Item[]): Promise<readonly Result[] | undefined> {
-    if (items.length === 1 || this.#isBroken || items.some(({ signal }) => signal?.aborted)) return undefined;
-    return await this.#driver.publishAll!(items, { signal: items[0]!.signal }).catch(() => undefined);
+  /** Returns the results of the stored messages. An error may be the fault of any one message, so it is not passed on. */
+  async #together(items: readonly Item[]): Promise<readonly (number | undefined)[]> {
+    if (items.length === 1 || this.#isBroken || items.some(({ signal }) => signal?.aborted)) return [];
+    return await this.#driver.publishAll!(items, { signal: items[0]!.signal }).catch(() => []);
   }
 
-  async #oneByOne(items: readonly Item[]): Promise<readonly Result[]> {
+  /** Sends the messages that are not stored yet. */
+  async #oneByOne(
+    items: readonly Item[],
+    stored: readonly (number | undefined)[],
+  ): Promise<readonly Result[]> {
     const results: Result[] = [];
-    for (const { topic, message, signal } of items) {
+    for (const [at, { topic, message, signal }] of items.entries()) {
       try {
         if (this.#isBroken) throw afterFailure();
-        signal?.throwIfAborted();
-        results.push(await this.#driver.publish(topic, message, { signal }));
+        if (stored[at] === undefined) signal?.throwIfAborted();
+        results.push(stored[at] ?? await this.#driver.publish(topic, message, { signal }));
       } catch (error) {
         this.#isBroken ||= !(error instanceof RefusedMessage);
         results.push({ error });

@@ -10,12 +10,12 @@ import { definePlugin } from "../../plugin/plugin.ts";
 import { uuid } from "../../system/entropy.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
-import { untilAborted } from "../../util/async.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import type { Broker, DeadLetters, RetryPolicy } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import type { QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
+import { pipeline } from "../pipeline.ts";
 import { Names, type PubSubAddress, pubSubAddress } from "./address.ts";
 import { PubSubLetters } from "./letters.ts";
 import { CODES, PubSubLink, type Subscription, unless } from "./link.ts";
@@ -150,10 +150,10 @@ function pubSubDriver(
     letters,
     checkTopic: (topic) => void names.topic(topic),
 
-    async publish(topic, message, { signal }) {
-      await untilAborted(publisher.publish(names.topic(topic), outgoing(topic, message), signal), signal);
-      return 1;
-    },
+    ...pipeline((topic, message) => {
+      const encoded = outgoing(topic, message);
+      return (signal) => publisher.publish(names.topic(topic), encoded, signal).then(() => 1);
+    }),
 
     async join(topic, { queue }) {
       const name = names.topic(topic);

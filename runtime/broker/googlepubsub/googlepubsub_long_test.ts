@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { after, describe, test } from "node:test";
 import { connect, createService, SILENT } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { emulatorOrSkip, open } from "../../../tests/support/pubsub_brokers.ts";
 import { until } from "../../../tests/support/engines.ts";
 import { lineLogger } from "../../system/log.ts";
@@ -41,7 +42,43 @@ function deniableCalls() {
   return { denied, [Symbol.dispose]: () => void (prototype.initialize = initialize) };
 }
 
+/** Clients that are created from now on fail their first calls of `publish` with these codes of gRPC. */
+function failPublications(codes: number[]) {
+  const { prototype } = v1.PublisherClient;
+  const { initialize } = prototype;
+  const fail = () => Promise.reject({ code: codes.shift(), details: "The request has failed." });
+  prototype.initialize = function () {
+    this.innerApiCalls = new Proxy(this.innerApiCalls, {
+      get: (calls, name) => name === "publish" && codes.length > 0 ? fail : calls[name],
+    });
+    return initialize.call(this);
+  };
+  return { codes, [Symbol.dispose]: () => void (prototype.initialize = initialize) };
+}
+
 describe("googlepubsub broker", { skip }, () => {
+  const [INVALID, DENIED] = [3, 7];
+  for (
+    const { title, topic, bytes, codes } of [
+      { title: "needs two requests", topic: "split", bytes: 130_000, codes: [DENIED] },
+      { title: "is halved to find an invalid event", topic: "halved", bytes: 10, codes: [INVALID, DENIED] },
+    ]
+  ) {
+    test(`no event passes a failed event of its key in a batch that ${title}`, async () => {
+      using failures = failPublications([...codes]);
+      await using here = await open(url);
+      const got = await collect(here, topic, { queue: "queue" });
+      const ids = [..."12345678"];
+      await publishInSequence(
+        { here },
+        ids.map((id) => [topic, { ...messageOf(id, "x".repeat(bytes)), key: "ada" }]),
+      );
+      await until(() => got.length >= ids.length);
+      assert.deepEqual(failures.codes, []);
+      assert.deepEqual(got.map(({ id }) => id), ids);
+    });
+  }
+
   test("Google's client reads what muon wrote, and the reverse", async () => {
     const [topic] = await client.createTopic("both");
     const [subscription] = await topic.createSubscription("foreign", SUBSCRIPTION);

@@ -102,9 +102,18 @@ export class Publisher {
         return error;
       }
       // One message does not fit the topic's schema, for example.
-      if (batch.length === 1) batch[0]!.reject(new RefusedMessage(error.detail, { cause: error }));
-      else for (const pending of batch) await this.#deliver(topic, [pending]);
+      if (batch.length > 1) return await this.#deliverHalves(topic, batch);
+      batch[0]!.reject(new RefusedMessage(error.detail, { cause: error }));
     }
+  }
+
+  /** Finds the message that is at fault. If the server fails in the first half, the second half must not overtake it. */
+  async #deliverHalves(topic: string, batch: readonly Pending[]): Promise<unknown> {
+    const second = batch.slice(batch.length >> 1);
+    const error = await this.#deliver(topic, batch.slice(0, batch.length >> 1));
+    if (error === undefined) return await this.#deliver(topic, second);
+    for (const { reject } of second) reject(error);
+    return error;
   }
 
   async #send(topic: string, messages: readonly Outgoing[]): Promise<void> {

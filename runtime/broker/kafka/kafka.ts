@@ -9,13 +9,13 @@ import { definePlugin } from "../../plugin/plugin.ts";
 import { uuid } from "../../system/entropy.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
-import { untilAborted } from "../../util/async.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import { type Broker, type DeadLetters, type RetryPolicy, TOMBSTONE_HEADER } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import type { JoinOptions, QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { writeNative } from "../native.ts";
+import { pipeline } from "../pipeline.ts";
 import { checkRetention, RETENTION_FLAG } from "../retention.ts";
 import { DEFAULT_ADDRESS, type KafkaAddress, kafkaAddress } from "./address.ts";
 import { Births } from "./births.ts";
@@ -217,16 +217,12 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     letters,
     join,
     checkTopic: (topic) => names.check(topic),
-    async publish(topic, message, { signal }) {
+    ...pipeline((topic, message) => {
       const { header, body } = writeNative(topic, message, { format, hasKeys: true });
       const isTombstone = body.length === 0 && TOMBSTONE_HEADER in header;
       const record = { key: message.key, header, body: isTombstone ? undefined : body };
-      await untilAborted(
-        writerOf(names.topic(topic), events).write(record, signal),
-        signal,
-      );
-      return 1;
-    },
+      return (signal) => writerOf(names.topic(topic), events).write(record, signal).then(() => 1);
+    }),
     read: (topic, { from = "first", follow = false, signal }) =>
       readTopic(cluster, names.topic(topic), { topic, from, follow, signal }),
     queues: () => listQueues(cluster, names, births),

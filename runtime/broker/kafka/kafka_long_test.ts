@@ -6,12 +6,14 @@ import {
   compatibilityPartitioner,
   Consumer,
   Producer,
+  produceV9,
   stringDeserializers,
   stringSerializers,
 } from "@platformatic/kafka";
 import { connect, SILENT } from "../../../mod.ts";
 import { BrokerHistory } from "../../../os/event/broker_history.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { administer, collect, createTopic, logged, open } from "../../../tests/support/kafka_brokers.ts";
 import { until } from "../../../tests/support/engines.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
@@ -28,7 +30,39 @@ async function produce(messages): Promise<void> {
 
 const create = (topic: string, partitions: number) => createTopic(address, topic, { partitions });
 
+/** Makes one of the next requests to write fail, as if the right to the topic were missing for a moment. */
+function denyWrite(number: number) {
+  const { api } = produceV9;
+  const original = api.async;
+  const seen = { requests: 0 };
+  const denied = { responses: [{ partitionResponses: [{ index: 0, errorCode: 29, errorMessage: null }] }] };
+  api.async = (...args) => ++seen.requests === number ? Promise.resolve(denied) : original(...args);
+  return { seen, [Symbol.dispose]: () => void (api.async = original) };
+}
+
 describe("kafka broker", { skip }, () => {
+  for (
+    const { title, topic, bytes, limit, denied } of [
+      { title: "needs two requests", topic: "split", bytes: 120_000, limit: "1048588", denied: 1 },
+      { title: "is halved for the topic's limit", topic: "halved", bytes: 2_000, limit: "10000", denied: 2 },
+    ]
+  ) {
+    test(`no event passes a failed event in a batch that ${title}`, async () => {
+      await createTopic(address, topic, { settings: { "max.message.bytes": limit } });
+      await using here = await open(url);
+      await here.publish(topic, messageOf("0"));
+      using denial = denyWrite(denied);
+      const ids = [..."12345678"];
+      await publishInSequence(
+        { here },
+        ids.map((id) => [topic, { ...messageOf(id, "x".repeat(bytes)), key: "ada" }]),
+      );
+      assert.ok(denial.seen.requests > denied);
+      const stored = await Array.fromAsync(here.read(topic, {}));
+      assert.deepEqual(stored.map(({ message }) => message.id), ["0", ...ids]);
+    });
+  }
+
   test("another consumer reads the body, the headers and the key, in Java's partition", async () => {
     await using broker = await open(`${url}?partitions=6`);
     await using micro = await open(`${url}?format=micro`);

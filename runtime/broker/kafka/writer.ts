@@ -115,18 +115,23 @@ export class Writer {
   async #run(): Promise<void> {
     this.#busy = true;
     while (this.#waiting.length > 0) {
-      await new Promise<void>((resolve) => this.#options.platform.endOfTurn(resolve));
+      await this.#endOfTurn();
       let size = 0;
       const over = this.#waiting.findIndex((pending) => (size += pending.size) > SIZE);
-      const batch = this.#waiting.splice(0, over === -1 ? Infinity : Math.max(1, over));
-      for (const { signal, written } of batch) if (signal?.aborted) written.reject(signal.reason);
-      await this.#deliver(batch.filter(({ signal }) => !signal?.aborted));
+      await this.#deliver(this.#waiting.splice(0, over === -1 ? Infinity : Math.max(1, over)));
     }
     this.#busy = false;
   }
 
+  /** Lets more records arrive, and lets the publisher of a record that has failed abort the records behind it. */
+  #endOfTurn(): Promise<void> {
+    return new Promise((resolve) => this.#options.platform.endOfTurn(resolve));
+  }
+
   /** Settles each record of a batch. */
-  async #deliver(batch: readonly Pending[]): Promise<void> {
+  async #deliver(all: readonly Pending[]): Promise<void> {
+    for (const { signal, written } of all) if (signal?.aborted) written.reject(signal.reason);
+    const batch = all.filter(({ signal }) => !signal?.aborted);
     if (batch.length === 0) return;
     const cluster = this.#cluster;
     const open = new Set(batch);
@@ -150,8 +155,10 @@ export class Writer {
     }
     // Halves find the record that is at fault.
     for (const records of refused) {
-      await this.#deliver(records.slice(0, records.length >> 1));
-      await this.#deliver(records.slice(records.length >> 1));
+      for (const half of [records.slice(0, records.length >> 1), records.slice(records.length >> 1)]) {
+        await this.#endOfTurn();
+        await this.#deliver(half);
+      }
     }
   }
 

@@ -13,13 +13,13 @@ import { fetchOf } from "../../system/fetch.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
-import { untilAborted } from "../../util/async.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import { type Broker, type Message, RefusedMessage, type RetryPolicy } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import type { QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { ENVELOPE_RULE, envelopeRuleOf, writeNative } from "../native.ts";
+import { pipeline } from "../pipeline.ts";
 import { type Access, loadNsq } from "./connection.ts";
 import { NsqLetters } from "./letters.ts";
 import { allNsqd, lookUp, type LookupOptions } from "./lookup.ts";
@@ -144,8 +144,10 @@ function nsqDriver(
     address: address.options.get("lookupd") ?? address.text,
     checkTopic: (topic) => checkName("topic", prefix + topic),
 
-    publish: (topic, message, { signal }) =>
-      untilAborted(writer.publish(prefix + topic, encode(topic, message)).then(() => 1), signal),
+    ...pipeline((topic, message) => {
+      const body = encode(topic, message);
+      return (signal) => writer.publish(prefix + topic, body, signal).then(() => 1);
+    }),
 
     async join(topic, { queue, concurrency }) {
       if (queue !== undefined) checkName("queue", queue);

@@ -11,6 +11,7 @@ import { createService, SILENT, system as machine } from "../../../mod.ts";
 import { messageOf, testBrokerOutages } from "../../../testing/conformance/broker.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids, TOPIC } from "../../../testing/conformance/broker/harness.ts";
+import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
 import { until } from "../../../tests/support/engines.ts";
@@ -169,6 +170,18 @@ describe("nsq broker", { skip }, () => {
     await published;
     const kept = await collect(broker, "t", "away");
     await until(() => ids(got).includes("2") && kept.length === 2 && subscription.problem === undefined);
+  });
+
+  test("a message at which nsqd ends the connection loses no other message of its batch", async () => {
+    await using server = await startServer("nsq", { args: ["--max-msg-size=1000"] });
+    await using here = await open(server.address);
+    const got = await collect(here, "t", "q");
+    const messages = [messageOf("1"), messageOf("2", "x".repeat(1_000)), messageOf("3"), messageOf("4")];
+    const results = await publishInSequence({ here }, messages.map((message) => ["t", message]));
+    assert.deepEqual(results.map(({ value }) => value?.id), ["1", undefined, "3", "4"]);
+    assert.ok(results[1].reason instanceof RefusedMessage);
+    await until(() => new Set(ids(got)).size === 3);
+    assert.deepEqual([...new Set(ids(got))].sort(), ["1", "3", "4"]);
   });
 
   test("namespaces are apart, and names and sizes that NSQ cannot have are refused", async () => {

@@ -54,11 +54,11 @@ export class Writer implements AsyncDisposable {
   }
 
   /**
-   * Resolves when an nsqd has the message.
+   * Resolves when an nsqd has the message. Once the signal is aborted, the message is not sent, or sent again.
    *
    * @throws {RefusedMessage} If it is empty or too large.
    */
-  async publish(topic: string, body: Uint8Array): Promise<void> {
+  async publish(topic: string, body: Uint8Array, signal?: AbortSignal): Promise<void> {
     const { clock, address: { text } } = this.#access;
     const refusal = (why: string) =>
       new RefusedMessage(`the message for "${topic}" has ${body.length} bytes: ${why}`);
@@ -69,6 +69,7 @@ export class Writer implements AsyncDisposable {
     }
     const deadline = clock.now() + DEADLINE;
     for (let connection = await this.connection(deadline);;) {
+      signal?.throwIfAborted();
       const used = connection;
       const timer = clock.after(CONFIRM, () => used.abort(new Error("it does not respond")));
       try {

@@ -13,13 +13,13 @@ import { fetchOf } from "../../system/fetch.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
-import { untilAborted } from "../../util/async.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import type { Broker, DeadLetters, RetryPolicy } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
 import type { QueueDriver } from "../driver.ts";
 import { checkLease, LEASE_FLAG } from "../member.ts";
 import { ENVELOPE_RULE, envelopeRuleOf, MESSAGE_FORMAT, type MessageFormat } from "../native.ts";
+import { pipeline } from "../pipeline.ts";
 import { Browser } from "./browser.ts";
 import { Directory } from "./directory.ts";
 import { Dispatcher } from "./dispatcher.ts";
@@ -156,6 +156,10 @@ function rabbitDriver(
   const { rabbit, publishing, direct, names, clock } = site;
   const prepare = (): Promise<void> => ensureExchange({ ...site, rabbit: publishing });
   const events = new Sender(publishing, { exchange: names.exchange, prepare, clock });
+  const { publish, publishAll } = pipeline((topic, message) => {
+    const encoded = encodeEvent(topic, message, format);
+    return (signal) => events.send(topic, encoded, signal).then(Number);
+  });
   const browser = new Browser(site);
   const letters = new RabbitLetters(site, browser);
   const directory = new Directory(site, browser);
@@ -176,8 +180,10 @@ function rabbitDriver(
     checkTopic: checkRoutingKey,
     letters,
 
-    publish: (topic, message, { signal }) =>
-      untilAborted(events.send(topic, encodeEvent(topic, message, format)).then(Number), signal),
+    publish,
+    // The other queues get each message that a full queue refuses, so they would get a whole batch again at each try.
+    publishAll: (messages, options) =>
+      events.hasFullQueue ? Promise.resolve([]) : publishAll(messages, options),
 
     async join(topic, options) {
       const dispatcher = dispatcherOf(topic, options.queue);

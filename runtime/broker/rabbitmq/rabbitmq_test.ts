@@ -7,6 +7,7 @@ import { connect, createService, SILENT } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
+import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
 import { until } from "../../../tests/support/engines.ts";
@@ -140,6 +141,44 @@ describe("rabbitmq broker", { skip }, () => {
     assert.equal((await client.checkQueue(queue)).messageCount, 1);
     await collect(broker, `${topic}.a`, queue);
     await assert.rejects(broker.subscribe(`${topic}.*`, () => {}, { queue }), /would share the queue/);
+  });
+
+  test("a queue that fills up ends a batch, and other queues do not get the next batch in vain", async () => {
+    const [topic, small, large] = [unique(), unique(), unique()];
+    await using client = await foreignClient(url);
+    await using here = await open(url);
+    await client.assertQueue(small, { maxLength: 2, overflow: "reject-publish" });
+    await client.assertQueue(large);
+    for (const queue of [small, large]) await client.bindQueue(queue, "muon", topic);
+    const publish = async (ids: string) => {
+      const results = await publishInSequence({ here }, [...ids].map((id) => [topic, messageOf(id)]));
+      return results.map((result) => result.reason?.status ?? result.value.id);
+    };
+    assert.deepEqual(await publish("12345"), ["1", "2", "resource_exhausted", "unavailable", "unavailable"]);
+    await client.purgeQueue(large);
+    assert.deepEqual(await publish("345"), ["resource_exhausted", "unavailable", "unavailable"]);
+    assert.equal((await client.checkQueue(large)).messageCount, 1);
+  });
+
+  test("the rest of a batch is not sent on a new channel after its signal is aborted", async () => {
+    const [topic, link] = [unique(), await breakableLink(port)];
+    await using here = await open(link.address);
+    await using there = await open(url);
+    const got = await collect(there, topic, "q");
+    await here.publish(topic, messageOf("before"));
+    link.freeze();
+    const timeout = new AbortController();
+    const options = { signal: timeout.signal, inSequence: { sequence: {}, queued() {} } };
+    const results = Promise.allSettled([..."123"].map((id) => here.publish(topic, messageOf(id), options)));
+    await new Promise((resolve) => setImmediate(resolve));
+    timeout.abort();
+    assert.deepEqual((await results).map(({ status }) => status), ["rejected", "rejected", "rejected"]);
+    link.cut();
+    link.thaw();
+    await here.publish(topic, messageOf("after"));
+    await until(() => ids(got).includes("after"));
+    link.kill();
+    assert.deepEqual(ids(got), ["before", "after"]);
   });
 
   test("queues are apart whatever dots they have, and so are namespaces", async () => {

@@ -16,6 +16,8 @@ import type { Outgoing } from "./message.ts";
 const DEADLINE = 10_000;
 /** How long the server's limit of size is remembered, in ms. An operator may raise it, but each refusal costs the channel. */
 const LIMIT_HOLDS = 60_000;
+/** For how long a queue counts as full after it has refused a message, in ms. */
+const FULL_HOLDS = 60_000;
 
 /** Options of {@link Sender}. */
 export interface SenderOptions {
@@ -40,6 +42,7 @@ interface Line {
 interface Sending {
   readonly key: string;
   readonly message: Outgoing;
+  readonly signal: AbortSignal | undefined;
   readonly resolve: (routed: boolean) => void;
   readonly reject: (error: unknown) => void;
   /** Whether the server may have it. */
@@ -60,6 +63,7 @@ export class Sender {
   /** The number of the last message, and the highest number that was confirmed. */
   #numbered = 0;
   #confirmed = 0;
+  #fullUntil = -Infinity;
   #closed = false;
 
   constructor(rabbit: RabbitMq, options: SenderOptions) {
@@ -67,12 +71,18 @@ export class Sender {
     this.#options = options;
   }
 
+  /** Whether a queue has refused a message lately. */
+  get hasFullQueue(): boolean {
+    return this.#options.clock.now() < this.#fullUntil;
+  }
+
   /**
-   * Resolves when the server has stored a message, with whether any queue has taken it.
+   * Resolves when the server has stored a message, with whether any queue has taken it. Once the signal is aborted, the
+   * message is not sent, or sent again.
    *
    * @throws {RefusedMessage} If it is too large.
    */
-  send(key: string, message: Outgoing): Promise<boolean> {
+  send(key: string, message: Outgoing, signal?: AbortSignal): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const { clock } = this.#options;
       const number = ++this.#numbered;
@@ -92,6 +102,7 @@ export class Sender {
       const sending: Sending = {
         key,
         message,
+        signal,
         resolve: (routed) => {
           this.#confirmed = Math.max(this.#confirmed, number);
           timer.cancel();
@@ -115,6 +126,7 @@ export class Sender {
     const { blocked } = this.#rabbit;
     const line = this.#line;
     if (sending.late) return;
+    if (sending.signal?.aborted) return sending.reject(sending.signal.reason);
     if (body.length > this.#maxBody.bytes && this.#options.clock.now() < this.#maxBody.until) {
       return sending.reject(
         new RefusedMessage(
@@ -157,6 +169,7 @@ export class Sender {
     const { key } = sending;
     const { refusal } = line;
     if (line === this.#line) {
+      this.#fullUntil = this.#options.clock.now() + FULL_HOLDS;
       const others = this.#options.exchange === "" ? "" : ". Other queues may have it";
       const why = `a queue has refused it, as it is full or has no leader${others}`;
       return sending.reject(this.#rabbit.error(doing(key), why, "full"));

@@ -12,8 +12,8 @@ import { type BrokerHarness, ids, messageOf, type Run, TOPIC, until } from "./ha
 const OTHER_TOPIC = "user.deleted";
 
 /** Publishes messages as an outbox does: each as soon as the broker has queued the message before it. */
-async function publishInSequence(
-  { here }: BrokerHarness,
+export async function publishInSequence(
+  { here }: Pick<BrokerHarness, "here">,
   messages: readonly (readonly [topic: string, message: Message])[],
 ): Promise<readonly PromiseSettledResult<Receipt>[]> {
   const sequence = {};
