@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { notRetryable } from "../store/retries.ts";
 import { encode } from "./replay/facts.ts";
 
 const LOG = "muon.flow/log/shop/order/1/";
@@ -18,6 +19,11 @@ function threeSteps(done, node, work = () => {}) {
     }
     return outputs.join();
   };
+}
+
+/** The store of a crashed node. Unlike a node that is cut off, that node does not keep asking. */
+function dead() {
+  return away().catch((error) => Promise.reject(notRetryable(error)));
 }
 
 /** Lets `change` perform the commit with a number, counted from 1. */
@@ -58,9 +64,9 @@ describe("a crash before and after each commit of an order", () => {
         let hasCrashed = false;
         atCommit(doomed, Math.floor(crashAt / 2), async (perform) => {
           if (crashAt % 2 === 1) await perform();
-          doomed.cut();
+          doomed.around = dead;
           hasCrashed = true;
-          return away();
+          return dead();
         });
         await play(doomed).catch(() => {});
         assert.equal(hasCrashed, crashAt < 2 * commits + 2, `commit ${crashAt / 2}`);
