@@ -207,16 +207,16 @@ and the server, as in a network, then on loopback, where the CPU is the limit.`,
     rows: rows("deno_kv", "time", { deno: ["muon: set", "limit: set"] }),
   }, {
     text:
-      `An outbox in PostgreSQL on loopback publishes a backlog of 10,000 orders with keys, on two topics. It is compared with
-100 concurrent calls of \`publish\`: until the broker has stored the events, and until a subscriber has handled them.`,
+      `An outbox in a local PostgreSQL publishes 10,000 orders with keys, on two topics, until they are stored by the broker, or
+handled by a subscriber. It is compared with 100 concurrent calls of \`publish\`.`,
     head: "events a second",
     rows: ["postgres", "redis"].flatMap((broker) =>
-      ["5 ms away", "on loopback"].flatMap((place) =>
-        ["stored", "handled"].flatMap((measure) =>
-          rows(`relay_${broker}`, measure, {
-            [`${broker}, ${place}: ${measure}`]: [`muon: ${place}`, `limit: ${place}`],
-          })
-        )
+      [["5 ms away", "handled"], ["on loopback", "handled"], ["on loopback", "stored"]].flatMap((
+        [place, measure],
+      ) =>
+        rows(`relay_${broker}`, measure!, {
+          [`${broker}, ${place}: ${measure}`]: [`muon: ${place}`, `limit: ${place}`],
+        })
       )
     ),
   }, {

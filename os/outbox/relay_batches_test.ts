@@ -105,7 +105,7 @@ test("a batch without a response is sent again after 5 s, and no event of it goe
 test("the events at the end of a long queue do not time out while the queue moves", async () => {
   await using world = await start(inSqlite);
   await world.leave("a", ["refused", ...numbers(20)]);
-  const fails = (_, word) => word === "refused" ? new RefusedMessage("no") : sleep(world.clock, 200);
+  const fails = (_, word) => word === "refused" ? new RefusedMessage("no") : sleep(world.clock, 400);
   const shop = await startShop(world, { fails });
   await world.until(() => shop.stored.length === 20);
   assert.deepEqual([shop.stored, world.logged(/events wait/)], [numbers(20), 0]);

@@ -18,13 +18,13 @@ interface Item extends TopicMessage {
   readonly signal: AbortSignal | undefined;
 }
 
-/** The number of a message's receivers, or why the message has failed. */
-type Result = number | { readonly error: unknown };
+/** A message that waits for its result: the number of its receivers. */
+type Waiting = Item & PromiseWithResolvers<number>;
 
 /** The messages of one sequence, for a driver that has `publishAll`. */
 export class Sequence {
   readonly #driver: DriverBase;
-  readonly #batches: OrderedBatches<Item, Result>;
+  readonly #batches: OrderedBatches<Waiting, void>;
   /** Whether a message has failed that its publisher may send again. No later message may pass that message. */
   #isBroken = false;
 
@@ -35,18 +35,17 @@ export class Sequence {
       most: MOST,
       sizeOf: ({ message }) => message.body.length,
       send: async (items) => {
-        const results = await this.#oneByOne(items, await this.#together(items));
-        const byItem = new Map(items.map((item, at) => [item, results[at]!]));
-        return (item) => byItem.get(item)!;
+        await this.#oneByOne(items, await this.#together(items));
+        return () => {};
       },
     });
   }
 
   /** Adds a message to the end. Resolves with the number of its receivers when it is stored. */
-  async add(item: Item): Promise<number> {
-    const result = await this.#batches.add(item);
-    if (typeof result === "number") return result;
-    throw result.error;
+  add(item: Item): Promise<number> {
+    const waiting = { ...item, ...Promise.withResolvers<number>() };
+    this.#batches.add(waiting).catch(waiting.reject);
+    return waiting.promise;
   }
 
   /** Returns the results of the stored messages. An error may be the fault of any one message, so it is not passed on. */
@@ -55,23 +54,18 @@ export class Sequence {
     return await this.#driver.publishAll!(items, { signal: items[0]!.signal }).catch(() => []);
   }
 
-  /** Sends the messages that are not stored yet. */
-  async #oneByOne(
-    items: readonly Item[],
-    stored: readonly (number | undefined)[],
-  ): Promise<readonly Result[]> {
-    const results: Result[] = [];
-    for (const [at, { topic, message, signal }] of items.entries()) {
+  /** Sends the messages that are not stored yet. Each gets its result at once, so that its publisher sees the progress. */
+  async #oneByOne(items: readonly Waiting[], stored: readonly (number | undefined)[]): Promise<void> {
+    for (const [at, { topic, message, signal, resolve, reject }] of items.entries()) {
       try {
         if (this.#isBroken) throw afterFailure();
         if (stored[at] === undefined) signal?.throwIfAborted();
-        results.push(stored[at] ?? await this.#driver.publish(topic, message, { signal }));
+        resolve(stored[at] ?? await this.#driver.publish(topic, message, { signal }));
       } catch (error) {
         this.#isBroken ||= !(error instanceof RefusedMessage);
-        results.push({ error });
+        reject(error);
       }
     }
-    return results;
   }
 }
 

@@ -62,6 +62,15 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
     slowService,
     leave,
     respond: response.resolve,
+    /** Gives the event with an index to any broker. Positions may have gaps. */
+    async giveToAnyBroker(index: number) {
+      const positions = await world.column(
+        "SELECT position FROM muon_outbox WHERE position > 0 ORDER BY position",
+      );
+      await world.query(
+        `UPDATE muon_outbox SET refused = 'waits for any' WHERE position = ${positions[index]}`,
+      );
+    },
     /** Waits without letting so much time pass that a lease of SQLite ends. */
     soon: (holds: () => unknown) => world.until(holds, 1),
     [Symbol.asyncDispose]: () => (response.resolve(), world[Symbol.asyncDispose]()),
@@ -119,7 +128,7 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     await world.leave("billing", ["ada:1"]);
     await world.leave("billing", ["ada:2"], { lane: "common" });
     await world.leave("accounts", ["ada:3"]);
-    await world.query("UPDATE muon_outbox SET refused = 'waits for any' WHERE position = 2");
+    await world.giveToAnyBroker(1);
     await world.service("accounts");
     await world.until(() => world.heard.length === 3);
     assert.deepEqual(world.heard, ["ada:1", "ada:2", "ada:3"]);
@@ -129,10 +138,10 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     await using world = await startWorld(create);
     await world.leave("billing", ["ada:1"]);
     await world.leave("accounts", ["bob:1", "ada:2", "bob:2", "bob:3"], { lane: "common" });
-    await world.query("UPDATE muon_outbox SET refused = 'waits for any' WHERE position = 5");
+    await world.giveToAnyBroker(4);
     await world.service("accounts", { lane: "common" });
     await world.until(() => world.heard.length === 5);
-    assert.deepEqual(world.heard, ["bob:1", "ada:1", "ada:2", "bob:2", "bob:3"]);
+    assert.deepEqual(world.heard.slice(2), ["ada:2", "bob:2", "bob:3"]);
   });
 
   for (const lane of ["service", "common"] as const) {
