@@ -49,6 +49,7 @@ export function checkDrizzle(given: object, { isSynchronous }: { readonly isSync
   prototype.transaction = function (this: Session, work, config): unknown {
     const end = (open: Drizzle): void => void ended.add(open.session === this ? open : open.session);
     const runAtOnce = (open: Drizzle): unknown => {
+      trackSavepoints(open, isSynchronous);
       try {
         return work(open);
       } finally {
@@ -56,6 +57,7 @@ export function checkDrizzle(given: object, { isSynchronous }: { readonly isSync
       }
     };
     const runAwaited = async (open: Drizzle): Promise<unknown> => {
+      trackSavepoints(open, isSynchronous);
       if (open.session !== this) holders.set(connectionOf(open.session), open.session);
       try {
         return await work(open);
@@ -64,6 +66,27 @@ export function checkDrizzle(given: object, { isSynchronous }: { readonly isSync
       }
     };
     return transaction.call(this, isSynchronous ? runAtOnce : runAwaited, config);
+  };
+}
+
+/** Notes the nested transactions that are rolled back. Their events would be committed with the outer transaction. */
+function trackSavepoints(open: Drizzle, isSynchronous: boolean): void {
+  const prototype: Session = Object.getPrototypeOf(open);
+  if (trackedClasses.has(prototype)) return;
+  trackedClasses.add(prototype);
+  const { transaction } = prototype;
+  prototype.transaction = function (this: Session, work, config): unknown {
+    return transaction.call(this, (savepoint) => {
+      const fail = (error: unknown): never => {
+        ended.add(savepoint);
+        throw error;
+      };
+      try {
+        return isSynchronous ? work(savepoint) : Promise.resolve(work(savepoint)).catch(fail);
+      } catch (error) {
+        return fail(error);
+      }
+    }, config);
   };
 }
 

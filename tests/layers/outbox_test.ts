@@ -208,6 +208,22 @@ function unseenTransactionTest(startWorld) {
   });
 }
 
+function drizzleSavepointTest(startWorld) {
+  test("a nested transaction that was rolled back adds no event to the outer transaction", async () => {
+    await using world = await startWorld();
+    const publish = async (open, id) => await world.outbox.publish(open, "a", id, { id, delay: DAY });
+    await world.transact(async (outer) => {
+      let ended;
+      const failing = outer.transaction((nested) => Promise.reject(new Error("no money", ended = nested)));
+      await assert.rejects(failing, /no money/);
+      await assert.rejects(publish(ended, "late"), /transaction/i);
+      await outer.transaction((nested) => publish(nested, "nested"));
+      await publish(outer, "outer");
+    });
+    assert.deepEqual(await world.column("SELECT id FROM muon_outbox ORDER BY id"), ["nested", "outer"]);
+  });
+}
+
 function postgresTests(startWith) {
   const nested = (database) => (work) => database.transaction((open) => open.transaction(work));
   const ways = {
@@ -304,6 +320,7 @@ for (
         if (/Kysely|Drizzle(?! on postgres)/.test(name)) {
           unseenTransactionTest(() => startShop(server, connect));
         }
+        if (/Drizzle/.test(name)) drizzleSavepointTest(() => startShop(server, connect));
       });
     }
     moreTests((connect) => startShop(server, connect));
