@@ -3,14 +3,15 @@
  *
  * Each statement borrows a connection of its own, so a pool of one connection still serves the program while the broker is
  * slow. Both the wait for the connection and the statement have a deadline. A busy pool answers late, and a dead connection
- * never does. So late answers extend the deadlines, and the leases, too.
+ * never does. So late answers extend the deadlines, and the leases, too. At a peak, statements that follow each other at
+ * once share a connection, so that they wait only once.
  *
  * @module
  */
 
-import { afterSilence } from "../../runtime/engine/silence.ts";
+import { afterSilence, LOOK, type SilenceOptions } from "../../runtime/engine/silence.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../runtime/system/clock.ts";
 
 /** The deadline of a statement in a pool that has free connections, in ms. */
 const SILENCE = 5_000;
@@ -22,12 +23,30 @@ const LONGEST = 600_000;
  */
 const TIMEOUTS_TO_DOUBLE = 5;
 
+/** From this wait on, the pool counts as busy, in ms. */
+const BUSY = 200;
+/** In a busy pool: how long a connection waits for the next statement in ms, and for which share of the wait it is kept. */
+const KEEP = { pause: 10, share: 0.1 };
+
 /** A connection that was taken from a pool. */
 export interface Loan<On> {
   /** What statements run on. */
   readonly on: On;
+  /** Whether `on` is the pool itself, so that each statement waits for a connection. @default {false} */
+  readonly isPool?: boolean;
   /** Returns the connection. Called once. `silent`: a statement still runs, so nobody may get the connection again. */
   end(how: "done" | "failed" | "silent"): void;
+}
+
+/** A loan, and until when further statements may use it, on the steady clock. */
+interface Held<On> {
+  readonly loan: Loan<On>;
+  readonly until: number;
+}
+
+/** Whether an error says that the pool or the database has not answered in time. */
+export function isLate(error: unknown): boolean {
+  return error instanceof MuonError && error.status === "deadline_exceeded";
 }
 
 /** The program's pool. On a virtual clock it has no deadlines, as a real database cannot keep up with that clock. */
@@ -38,6 +57,8 @@ export class BorrowedPool<On> {
   readonly #timeouts = new Map<string, number>();
   #wait = 0;
   #lastAnswer = -Infinity;
+  /** The connection of the last statement, while it waits for the next. */
+  #kept: (Held<On> & { readonly timer: Timer }) | undefined;
 
   constructor(clock: Clock, take: () => Promise<Loan<On>>) {
     this.#clock = clock;
@@ -72,26 +93,57 @@ export class BorrowedPool<On> {
       LONGEST,
       SILENCE * 2 ** Math.floor(timeouts / TIMEOUTS_TO_DOUBLE) + 3 * this.#wait,
     );
-    const taking = this.#take();
-    const loan = await this.#within(timeout, taking, () => {
-      taking.then((late) => (this.#took(began), late.end("done")), () => {});
-      return "gets no connection from the pool";
-    });
-    let how: Parameters<Loan<On>["end"]>[0] = "failed";
+    const kept = this.#kept;
+    kept?.timer.cancel();
+    this.#kept = undefined;
+    const held = kept ?? await this.#borrow(timeout);
+    let how: "failed" | "silent" = "failed";
     try {
-      const working = work(loan.on);
-      working.then(() => this.#took(began), () => {});
-      const result = await this.#within(timeout, working, () => {
-        how = "silent";
-        this.#timeouts.set(kind, timeouts + 1);
-        return "gets no answer from the database";
+      const working = work(held.loan.on);
+      working.then(() => kept === undefined ? this.#took(began) : this.answered(), () => {});
+      const result = await this.#within(working, {
+        timeout,
+        hasReceived: () => false,
+        giveUp: () => {
+          how = "silent";
+          this.#timeouts.set(kind, timeouts + 1);
+          return "gets no answer from the database";
+        },
       });
       if (this.#clock.now() - began < SILENCE) this.#timeouts.delete(kind);
-      how = "done";
+      this.#giveBack(held);
       return result;
-    } finally {
-      loan.end(how);
+    } catch (error) {
+      held.loan.end(how);
+      throw error;
     }
+  }
+
+  /** Waits for a connection for as long as the database answers others. Giving up would only lose the place in the queue. */
+  async #borrow(timeout: number): Promise<Held<On>> {
+    const began = this.#clock.now();
+    const taking = this.#take();
+    const loan = await this.#within(taking, {
+      timeout,
+      hasReceived: () => this.#clock.now() - this.#lastAnswer <= LOOK && this.#clock.now() - began < LONGEST,
+      giveUp: () => {
+        taking.then((late) => (this.#took(began), late.end("done")), () => {});
+        return "gets no connection from the pool";
+      },
+    });
+    const now = this.#clock.now();
+    const isBusy = now - began >= BUSY && !this.#clock.virtual && !loan.isPool;
+    return { loan, until: isBusy ? now + KEEP.share * (now - began) : -Infinity };
+  }
+
+  #giveBack({ loan, until }: Held<On>): void {
+    if (this.#kept !== undefined || this.#clock.now() >= until) return loan.end("done");
+    const release = (): void => {
+      this.#kept = undefined;
+      loan.end("done");
+    };
+    // A pool that closes waits for the connection.
+    this.#kept = { loan, until, timer: this.#clock.after(KEEP.pause, release, { background: false }) };
   }
 
   #took(began: number): void {
@@ -100,13 +152,13 @@ export class BorrowedPool<On> {
     this.#wait = Math.max(this.#lastAnswer - began, this.#wait / 2);
   }
 
-  /** @param giveUp Called at the deadline. It returns the end of the error's sentence. */
-  #within<T>(timeout: number, work: Promise<T>, giveUp: () => string): Promise<T> {
+  /** `giveUp` is called at the deadline, and returns the end of the error's sentence. */
+  #within<T>(work: Promise<T>, { giveUp, ...silence }: SilenceOptions & { giveUp(): string }): Promise<T> {
     if (this.#clock.virtual) return work;
     return new Promise((resolve, reject) => {
       // This timer does not count the time in which the process is frozen.
-      const timer = afterSilence(this.#clock, { timeout, hasReceived: () => false }, () => {
-        const detail = `The outbox ${giveUp()} within ${Math.round(timeout / 1_000)} s`;
+      const timer = afterSilence(this.#clock, silence, () => {
+        const detail = `The outbox ${giveUp()} within ${Math.round(silence.timeout / 1_000)} s`;
         reject(new MuonError("deadline_exceeded", detail, { id: "muon.outbox" }));
       });
       void work.then(resolve, reject).finally(() => timer.cancel());

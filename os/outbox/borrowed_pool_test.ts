@@ -44,10 +44,36 @@ test("a connection that comes too late is returned unused, and later statements 
   assert.deepEqual([state.ends, pool.wait], [["done"], 12_000]);
   assert.equal((await run(() => Promise.resolve())).state, "resolved");
   state.queue = 0;
+  await clock.advance(10);
   for (const expected of [6_000, 3_000]) {
     await run(() => Promise.resolve());
     assert.equal(pool.wait, expected);
   }
+});
+
+test("while the database answers others, a statement keeps its place in the queue", async () => {
+  const { clock, state, pool } = startPool();
+  state.queue = 20_000;
+  const result = track(pool.use("statement", () => Promise.resolve()));
+  for (let seconds = 0; seconds < 20; seconds++) await clock.advance(1_000).then(() => pool.answered());
+  assert.deepEqual([result.state, pool.wait], ["resolved", 20_000]);
+});
+
+test("in a busy pool, statements that follow each other share a connection, for a tenth of the wait", async () => {
+  const { clock, state, pool } = startPool();
+  state.queue = 1_000;
+  const ends = [];
+  void (async () => {
+    const began = clock.now();
+    for (let count = 0; count < 4; count++) {
+      await pool.use("statement", () => sleep(clock, 40));
+      ends.push(clock.now() - began);
+    }
+  })();
+  await clock.advance(2_169);
+  assert.deepEqual([ends, state.ends, pool.wait], [[1_040, 1_080, 1_120, 2_160], ["done"], 1_040]);
+  await clock.advance(1);
+  assert.deepEqual(state.ends, ["done", "done"]);
 });
 
 test("a statement that always needs longer gets its time after five timeouts, and other statements do not", async () => {
@@ -98,6 +124,10 @@ test("the check passes at once in a busy pool, until its statement fails or the 
   write = never;
   await clock.advance(3_000);
   assert.equal(await resultAfter(1_000), "pending");
+  pool.answered();
+  assert.equal(await resultAfter(300), "resolved");
+  // That statement's deadline passes, while transactions go on.
+  await clock.advance(5_000);
   pool.answered();
   assert.equal(await resultAfter(300), "resolved");
 });

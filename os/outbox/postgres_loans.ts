@@ -36,7 +36,11 @@ export function lenderOf(pool: unknown, layer: PostgresLayer<never>): () => Prom
     return () => fromPostgres4(pool as Postgres4Pool);
   }
   // Other layers hide their connections. A silent connection stays taken until the pool's own timeout.
-  const loan: Loan<RunSql> = { on: (sql, values) => layer.run(pool as never, sql, values), end() {} };
+  const loan: Loan<RunSql> = {
+    on: (sql, values) => layer.run(pool as never, sql, values),
+    isPool: true,
+    end() {},
+  };
   return () => Promise.resolve(loan);
 }
 

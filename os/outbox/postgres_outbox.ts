@@ -268,7 +268,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
 
   async #writeNothing(): Promise<void> {
     await this.prepare();
-    await this.needingTables(() => this.#pool.change([INSERT_NOTHING])).catch((error) => {
+    await this.needingTables(() => this.#pool.alone(INSERT_NOTHING)).catch((error) => {
       throw notWritable(error);
     });
   }

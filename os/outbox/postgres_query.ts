@@ -75,7 +75,7 @@ export class PostgresConnection {
     await this.query(["SELECT", ...values], { changed: sql });
   }
 
-  /** Runs a statement that may be neither in a transaction nor in a block. */
+  /** Runs a statement as it is, outside of any other statement or block. */
   async alone(sql: string): Promise<void> {
     await this.#run(this.#withSchemas(sql), []);
   }

@@ -24,6 +24,8 @@ const RETRY = { first: 100, longest: 5_000 };
  * statements, but a crash repeats the whole page.
  */
 const PAGE_TIME = 50;
+/** How long an event is taken to need before that is measured, in ms. */
+const EVENT_TIME = 5;
 /** By how much a page may be larger than the page before it. */
 const PAGE_GROWTH = 4;
 /** How long a relay goes on to further events when the outbox closes, in ms. */
@@ -54,7 +56,8 @@ export class Relay implements AsyncDisposable {
   #cleaned: number;
   /** When a relay that closes must stop, on the steady clock. */
   #end = Infinity;
-  #pageSize = BATCH;
+  /** How many events the last page has published, and how long each took in ms. */
+  #lastPage = { events: 0, eventTime: EVENT_TIME };
   /** The last page of a store with a pool, until the next round has settled it. */
   #unsettled: Relayed | undefined;
   /** The page that was read while the last page was published, and its lanes. */
@@ -188,7 +191,7 @@ export class Relay implements AsyncDisposable {
   }
 
   async #read(lanes: readonly string[], except?: readonly OutboxEntry[]): Promise<readonly OutboxEntry[]> {
-    const [limit, { skip }] = [this.#pageSize, this.#publisher.failing];
+    const [limit, { skip }] = [this.#pageSize(), this.#publisher.failing];
     const found = await Promise.all(lanes.map((lane) => this.#store.oldest(lane, skip, { limit, except })));
     return inOrder(found.flat(), limit);
   }
@@ -205,7 +208,8 @@ export class Relay implements AsyncDisposable {
       this.#publisher.failing.skip.size === 0;
     const reading = readsAhead ? this.#read(lanes, entries).catch((): never[] => []) : undefined;
     const { relayed, mustWait } = await this.#publisher.publish(entries, mayGoOn);
-    this.#resize(relayed.published.length, clock.now() - began);
+    const events = relayed.published.length;
+    this.#lastPage = { events, eventTime: Math.max(clock.now() - began, 1) / Math.max(events, 1) };
     const next = await reading;
     if (next?.length && relayed.published.length === entries.length) this.#ahead = { lanes, entries: next };
     if (store.wait === undefined) await store.settle(relayed);
@@ -227,13 +231,14 @@ export class Relay implements AsyncDisposable {
     this.#unsettled = undefined;
   }
 
-  /** Chooses the size of the next page, from the number of events that were published in some time. */
-  #resize(events: number, ms: number): void {
+  /** Returns how many events to read. In a busy pool, the pages are large from the start, as each costs a long wait. */
+  #pageSize(): number {
     const { wait = 0, largestPage = BATCH } = this.#store;
-    const affordable = Math.floor(events * (PAGE_TIME + wait) / Math.max(ms, 1));
-    const size = Math.min(affordable, PAGE_GROWTH * events, largestPage);
+    const { events, eventTime } = this.#lastPage;
+    const grown = Math.max(PAGE_GROWTH * events, wait / EVENT_TIME);
+    const size = Math.min((PAGE_TIME + wait) / eventTime, grown, largestPage);
     // Whole batches, so that a store has few different statements to prepare.
-    this.#pageSize = BATCH * 2 ** Math.max(0, Math.floor(Math.log2(size / BATCH)));
+    return BATCH * 2 ** Math.max(0, Math.floor(Math.log2(size / BATCH)));
   }
 
   /** Waits, but not once the outbox closes. */

@@ -9,6 +9,7 @@ import { ANY_BROKER } from "../../runtime/model/event.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
+import { isLate } from "./borrowed_pool.ts";
 import { LaneFinder } from "./lane_finder.ts";
 import { LossDetector } from "./loss_detector.ts";
 import type { EventName } from "./outbox_entries.ts";
@@ -245,7 +246,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
     try {
       return await work();
     } catch (error) {
-      this.#prepared = undefined;
+      if (!isLate(error)) this.#prepared = undefined;
       throw error;
     }
   }

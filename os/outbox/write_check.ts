@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import type { BorrowedPool } from "./borrowed_pool.ts";
+import { type BorrowedPool, isLate } from "./borrowed_pool.ts";
 
 /** How long a check waits for its statement before it asks whether the pool is just busy, in ms. */
 const PATIENCE = 300;
@@ -14,7 +14,8 @@ const PATIENCE = 300;
 const RECENT = 2_500;
 
 /** Returns the error for an outbox to which a transaction could add no event. */
-export function notWritable(cause: unknown): MuonError {
+export function notWritable(cause: unknown): unknown {
+  if (isLate(cause)) return cause;
   const detail = `The outbox cannot be written: ${MuonError.from(cause).detail}`;
   return new MuonError("unavailable", detail, { id: "muon.outbox", cause });
 }
@@ -40,14 +41,14 @@ export class WriteCheck {
     this.#write = write;
   }
 
-  /** @throws {MuonError} `unavailable`, if the outbox cannot be written. */
+  /** @throws {MuonError} `unavailable` or `deadline_exceeded`, if the outbox cannot be written. */
   async run(): Promise<void> {
     const running = this.#running ??= this.#ask().finally(() => this.#running = undefined);
     if (this.#hasPassed && !this.#clock.virtual) {
       const over = new AbortController();
       const waited = sleep(this.#clock, PATIENCE, { signal: over.signal, background: true });
-      await Promise.race([running, waited]).finally(() => over.abort());
-      if (this.#clock.now() - this.#pool.lastAnswer < RECENT + 2 * this.#pool.wait) return;
+      await Promise.race([running.catch(() => {}), waited]).finally(() => over.abort());
+      if (this.#hasPassed && this.#clock.now() - this.#pool.lastAnswer < RECENT + 2 * this.#pool.wait) return;
     }
     await running;
   }
@@ -57,7 +58,8 @@ export class WriteCheck {
       await this.#write();
       this.#hasPassed = true;
     } catch (error) {
-      this.#hasPassed = false;
+      // A late answer says nothing about the right to write. If the database is silent, `run` notices that.
+      if (!isLate(error)) this.#hasPassed = false;
       throw error;
     }
   }
