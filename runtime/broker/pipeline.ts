@@ -34,7 +34,7 @@ export function pipeline(
       const sends = messages.map(({ topic, message }) => prepare(topic, message));
       const failed = new AbortController();
       const stop = signal === undefined ? failed.signal : AbortSignal.any([signal, failed.signal]);
-      const stored: (number | undefined)[] = sends.map(() => undefined);
+      const stored = new Array<number | undefined>(sends.length).fill(undefined);
       const settled = sends.map((send, at) =>
         send(stop).then((receivers) => stored[at] = receivers, (error) => failed.abort(error))
       );

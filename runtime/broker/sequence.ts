@@ -51,7 +51,7 @@ export class Sequence {
   /** Returns the results of the stored messages. An error may be the fault of any one message, so it is not passed on. */
   async #together(items: readonly Item[]): Promise<readonly (number | undefined)[]> {
     if (items.length === 1 || this.#isBroken || items.some(({ signal }) => signal?.aborted)) return [];
-    return await this.#driver.publishAll!(items, { signal: items[0]!.signal }).catch(() => []);
+    return await this.#driver.publishAll!(items, { signal: items[0]!.signal }).catch((): number[] => []);
   }
 
   /** Sends the messages that are not stored yet. Each gets its result at once, so that its publisher sees the progress. */

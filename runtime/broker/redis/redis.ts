@@ -140,7 +140,7 @@ function redisDriver(
 
   /** Waits for a write. The first one to a topic also stores its retention. */
   async function written<T>(topics: readonly string[], write: Promise<T>): Promise<T> {
-    const retained = topics.flatMap((topic) => sweeper.retain(topic, "publisher") ?? []);
+    const retained = topics.map((topic) => sweeper.retain(topic, "publisher")).filter(Boolean);
     try {
       return await write;
     } catch (error) {
