@@ -8,7 +8,7 @@ import { SteppedClock } from "../../tests/support/stepped_time.ts";
 /** Returns what a service shows of its outbox. */
 async function signsOf({ mesh }) {
   const { unready, stalled } = await mesh.call("shop", "Debug.Health", undefined);
-  return { unready, stalled, gauge: /^muon_outbox_stalled\{.*\} (\d)$/m.exec(await mesh.metrics())?.[1] };
+  return { unready, stalled, gauge: /^muon_relay_stalled\{.*\} (\d)$/m.exec(await mesh.metrics())?.[1] };
 }
 
 const WELL = { unready: undefined, stalled: undefined, gauge: "0" };

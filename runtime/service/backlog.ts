@@ -160,7 +160,7 @@ export class Backlog {
         ({ refused }) => refused,
       ),
       family(this.#relays, ([name]) => ({ outbox: name }))(
-        "muon_outbox_stalled",
+        "muon_relay_stalled",
         "1 if this process has long been unable to publish the events of an outbox.",
         ([, reason]) => Number(reason !== undefined),
       ),
