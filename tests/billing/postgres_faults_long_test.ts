@@ -28,8 +28,15 @@ const SLOW_CHARGES = [
   "CREATE TRIGGER slowly BEFORE INSERT ON charges FOR EACH ROW EXECUTE FUNCTION slowly()",
 ];
 
-/** Fails the last charge of each run until the constraint is dropped, so that a slow deploy still finds runs to continue. */
-const HOLD_LAST_CHARGES = `ALTER TABLE charges ADD CONSTRAINT held CHECK (invoice NOT LIKE '%/${PERIODS}')`;
+/**
+ * Fails the last charge of each run while `hold` has a row, so that a slow deploy still finds runs to continue.
+ * Dropping the constraint could wait forever for a lock, because `psql` blocks the proxy of the lock's holder.
+ */
+const HOLD_LAST_CHARGES = [
+  "CREATE TABLE hold AS SELECT 1",
+  "CREATE FUNCTION is_held() RETURNS boolean LANGUAGE sql AS 'SELECT EXISTS (SELECT FROM hold)'",
+  `ALTER TABLE charges ADD CHECK (invoice NOT LIKE '%/${PERIODS}' OR NOT is_held())`,
+];
 
 /** Notes each committed change of a subscription. Every tenth fails at its commit, after its event was written. */
 const NOTED_CHANGES = [
@@ -76,7 +83,7 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   const { database, folder, releaseFolder = folder } = project;
   const folders = new Set([releaseFolder, folder]);
   const count = (rows: string): number => Number(psql(database.primary, `SELECT count(*) FROM ${rows}`));
-  psql(database.primary, ...SLOW_CHARGES, ...NOTED_CHANGES, HOLD_LAST_CHARGES);
+  psql(database.primary, ...SLOW_CHARGES, ...NOTED_CHANGES, ...HOLD_LAST_CHARGES);
   const startNodes = (): Promise<Spawned[]> =>
     Promise.all([project.startNode("node", releaseFolder), project.startNode("bun")]);
   // As in an upgrade, the release creates the tables.
@@ -123,7 +130,7 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   nodes = await startNodes();
   assert.deepEqual(await Promise.all(oldNodes.map((node) => node.stop())), [0, 0]);
   assert.ok(count("charges") < PERIODS * CUSTOMERS.old, "the new code has old runs to continue");
-  psql(database.primary, "ALTER TABLE charges DROP CONSTRAINT held");
+  psql(database.primary, "DELETE FROM hold");
   for (let i = 0; i < CUSTOMERS.new; i++) {
     await subscribe(site, `new${i}@example.com`);
   }
