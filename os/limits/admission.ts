@@ -56,7 +56,7 @@ export interface Arrival {
   readonly waits: boolean;
   /** The time of the turn that it has booked, or {@link UNRECOGNIZED}. @default {it has booked none} */
   readonly booked?: number | undefined;
-  /** If it is told a time after this one, it comes earlier, for a recheck. @default {Infinity} */
+  /** Work whose turn is after this time returns earlier, for a recheck. @default {Infinity} */
   readonly horizon?: number;
 }
 

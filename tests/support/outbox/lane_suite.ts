@@ -43,7 +43,7 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
     const slow = await service(name, { ...options, fails: () => response.promise, clock });
     await slow.write(words);
     await world.until(() => slow.tried.length === 1, 1, clock);
-    // A lease ends by the server's clock, or in SQLite by the wall clock of whoever asks.
+    // A lease ends by the server's clock, or in SQLite by the wall clock of the process that reads the lease.
     const renewing = setInterval(() => clock.advance(500), 500);
     void response.promise.then(() => clearInterval(renewing));
     return slow;
