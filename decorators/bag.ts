@@ -62,8 +62,8 @@ export interface WorkflowParts extends Required<Omit<JobDefinition, "member">> {
 export interface WorkflowNote {
   /** Distinguishes it from the other notes. */
   readonly as: "workflow";
-  /** Returns what the decorated member adds. */
-  partsOf(member: string): WorkflowParts;
+  /** Returns what the decorated member adds. `jobs` has all jobs of its service once the scan has ended. */
+  partsOf(member: string, jobs: readonly JobDefinition[]): WorkflowParts;
 }
 
 /** The arguments of one decorator of a member. */

@@ -177,7 +177,7 @@ function read(cls: Class, target: object): ServiceDefinition {
         jobs.push({ member, scheduler: note.scheduler });
         uses.add(note.scheduler);
       } else if (note.as === "workflow") {
-        const { methods, ...job } = note.partsOf(member);
+        const { methods, ...job } = note.partsOf(member, jobs);
         jobs.push({ member, ...job });
         uses.add(job.scheduler);
         for (const added of methods) {

@@ -11,11 +11,12 @@ import type { Declared } from "../../runtime/model/declared_errors.ts";
 import { timeoutProblem } from "../../runtime/model/definition.ts";
 import type { ServiceContract } from "../../runtime/model/endpoint.ts";
 import { MuonError, ofCall } from "../../runtime/model/errors.ts";
+import { Metadata } from "../../runtime/model/metadata.ts";
 import type { Returned, Sendable } from "../../runtime/model/input.ts";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { memberOf } from "./endpoints.ts";
-import type { RunState, RunStatus } from "./flow.ts";
+import type { OutputOf, RunState, RunStatus } from "./flow.ts";
 import type { WorkflowOperation } from "./options.ts";
 
 /** A value and the options of its call. The value may be left out if its type allows `undefined`. */
@@ -46,6 +47,13 @@ export interface WorkflowRun<I, R, S> {
   cancel(options?: CallOptions): Promise<void>;
   /** Tries a blocked run again now. */
   resume(options?: CallOptions): Promise<void>;
+  /**
+   * For operators and tests: lets a failed run go on, if it has undone nothing. The workflow's interceptors do not run. As
+   * `muon workflows`, this process needs the key file of the user who runs the service, or a client certificate.
+   *
+   * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
+   */
+  retry(options?: Pick<CallOptions, "signal" | "timeout">): Promise<void>;
   /** Returns the state of the run, and what it waits for. */
   status(options?: CallOptions): Promise<RunStatus>;
   /**
@@ -61,12 +69,25 @@ type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
   : never;
 
 type RunOf<F> = F extends (input: infer I, flow: never) => infer R
-  ? WorkflowRun<Sendable<I>, Promise<Returned<Awaited<R>>> & Declared<F, MuonError>, SignalsOf<F>>
+  ? WorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
   : never;
+
+/** Options of a function of {@link Workflows}. */
+export interface RunOptions {
+  /**
+   * In a workflow with `perAccount`, the account whose run is meant. A caller with a token needs the scope `muon:runs` for it.
+   *
+   * @default {the caller's account}
+   */
+  readonly account?: string;
+}
 
 /** The workflows of a service class. Each is a function that returns the run with an id. */
 export type Workflows<T> = {
-  readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (id: string) => RunOf<T[K]>;
+  readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
+    id: string,
+    options?: RunOptions,
+  ) => RunOf<T[K]>;
 };
 
 /** What the operation `result` responds with. */
@@ -75,7 +96,14 @@ export interface RunResult {
   readonly state: RunState;
   /** The output of a run that is done. */
   readonly output?: unknown;
+  /** Why the run is blocked. It is left out if the workflow exposes `result` or `status`. */
+  readonly reason?: string;
 }
+
+/** The metadata with the name of a caller that a gateway has authenticated. */
+export const CALLER_NAME = "muon-account";
+/** The metadata with {@link RunOptions.account}. */
+export const RUN_ACCOUNT = "muon-run-account";
 
 type Endpoints = Record<string, (input: object, options?: CallOptions) => Promise<never>>;
 
@@ -105,18 +133,28 @@ export function workflows<T>(
   const runOf = (
     workflow: string,
     id: string,
+    { account }: RunOptions = {},
   ): WorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
     const call = async (
       operation: WorkflowOperation,
       fields: object,
       options?: CallOptions,
-    ): Promise<never> => await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, options);
+    ): Promise<never> =>
+      await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, actingFor(account, options));
     return {
       id,
       start: async (input, options) => void await call("start", { input }, options),
       send: async (signal, ...[data, options]) => void await call("send", { signal, data }, options),
       cancel: async (options) => void await call("cancel", {}, options),
       resume: async (options) => void await call("resume", {}, options),
+      retry: async (options) => {
+        const { retryAsOperator } = await outsideOfTime(
+          caller.use(clockOfCaller),
+          import("./inspect/operator_call.ts"),
+        );
+        const name = typeof service === "string" ? service : service.name;
+        await retryAsOperator(caller, { service: name, workflow, id, account }, options);
+      },
       status: (options) => call("status", {}, options),
       result: (options = {}) => outputOf(caller, options, (limited) => call("result", {}, limited)),
     };
@@ -124,8 +162,17 @@ export function workflows<T>(
   return new Proxy({} as Workflows<T>, {
     // With `then`, the client would pass for a promise.
     get: (_, name) =>
-      typeof name === "symbol" || name === "then" ? undefined : (id: string) => runOf(name, id),
+      typeof name === "symbol" || name === "then"
+        ? undefined
+        : (id: string, how?: RunOptions) => runOf(name, id, how),
   });
+}
+
+/** In a workflow without a guard, the caller's name decides. */
+function actingFor(account: string | undefined, options: CallOptions | undefined): CallOptions | undefined {
+  if (account === undefined) return options;
+  const metadata = Metadata.from(options?.metadata).with({ [CALLER_NAME]: account, [RUN_ACCOUNT]: account });
+  return { ...options, metadata };
 }
 
 /** Returns how long one call of `result` waits at most, in ms. In virtual time, days should pass with few calls. */
@@ -143,14 +190,15 @@ async function outputOf(
   if (problem !== undefined) throw new RangeError(problem);
   const clock = caller.use(clockOfCaller);
   const deadline = clock.now() + Math.min(timeout, caller.remaining?.() ?? Infinity);
+  let last: RunResult | undefined;
   let failingSince: number | undefined;
   for (let left = deadline - clock.now(); left > 0; left = deadline - clock.now()) {
     try {
-      const { state, output } = await ask({
+      last = await ask({
         ...options,
         timeout: Math.ceil(Math.min(left, longestWait(clock))),
       });
-      if (state === "done") return output;
+      if (last.state === "done") return last.output;
       failingSince = undefined;
     } catch (error) {
       failingSince ??= clock.now();
@@ -161,7 +209,9 @@ async function outputOf(
     }
     await sleep(clock, Math.max(0, Math.min(RESULT.pause, deadline - clock.now())));
   }
-  throw ofCall(
-    new MuonError("deadline_exceeded", "The run has not ended in time. It goes on", { id: "muon.workflow" }),
-  );
+  const prospect = last?.state === "blocked"
+    ? `It is blocked${last.reason ? `: ${last.reason}` : ""}`
+    : "It goes on";
+  const text = `The run has not ended in time. ${prospect}`;
+  throw ofCall(new MuonError("deadline_exceeded", text, { id: "muon.workflow" }));
 }

@@ -6,10 +6,12 @@
 
 import type { AddedMethod } from "../../decorators/bag.ts";
 import type { Context } from "../../runtime/model/context.ts";
+import type { EndpointDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
 import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/workflow.ts";
+import type { Operations } from "./operations.ts";
 import { OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
 import { RUN_ID, schemasOf } from "./schemas.ts";
 
@@ -22,6 +24,11 @@ export interface WorkflowCall {
   /** Id of the run. */
   readonly id: string;
 }
+
+type OperationsOf = (ctx: Context) => Promise<Operations>;
+
+/** Leads a guard from the handler of an endpoint to its workflow. */
+const operationsBehind = new WeakMap<AddedMethod["handle"], OperationsOf>();
 
 const DESCRIPTIONS: Readonly<Record<WorkflowOperation, string>> = {
   start: "Starts a run under an id. A second start with the same input does nothing.",
@@ -55,6 +62,25 @@ export function workflowCallOf({ definition, input }: Invocation): WorkflowCall 
   return { workflow, operation: operation as WorkflowOperation, id };
 }
 
+/**
+ * For guards: returns the account that has started the run of a call. It is `undefined` if the run does not exist, has no
+ * account, or the call is not for a workflow.
+ *
+ * @example
+ * ```ts
+ * const notOwnRequest: Interceptor = (next) => async (call) => {
+ *   if (await starterOf(call) !== accountOf(call)!.id) return next(call);
+ *   throw new MuonError("permission_denied", "Somebody else must approve your request");
+ * };
+ * ```
+ */
+export async function starterOf(call: Invocation): Promise<string | undefined> {
+  const { addedHandler } = (call.definition ?? {}) as Partial<EndpointDefinition>;
+  const operationsOf = addedHandler && operationsBehind.get(addedHandler);
+  if (operationsOf === undefined) return undefined;
+  return await (await operationsOf(call.context!)).starterOf(workflowCallOf(call)!, call.context!);
+}
+
 /** Returns the name under which a client finds an operation: `fulfilStart`. */
 export function memberOf(workflow: string, operation: WorkflowOperation): string {
   return workflow + operation[0]!.toUpperCase() + operation.slice(1);
@@ -64,7 +90,7 @@ export function memberOf(workflow: string, operation: WorkflowOperation): string
 export function methodsOf(
   workflow: string,
   settings: WorkflowSettings,
-  operationsOf: (ctx: Context) => Promise<Record<WorkflowOperation, (input: never, ctx: Context) => unknown>>,
+  operationsOf: OperationsOf,
 ): AddedMethod[] {
   const { signals, routes, expose, errors, interceptors = [], description } = settings;
   const schemas = schemasOf(settings);
@@ -73,7 +99,7 @@ export function methodsOf(
   );
   return operations.map((operation) => ({
     member: memberOf(workflow, operation),
-    handle: async (input, ctx) => await (await operationsOf(ctx))[operation](input as never, ctx),
+    handle: handlerOf(operation, operationsOf),
     note: {
       as: "method",
       kind: "unary",
@@ -94,6 +120,13 @@ export function methodsOf(
       },
     },
   }));
+}
+
+function handlerOf(operation: WorkflowOperation, operationsOf: OperationsOf): AddedMethod["handle"] {
+  const handle: AddedMethod["handle"] = async (input, ctx) =>
+    await (await operationsOf(ctx)).serve(operation, input as never, ctx);
+  operationsBehind.set(handle, operationsOf);
+  return handle;
 }
 
 /** If the path of a route has all other fields, its body is the input or the signal's data alone. */

@@ -30,19 +30,20 @@ export interface Engine {
 /** Creates the engine of a workflow. It does nothing until its worker is started, or an operation is called. */
 export function createEngine(
   workflow: NamedWorkflow,
-  store: Store,
+  { store, findSibling }: Pick<EngineParts, "findSibling"> & { readonly store: Store },
   { system, log }: ResourceContext,
 ): Engine {
-  const { service, member, settings } = workflow;
+  const { service, member } = workflow;
   const { clock, platform } = system;
   const runs = new RunStore(store, new Keys(service, member));
   const parts: EngineParts = {
     workflow,
     runs,
-    gates: new Gates(runs, settings.limit, clock),
+    gates: new Gates(runs, workflow, clock),
     endings: new Endings(),
     system,
     log: log.with({ service, workflow: member }),
+    findSibling,
     nextTurn: () => clock.nextTurn?.() ?? new Promise((resolve) => platform.endOfTurn(resolve)),
   };
   const worker = new Worker(parts);

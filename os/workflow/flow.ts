@@ -8,6 +8,7 @@ import type { Parsed } from "../../decorators/types.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { RetryPolicy } from "../../runtime/model/policy.ts";
 import type { AnySchema } from "../../runtime/model/schema.ts";
+import type { Logger } from "../../runtime/system/log.ts";
 
 /** The signals of a workflow: the schema of each signal's data, by name. */
 export type Signals = Readonly<Record<string, AnySchema>>;
@@ -48,9 +49,31 @@ export interface StepOptions<T> {
   ) => unknown;
   /** How the step is repeated after a failure. @default {20 attempts, with pauses that grow from 1 s to 1 minute} */
   readonly retry?: Partial<RetryPolicy>;
+  /**
+   * Gets what an attempt has thrown, if the step is repeated. Returns the pause before the next attempt in ms, such as that of
+   * a header `Retry-After`, or `undefined` for the pause of `retry`.
+   */
+  readonly retryAfter?: (error: unknown) => number | undefined;
   /** Timeout of one attempt of the step or of its undo, in ms; `Infinity`: no limit. @default {300_000} */
   readonly timeout?: number;
 }
+
+/** Options of {@link Flow.call}. */
+export interface ChildOptions<T> {
+  /** Id of the child. @default {the id of this run, the name of the call, and some hexadecimal digits} */
+  readonly id?: string;
+  /** Reverses the child if this run fails or is canceled. `output` is `undefined` unless the child is done. */
+  readonly undo?: (ctx: Context, output: Recorded<T> | undefined, attempt: StepAttempt) => unknown;
+}
+
+/** What {@link Flow.restart} returns, for the method to return it. `I` is the new input. */
+export interface Restart<I> {
+  /** The new input. */
+  readonly "~restart": I;
+}
+
+/** The output of a workflow whose method returns `R`. */
+export type OutputOf<R> = Exclude<Awaited<R>, Restart<unknown>>;
 
 /** A signal that a wait has taken. */
 export type Received<S, K extends keyof S> = K extends unknown
@@ -59,15 +82,17 @@ export type Received<S, K extends keyof S> = K extends unknown
 
 /**
  * The second argument of a workflow's method. The method is run again from its beginning whenever the run continues, so it
- * may await only what `flow` returns. Names of steps, sleeps and waits must be unique in a run.
+ * may await only what `flow` returns. Names of steps, sleeps, waits and calls must be unique in a run.
  */
 export interface Flow<S extends Signals = Record<never, never>> {
   /** For the compiler only. Never has a value. */
   readonly "~signals"?: S;
   /** Id of the run. */
   readonly id: string;
-  /** The `version` that the workflow had when the run started. */
+  /** The `version` that the workflow had when the run started, or last restarted. */
   readonly version: number;
+  /** Writes a line only when the method passes that point for the first time, and not in replays. */
+  readonly log: Logger;
   /** Returns when the last step, sleep or wait ended, or else when the run began, in ms since the epoch. */
   now(): number;
   /**
@@ -91,6 +116,31 @@ export interface Flow<S extends Signals = Record<never, never>> {
     signals: K | readonly K[],
     options: { readonly timeout?: number | Date },
   ): Promise<Received<S, K> | undefined>;
+  /**
+   * Starts a run of a workflow of the same service, and returns its output. Meanwhile this run needs no memory and no slot. If
+   * this run fails or is canceled, the child is canceled.
+   *
+   * @param workflow The method, such as `this.pack`.
+   * @throws {MuonError} The error of the child, or `canceled`. `already_exists`, if another run has the option's `id`.
+   */
+  call<I, R>(
+    name: string,
+    workflow: (input: I, flow: never) => R,
+    input: NoInfer<I>,
+    options?: ChildOptions<NoInfer<OutputOf<R>>>,
+  ): Promise<Recorded<OutputOf<R>>>;
+  /** The same with the name of the method. Nothing checks the type of the output. */
+  call<T = unknown>(
+    name: string,
+    workflow: string,
+    input?: unknown,
+    options?: ChildOptions<T>,
+  ): Promise<Recorded<T>>;
+  /**
+   * Lets the run begin anew with another input, an empty journal and the present `version`. Its id and its unread signals stay.
+   * The method must return the result: `return flow.restart(balance)`.
+   */
+  restart<I = void>(input?: I): Restart<I>;
 }
 
 /** The states of a run. */
@@ -100,11 +150,21 @@ export const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "
 export type RunState = typeof RUN_STATES[number];
 
 /** What a run does under a name. */
-export type TaskType = "step" | "sleep" | "wait" | "undo";
+export type TaskType = "step" | "sleep" | "wait" | "call" | "undo";
 
-/** A step, sleep, wait or undo that has not ended. */
+/** The run that {@link Flow.call} has started. */
+export interface ChildRun {
+  /** Name of its method. */
+  readonly workflow: string;
+  /** Its id. */
+  readonly id: string;
+  /** The account that it belongs to, if its workflow has `perAccount`. */
+  readonly account?: string;
+}
+
+/** A step, sleep, wait, call or undo that has not ended. */
 export interface OpenTask {
-  /** Which of the four it is. */
+  /** Which of these it is. */
   readonly type: TaskType;
   /** Its name. An undo has the name of its step. */
   readonly name: string;
@@ -112,6 +172,8 @@ export interface OpenTask {
   readonly until?: number;
   /** The signals that a wait takes. */
   readonly signals?: readonly string[];
+  /** The run that a call waits for. */
+  readonly child?: ChildRun;
 }
 
 /** What `status()` of a run returns. */
@@ -120,10 +182,12 @@ export interface RunStatus {
   readonly id: string;
   /** Its state. */
   readonly state: RunState;
-  /** The `version` that the workflow had when the run started. */
+  /** The `version` that the workflow had when the run started, or last restarted. */
   readonly version: number;
   /** When it started, in ms since the epoch. */
   readonly started: number;
+  /** How often it has restarted. @default {0} */
+  readonly restarts?: number;
   /** When it ended, in ms since the epoch. */
   readonly ended?: number;
   /** Why it is blocked, has failed, or waits for a limit. It is left out if the workflow exposes `status`. */

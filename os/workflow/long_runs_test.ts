@@ -99,7 +99,12 @@ describe("a run with many pauses", () => {
 
 test("a node keeps only long parked runs, and forgets the oldest beyond 16 MiB", () => {
   const parked = new ParkedRuns();
-  const runOf = (facts) => ({ replay: {}, unapplied: [], end: { facts, entries: 1, bytes: 6 * 2 ** 20 } });
+  const runOf = (facts) => ({
+    replay: {},
+    unapplied: [],
+    firstEntry: 0,
+    end: { facts, entries: 1, bytes: 6 * 2 ** 20 },
+  });
   for (const id of ["a", "b", "b", "c"]) parked.keep(id, runOf(64));
   parked.keep("short", runOf(63));
   assert.deepEqual(["a", "b", "c", "short", "b"].filter((id) => parked.take(id)), ["b", "c"]);

@@ -13,20 +13,33 @@ import { uuid } from "../../runtime/system/entropy.ts";
 import { CONFLICT } from "../kv/turns.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
+import { accountIn, locate } from "./accounts.ts";
 import type { RunResult } from "./client.ts";
 import type { RunStatus } from "./flow.ts";
+import type { WorkflowOperation } from "./options.ts";
 import type { EngineParts } from "./parts.ts";
 import { decode, encode, encodeValue } from "./replay/facts.ts";
 import { resultOf } from "./result.ts";
+import { retryRun } from "./retry.ts";
 import type { Worker } from "./run/worker.ts";
 import { Starter, type StartRequest } from "./start.ts";
 import { deleteRun } from "./store/deletion.ts";
-import { endedHead, type Head, statusOf, type StoredHead, type StoredSignal } from "./store/head.ts";
+import {
+  endedHead,
+  type Head,
+  isAtGate,
+  statusOf,
+  type StoredHead,
+  type StoredSignal,
+  woken,
+} from "./store/head.ts";
+import { notifying } from "./store/notices.ts";
+import { publicId } from "./store/run_id.ts";
 import type { Patience } from "./store/run_store.ts";
 
 /** Names a run. */
 export interface RunRequest {
-  /** Id of the run. */
+  /** The id under which the run is stored. */
   readonly id: string;
 }
 
@@ -44,7 +57,7 @@ interface Update {
   readonly steps?: readonly KvStep[];
 }
 
-/** The most signals that no wait has taken. */
+/** The most signals that no wait has taken. The first of each name still fits, as the run may wait for just that signal. */
 const MAX_INBOX = 1_000;
 
 /** The operations of one workflow. Their errors have the service's `id`, so that callers outside of the mesh see their texts. */
@@ -59,9 +72,23 @@ export class Operations {
     this.#starter = new Starter(parts, worker);
   }
 
+  /** Serves the call of an endpoint. Its request has the id as the caller knows it. */
+  async serve(operation: WorkflowOperation, request: SendRequest, ctx: Context): Promise<unknown> {
+    if (operation === "start") return await this.start(request, ctx);
+    const { id } = await locate(this.#parts, request.id, ctx);
+    return await this[operation]({ ...request, id }, ctx);
+  }
+
   /** Stores a new run. */
   start(request: StartRequest, ctx: Context): Promise<void> {
     return this.#starter.start(request, ctx);
+  }
+
+  /** For guards: returns the account that has started the run which a caller means. */
+  async starterOf(request: RunRequest, ctx: Context): Promise<string | undefined> {
+    const { runs } = this.#parts;
+    const stored = await runs.head((await locate(this.#parts, request.id, ctx)).id, ctx);
+    return stored === undefined || stored.head.deleting ? undefined : await accountIn(runs, stored, ctx);
   }
 
   /** Stores a signal, and wakes the run if it waits. */
@@ -88,18 +115,22 @@ export class Operations {
       if (head.ended !== undefined || head.canceled || head.state === "undoing") {
         throw tooLate(id, head, "takes no signal");
       }
-      if (head.inbox.length >= MAX_INBOX) {
+      if (head.inbox.length >= MAX_INBOX && head.inbox.some((unread) => unread.signal === signal)) {
         throw new MuonError(
           "resource_exhausted",
-          `The run "${id}" has ${MAX_INBOX} signals that it has not read`,
+          `The run "${publicId(id)}" has ${MAX_INBOX} signals that it has not read`,
         );
       }
       const inbox = [...head.inbox, { signal, digest: name, time: now }];
       // A run that waits for its limit must not be woken.
-      const wakes = head.state === "waiting" && !head.unclaimed;
+      const wakes = head.state === "waiting" && !isAtGate(head);
       return {
         head: { ...wakes ? woken(head, now) : head, inbox },
-        steps: [{ key, value: encode(sent), revision: 0 }],
+        steps: [{
+          key,
+          value: encode({ ...sent, ...head.restarts && { restarts: head.restarts } }),
+          revision: 0,
+        }],
       };
     });
   }
@@ -110,13 +141,16 @@ export class Operations {
     const updated = await this.#update(id, call, async (head, now) => {
       if (head.canceled) return undefined;
       if (head.ended !== undefined) throw tooLate(id, head, "cannot be canceled");
-      if (!head.unclaimed) return { head: { ...woken(head, now), canceled: true } };
+      // The undos of a run that was retried need its place, too.
+      if (!head.unclaimed) return { head: { ...head.requeued ? head : woken(head, now), canceled: true } };
+      const ended = endedHead(head, { state: "canceled", ended: now, lastEntry: 1, retention });
       return {
-        head: {
-          ...endedHead(head, { state: "canceled", ended: now, lastEntry: 1, retention }),
-          canceled: true,
-        },
-        steps: [runs.appending(id, 1, [{ kind: "end", time: now }]), ...await gates.leaving(head)],
+        head: { ...ended, canceled: true },
+        steps: [
+          runs.appending(id, 1, [{ kind: "end", time: now }]),
+          ...await gates.leaving(head),
+          ...await notifying(runs, ended, call),
+        ],
       };
     });
     if (updated?.head.ended !== undefined) endings.ended(id, { state: "canceled" });
@@ -128,6 +162,11 @@ export class Operations {
       if (head.ended !== undefined) throw tooLate(id, head, "cannot be resumed");
       return head.state === "blocked" ? { head: { ...woken(head, now), blocks: undefined } } : undefined;
     });
+  }
+
+  /** For operators: lets a failed run go on, if it has undone nothing. */
+  async retry({ id }: RunRequest, call: Patience): Promise<void> {
+    this.#worker.expect((await retryRun(this.#parts, id, call)).due);
   }
 
   /** Describes a run. A reason may quote any error of a step, which is not for callers outside of the mesh. */
@@ -153,11 +192,12 @@ export class Operations {
       if (head.ended === undefined && (head.state !== "blocked" || head.owner !== undefined)) {
         throw new MuonError(
           "failed_precondition",
-          `The run "${id}" has not ended and is not blocked: cancel it first`,
+          `The run "${publicId(id)}" has not ended and is not blocked: cancel it first`,
         );
       }
       const ended = endedHead(head, { state: "canceled", ended: now, lastEntry: 0, retention: 0 });
-      return { head: { ...ended, deleting: true }, steps: await gates.leaving(head) };
+      const steps = [...await gates.leaving(head), ...await notifying(runs, ended, call)];
+      return { head: { ...ended, deleting: true }, steps };
     });
     await deleteRun(runs, deleting!);
   }
@@ -179,20 +219,14 @@ export class Operations {
       );
       if (revision === undefined) return CONFLICT;
       const updated = { id, head: update.head, revision };
-      if (update.head.ended === undefined && !this.#worker.slots?.wake(updated)) {
-        this.#worker.expect(update.head.due);
-      }
+      if (update.head.ended !== undefined) this.#worker.expectParentOf(update.head);
+      else if (!this.#worker.slots?.wake(updated)) this.#worker.expect(update.head.due);
       return updated;
     });
   }
 }
 
-/** Makes a run due. An owner notices a change by its next commit. */
-function woken(head: Head, now: number): Head {
-  return head.owner === undefined ? { ...head, due: Math.min(head.due ?? now, now) } : head;
-}
-
 function tooLate(id: string, { canceled, state }: Head, consequence: string): MuonError {
   const why = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
-  return new MuonError("failed_precondition", `The run "${id}" ${why}, so it ${consequence}`);
+  return new MuonError("failed_precondition", `The run "${publicId(id)}" ${why}, so it ${consequence}`);
 }

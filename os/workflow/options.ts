@@ -72,6 +72,13 @@ export interface WorkflowOptions<
    * @default {"fail"}
    */
   readonly onFault?: "block" | "fail";
+  /**
+   * Whether each run belongs to the account that has started it. Each account then has its own ids, and callers without an
+   * account are refused. Set it wherever users can reach the workflow.
+   *
+   * @default {false: all callers share the runs}
+   */
+  readonly perAccount?: boolean;
   /** Limits the runs by a key, over all nodes. @default {no limit} */
   readonly limit?: WorkflowLimit<Parsed<I>>;
 }
@@ -99,6 +106,7 @@ const OTHER_NAMES = [
   "expose",
   "limit",
   "onFault",
+  "perAccount",
 ];
 
 /**
@@ -111,7 +119,7 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
   const problem = schemaProblem(options, "input") ?? schemaProblem(options, "output") ??
     errorsProblem(options) ??
     interceptorsProblem(options) ?? signalsProblem(options) ?? exposeProblem(options.expose) ??
-    onFaultProblem(options.onFault);
+    onFaultProblem(options.onFault) ?? perAccountProblem(options.perAccount);
   if (problem !== undefined) throw new TypeError(problem);
   if (options.interceptors?.some((interceptor) => "installShortcut" in interceptor)) {
     throw new TypeError(
@@ -166,6 +174,11 @@ function exposeProblem(expose: unknown = []): string | undefined {
 function onFaultProblem(onFault: unknown = "fail"): string | undefined {
   if (onFault === "block" || onFault === "fail") return undefined;
   return `onFault must be "block" or "fail": current value is ${valueText(onFault)}`;
+}
+
+function perAccountProblem(perAccount: unknown = false): string | undefined {
+  if (typeof perAccount === "boolean") return undefined;
+  return `perAccount must be true or false: current value is ${valueText(perAccount)}`;
 }
 
 function limitOf(limit: WorkflowLimit<unknown>): Required<WorkflowLimit<unknown>> {

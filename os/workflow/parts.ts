@@ -6,6 +6,7 @@
 
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
+import type { Engine } from "./engine.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 import type { Endings } from "./run/endings.ts";
 import type { Gates } from "./store/gates.ts";
@@ -25,6 +26,8 @@ export interface EngineParts {
   readonly system: System;
   /** Adds the service and the workflow to each line. */
   readonly log: Logger;
+  /** Returns a workflow of the same service, if this code has it. */
+  readonly findSibling: (member: string) => Engine | undefined;
   /** Resolves after all microtasks. Virtual time stands still until then. */
   readonly nextTurn: () => Promise<void>;
 }

@@ -11,7 +11,9 @@ import type { EngineParts } from "./parts.ts";
 import { decode, decodeError, ERROR_ID, type Fact } from "./replay/facts.ts";
 import type { RunEnd } from "./run/endings.ts";
 import { Wakeup } from "./run/wakeup.ts";
-import type { StoredHead } from "./store/head.ts";
+import type { Head, StoredHead } from "./store/head.ts";
+import { publicId } from "./store/run_id.ts";
+import type { Patience, RunStore } from "./store/run_store.ts";
 
 /** The first and the longest pause between two reads of the head, in ms. Another node may end the run. */
 const POLL = { first: 50, longest: 1_000 } as const;
@@ -20,7 +22,7 @@ const MARGIN = 1_000;
 
 /** The run that a caller waits for. */
 export interface AwaitedRun {
-  /** Id of the run. */
+  /** The id under which the run is stored. */
   readonly id: string;
   /** Whether this node works on the run, and so will probably end it. */
   readonly isHere: (stored: StoredHead) => boolean;
@@ -41,6 +43,7 @@ export async function resultOf(
   const deadline = clock.now() + time - Math.min(MARGIN, time / 5);
   const wakeup = new Wakeup();
   let endedHere: RunEnd | undefined;
+  let isWarned = false;
   using _listening = endings.listen(id, (end) => {
     endedHere = end;
     wakeup.raise();
@@ -56,30 +59,67 @@ export async function resultOf(
     );
     for (let pause: number = POLL.first;; pause = Math.min(2 * pause, POLL.longest)) {
       const stored = await runs.existing(id, ctx);
-      if (stored.head.ended !== undefined) return responseTo(id, await endOf(parts, stored, ctx));
+      if (stored.head.ended !== undefined) {
+        const end = await endOf(runs, stored, ctx);
+        if (end !== undefined) return responseTo(id, end);
+        await checkRetried(runs, stored, ctx);
+        continue;
+      }
+      if (stored.head.state === "blocked" && clock.at !== undefined && !isWarned) {
+        isWarned = true;
+        // A test on a virtual clock seldom has a log, and would hang without a word.
+        console.warn(
+          `muon: result() waits for the run "${publicId(id)}", which is blocked. ${stored.head.reason}`,
+        );
+      }
       const untilRead = isNotified ? Infinity : isHere(stored) ? POLL.longest : pause;
       const wait = Math.max(0, Math.min(untilRead, deadline - clock.now()));
       if (!over.aborted) await wakeup.wait((raise) => clock.after(wait, raise));
       if (endedHere !== undefined) return responseTo(id, endedHere);
-      if (over.aborted || clock.now() >= deadline) return { state: stored.head.state };
+      if (over.aborted || clock.now() >= deadline) return unfinished(parts, stored.head);
     }
   } finally {
     responded.abort(null);
   }
 }
 
+/** Returns the error with which a run is reported that was canceled. */
+export function canceledError(id: string): MuonError {
+  return new MuonError("canceled", `The run "${id}" was canceled`, { id: ERROR_ID });
+}
+
+/** Reads how a run has ended. Returns `undefined` if the run has been deleted or retried since its head was read. */
+export async function endOf(
+  runs: RunStore,
+  { id, head }: StoredHead,
+  call: Patience,
+): Promise<RunEnd | undefined> {
+  const entry = await runs.get(runs.keys.log(id, head.lastEntry!), call);
+  const end = decode<readonly Fact[] | undefined>(entry?.value)?.at(-1);
+  return end?.kind === "end" && end.time === head.ended ? { state: head.state, value: end.value } : undefined;
+}
+
 function responseTo(id: string, { state, value }: RunEnd): RunResult {
-  if (state === "canceled") throw new MuonError("canceled", `The run "${id}" was canceled`, { id: ERROR_ID });
+  if (state === "canceled") throw canceledError(publicId(id));
   if (state === "failed") throw decodeError(value!);
   return { state, output: decode(value) };
 }
 
-async function endOf({ runs }: EngineParts, { id, head }: StoredHead, ctx: Context): Promise<RunEnd> {
-  const entry = await runs.get(runs.keys.log(id, head.lastEntry!), ctx);
-  const end = decode<readonly Fact[] | undefined>(entry?.value)?.at(-1);
-  // Between the two reads, the run may have been deleted, and its id used again.
-  if (end?.kind !== "end" || end.time !== head.ended) {
-    throw new MuonError("not_found", `The run "${id}" has been deleted`, { id: ERROR_ID });
+/** A reason may quote any error of a step, which is not for callers outside of the mesh. */
+function unfinished({ workflow: { settings: { expose } } }: EngineParts, { state, reason }: Head): RunResult {
+  const isHidden = expose.includes("result") || expose.includes("status");
+  return state === "blocked" && !isHidden ? { state, reason: reason! } : { state };
+}
+
+/** @throws {MuonError} `not_found`, if the run has been deleted instead. Its id may be in use again. */
+async function checkRetried(
+  runs: RunStore,
+  { id, head, revision }: StoredHead,
+  call: Patience,
+): Promise<void> {
+  const present = await runs.head(id, call);
+  if (present?.head.started === head.started && present.revision !== revision && !present.head.deleting) {
+    return;
   }
-  return { state: head.state, value: end.value };
+  throw new MuonError("not_found", `The run "${publicId(id)}" has been deleted`, { id: ERROR_ID });
 }

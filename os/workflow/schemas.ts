@@ -61,13 +61,16 @@ export function schemasOf(
     status: { input: run, output: described(statusJson) },
     result: {
       input: run,
-      output: described((embed) => object({ state: STATE }, { output: embed("output", output) })),
+      output: described((embed) =>
+        object({ state: STATE }, { output: embed("output", output), reason: TEXT })
+      ),
     },
   };
 }
 
 function statusJson(): Json {
-  const task = object({ type: TEXT, name: TEXT }, { until: NUMBER, signals: TEXTS });
+  const child = object({ workflow: TEXT, id: TEXT }, { account: TEXT });
+  const task = object({ type: TEXT, name: TEXT }, { until: NUMBER, signals: TEXTS, child });
   return object(
     {
       id: TEXT,
@@ -77,7 +80,7 @@ function statusJson(): Json {
       open: { type: "array", items: task },
       unread: TEXTS,
     },
-    { ended: NUMBER, reason: TEXT },
+    { restarts: NUMBER, ended: NUMBER, reason: TEXT },
   );
 }
 

@@ -13,12 +13,16 @@ import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
 import { digest } from "../responses/digest.ts";
+import type { KvStep } from "../store/kv.ts";
+import { locate } from "./accounts.ts";
+import { CALLER_NAME } from "./client.ts";
 import type { EngineParts } from "./parts.ts";
 import { encodeValue, ERROR_ID, type StartFact } from "./replay/facts.ts";
 import type { ClaimedRun } from "./run/execution.ts";
 import type { Worker } from "./run/worker.ts";
 import { deleteRun } from "./store/deletion.ts";
-import type { Head } from "./store/head.ts";
+import type { Head, Parent } from "./store/head.ts";
+import { isOwned } from "./store/run_id.ts";
 
 /** The input of the operation `start`. */
 export interface StartRequest {
@@ -28,12 +32,68 @@ export interface StartRequest {
   readonly input?: unknown;
 }
 
-interface NewRun {
-  readonly id: string;
-  readonly fact: Omit<StartFact, "time">;
+/** What follows from the input of a run. */
+export interface CheckedInput {
+  /** What its schema has returned. */
+  readonly value: Uint8Array;
   /** As {@link Head.input}. */
   readonly digest: string;
+  /** @default {the run needs no place under a limit} */
   readonly gate: string | undefined;
+}
+
+/** A run that is not stored yet. */
+export interface NewRun extends Omit<CheckedInput, "value">, Pick<Head, "account" | "parent"> {
+  /** Its stored id. */
+  readonly id: string;
+  /** Its first fact. */
+  readonly fact: Omit<StartFact, "time">;
+}
+
+/** The commit of a new run, without the steps for its head. */
+interface Creation {
+  readonly head: Head;
+  readonly facts: readonly StartFact[];
+  readonly entry: Uint8Array;
+  readonly steps: readonly KvStep[];
+}
+
+/** @throws {MuonError} `invalid_argument`, if the input does not fit its schema, or cannot be recorded. */
+export async function inputOf(
+  { workflow: { member, settings }, gates }: EngineParts,
+  given: unknown,
+  parent?: Parent,
+): Promise<CheckedInput> {
+  const what = `input of ${member}`;
+  const input = settings.input === undefined ? given : await validate(settings.input, given, what);
+  return {
+    value: encodeValue(input, what),
+    // What the schema returns may differ between two starts, such as a default of the present time.
+    digest: digest(given).slice(0, 32),
+    gate: gates.nameFor(input, parent),
+  };
+}
+
+/** Prepares the commit that stores a run. The commit is refused if the run exists, or its gate has changed. */
+export async function creating(
+  { workflow: { settings: { version } }, gates, runs, system: { clock } }: EngineParts,
+  { id, gate, account, parent, ...run }: NewRun,
+): Promise<Creation> {
+  const entering = gate === undefined ? undefined : await gates.entering(gate, id);
+  const time = Math.floor(clock.wall());
+  const head: Head = {
+    ...entering?.admission ?? { state: "running", due: time },
+    version,
+    started: time,
+    input: run.digest,
+    inbox: [],
+    unclaimed: true,
+    account,
+    ...(parent !== undefined || isOwned(id)) && { parent, format: 2 },
+  };
+  const facts = [{ ...run.fact, time }];
+  const entry = runs.appending(id, 0, facts);
+  return { head, facts, entry: entry.value, steps: [entry, ...entering?.steps ?? []] };
 }
 
 /** Starts the runs of one workflow. */
@@ -47,63 +107,52 @@ export class Starter {
   }
 
   /** Resolves once the run is stored. */
-  async start({ id, input: given }: StartRequest, ctx: Context): Promise<void> {
-    const { workflow: { member, settings }, gates, runs } = this.#parts;
-    const what = `input of ${member}`;
-    const input = settings.input === undefined ? given : await validate(settings.input, given, what);
+  async start({ id: givenId, input: given }: StartRequest, ctx: Context): Promise<void> {
+    const { workflow: { settings: { perAccount } }, gates, runs } = this.#parts;
+    let located = await locate(this.#parts, givenId, ctx);
+    const { value, ...input } = await inputOf(this.#parts, given);
     const account = ctx.values.get(ACCOUNT);
-    const run: NewRun = {
-      id,
-      fact: {
-        kind: "start",
-        value: encodeValue(input, what),
-        metadata: metadataOf(ctx),
-        account: account && encodeAccount(account),
-      },
-      // What the schema returns may differ between two starts, such as a default of the present time.
-      digest: digest(given).slice(0, 32),
-      gate: gates.nameFor(input),
+    const fact: NewRun["fact"] = {
+      kind: "start",
+      value,
+      metadata: metadataOf(ctx),
+      account: account && encodeAccount(account),
     };
     const attempt = async (): Promise<void | typeof CONFLICT> => {
-      if (await this.#create(run, ctx)) return;
+      const { id } = located;
+      const isFromBeforeOption = perAccount && !isOwned(id);
+      if (!isFromBeforeOption && await this.#create({ ...input, ...located, fact }, ctx)) return;
       const stored = await runs.head(id, ctx);
       if (stored?.head.deleting) await deleteRun(runs, stored);
-      if (stored === undefined || stored.head.deleting) return CONFLICT;
-      if (stored.head.input === run.digest) return;
-      throw new MuonError("already_exists", `The run "${id}" was started with another input`, {
+      if (stored === undefined || stored.head.deleting) {
+        if (isFromBeforeOption) located = await locate(this.#parts, givenId, ctx);
+        return CONFLICT;
+      }
+      if (stored.head.input === input.digest) return;
+      throw new MuonError("already_exists", `The run "${givenId}" was started with another input`, {
         id: ERROR_ID,
       });
     };
-    await (run.gate === undefined
-      ? runs.store.turns.run(runs.keys.of("run", id), attempt)
-      : gates.inTurn(run.gate, attempt));
+    await (input.gate === undefined
+      ? runs.store.turns.run(runs.keys.of("run", located.id), attempt)
+      : gates.inTurn(input.gate, attempt));
   }
 
   /** Returns `false` if the run exists, or its gate has changed. */
-  async #create({ id, gate, ...run }: NewRun, ctx: Context): Promise<boolean> {
-    const { workflow: { settings: { version } }, gates, runs, system: { clock } } = this.#parts;
-    const entering = gate === undefined ? undefined : await gates.entering(gate, id);
+  async #create(run: NewRun, ctx: Context): Promise<boolean> {
+    const { runs, system: { clock } } = this.#parts;
+    const { id } = run;
+    const { facts, entry, ...created } = await creating(this.#parts, run);
     const sentAt = clock.now();
-    const time = Math.floor(clock.wall());
-    const admission = entering?.admission ?? { state: "running", due: time };
-    let head: Head = { ...admission, version, started: time, input: run.digest, inbox: [], unclaimed: true };
-    const facts = [{ ...run.fact, time }];
-    const entry = runs.appending(id, 0, facts);
+    let { head } = created;
     const started = Promise.withResolvers<ClaimedRun | undefined>();
     const slots = this.#worker.slotsForNewRuns();
     if (head.state === "running" && slots?.reserve(id, started.promise)) head = slots.claimed(head);
     try {
-      const steps = [...runs.replacing({ id, revision: 0 }, head), entry, ...entering?.steps ?? []];
+      const steps = [...runs.replacing({ id, revision: 0 }, head), ...created.steps];
       const revision = await runs.commit(steps, ctx);
       if (revision === undefined) return false;
-      const journal = {
-        facts,
-        skipped: 0,
-        entries: 1,
-        bytes: entry.value.length,
-        revision,
-        last: entry.value,
-      };
+      const journal = { facts, skipped: 0, entries: 1, bytes: entry.length, revision, last: entry };
       started.resolve({ claim: { id, head, revision, sentAt }, journal });
       if (head.owner === undefined) this.#worker.expect(head.due);
       return true;
@@ -113,9 +162,10 @@ export class Starter {
   }
 }
 
-/** Returns what the steps inherit. muon's own keys are proofs and fences, which hold only for this call. */
+/** Returns what the steps inherit. muon's other keys are proofs and fences, which hold only for this call. */
 function metadataOf(ctx: StoreCall): StartFact["metadata"] {
   const traceparent = (ctx.forwarded ?? ctx.metadata).get(TRACEPARENT)!;
-  return [...ctx.metadata.with({ [TRACEPARENT]: traceparent })]
-    .filter(([key]) => !isCredential(key) && !key.startsWith("muon-") && key !== IDEMPOTENCY_KEY);
+  return [...ctx.metadata.with({ [TRACEPARENT]: traceparent })].filter(([key]) =>
+    key === CALLER_NAME || (!isCredential(key) && !key.startsWith("muon-") && key !== IDEMPOTENCY_KEY)
+  );
 }

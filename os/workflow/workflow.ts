@@ -18,19 +18,40 @@ import type { HostedJob } from "../../runtime/mesh/jobs.ts";
 import type { Context, Resource, ResourceContext } from "../../runtime/model/context.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
-import type { Scheduler } from "../../runtime/model/job.ts";
+import type { JobDefinition, Scheduler } from "../../runtime/model/job.ts";
 import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
 import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { methodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";
-import type { Flow, Recorded, Signals } from "./flow.ts";
-import { settingsOf, type WorkflowOptions, type WorkflowSettings } from "./options.ts";
+import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
+import { settingsOf, type WorkflowOptions } from "./options.ts";
+import type { NamedWorkflow } from "./replay/replay.ts";
+
+/** What a decorator has declared. */
+type Declared = Omit<NamedWorkflow, "service">;
+
+/** The workflow behind each scheduler. */
+const declarations = new WeakMap<object, Declared>();
+
+/** The engines of a process, by workflow and by the name of its service. A parent and its child reach each other here. */
+const engines: Resource<Map<Declared, Map<string, Engine>>> = { name: "workflows", open: () => new Map() };
 
 /** The method with a context in the place of its flow, as the checks of `@Method` expect it. */
 type AsMethod<V> = V extends (input: infer P, flow: infer F) => infer R
-  ? (input: P, ctx: Context & Pick<F, "~declares" & keyof F>) => R
+  ? (input: P, ctx: Context & Pick<F, "~declares" & keyof F>) => WithoutRestart<R>
   : never;
+
+type RestartsIn<R> = Extract<Awaited<R>, Restart<unknown>>;
+type WithoutRestart<R> = 0 extends 1 & Awaited<R> ? R
+  : [RestartsIn<R>] extends [never] ? R
+  : Promise<OutputOf<R>>;
+
+type RestartFit<V, Otherwise> = V extends (input: infer P, flow: never) => infer R
+  ? 0 extends 1 & Awaited<R> ? Otherwise
+  : [RestartsIn<R>] extends [Restart<P>] ? Otherwise
+  : Misfit<"flow.restart must get a value of the type of the method's input">
+  : Otherwise;
 
 type SignalsFit<V, S extends Signals> = V extends (input: never, flow: infer F) => unknown
   ? [F, Flow<S>] extends [Flow<S>, Pick<F, keyof Flow & keyof F>] ? unknown
@@ -39,7 +60,8 @@ type SignalsFit<V, S extends Signals> = V extends (input: never, flow: infer F) 
 
 type WorkflowFit<V, I, O, S extends Signals, E, D extends "value" | "descriptor"> =
   [Recorded<Parsed<I>>] extends [Parsed<I>]
-    ? unknown extends SignalsFit<V, S> ? FitWith<AsMethod<V>, I, O, "unary", E, D> : SignalsFit<V, S>
+    ? unknown extends SignalsFit<V, S> ? RestartFit<V, FitWith<AsMethod<V>, I, O, "unary", E, D>>
+    : SignalsFit<V, S>
     : Misfit<
       "the input schema returns an instance of a class, and a journal keeps only data: convert it in the method"
     >;
@@ -93,32 +115,41 @@ export function Workflow(options: WorkflowOptions = {}, ...rest: unknown[]): unk
 function noteOf(options: WorkflowOptions): WorkflowNote | string {
   try {
     const settings = settingsOf(options);
-    let parts: WorkflowParts | undefined;
-    return { as: "workflow", partsOf: (member) => parts ??= partsOf(member, settings) };
+    let scheduler: Resource<WorkflowScheduler> | undefined;
+    return {
+      as: "workflow",
+      partsOf: (member, jobs) => partsOf(scheduler ??= schedulerOf({ member, settings }), jobs),
+    };
   } catch (error) {
     return messageOf(error);
   }
 }
 
-function partsOf(member: string, settings: WorkflowSettings): WorkflowParts {
+function schedulerOf(declared: Declared): Resource<WorkflowScheduler> {
   const scheduler: Resource<WorkflowScheduler> = {
-    name: `workflow ${member}`,
-    open: (context) => new WorkflowScheduler(context, member, settings),
+    name: `workflow ${declared.member}`,
+    open: (context) => new WorkflowScheduler(context, declared),
     ready: (opened) => opened.ready(),
   };
+  declarations.set(scheduler, declared);
+  return scheduler;
+}
+
+function partsOf(scheduler: Resource<WorkflowScheduler>, jobs: readonly JobDefinition[]): WorkflowParts {
+  const { member, settings } = declarations.get(scheduler)!;
   const { version, input, signals } = settings;
   return {
     scheduler,
     methods: methodsOf(
       member,
       settings,
-      async (ctx) => (await ctx.use(scheduler).engineOf(ctx.service)).operations,
+      async (ctx) => (await ctx.use(scheduler).engineOf(ctx.service, jobs)).operations,
     ),
     workflow: {
       version,
       input,
       signals,
-      inspect: (process, service) => process.use(scheduler).inspectorOf(service),
+      inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
       replay: async (journal, how) =>
         (await import("./replay/exported.ts")).check(journal, { ...how, settings }),
     },
@@ -128,17 +159,16 @@ function partsOf(member: string, settings: WorkflowSettings): WorkflowParts {
 /** Loads the engine of a workflow. Subclasses may serve one method under several names of services. */
 export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   readonly #context: ResourceContext;
-  readonly #member: string;
-  readonly #settings: WorkflowSettings;
+  readonly #declared: Declared;
   readonly #store: Store;
-  readonly #engines = new Map<string, Engine>();
+  readonly #engines: Map<Declared, Map<string, Engine>>;
   #module: typeof import("./engine.ts") | undefined;
 
-  constructor(context: ResourceContext, member: string, settings: WorkflowSettings) {
+  constructor(context: ResourceContext, declared: Declared) {
     this.#context = context;
-    this.#member = member;
-    this.#settings = settings;
+    this.#declared = declared;
     this.#store = context.use(stores).of("muon.flow");
+    this.#engines = context.use(engines);
   }
 
   /** Resolves if the store responds, and is fit for workflows. */
@@ -147,36 +177,47 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
     await checkStore(this.#store, this.#context);
   }
 
-  /** Returns the engine of the workflow in a service. */
-  async engineOf(service: string): Promise<Engine> {
+  /** Returns the engine of the workflow in a service, whose jobs include its other workflows. */
+  async engineOf(service: string, jobs: readonly JobDefinition[] = []): Promise<Engine> {
     const { createEngine } = await this.#load();
-    let engine = this.#engines.get(service);
-    if (engine === undefined) {
-      const workflow = { service, member: this.#member, settings: this.#settings };
-      engine = createEngine(workflow, this.#store, this.#context);
-      this.#engines.set(service, engine);
-    }
-    return engine;
+    const findSibling = (name: string): Engine | undefined => {
+      const job = jobs.find(({ member, workflow }) => member === name && workflow !== undefined);
+      return job && engineFor(declarations.get(job.scheduler)!);
+    };
+    const engineFor = (declared: Declared): Engine => {
+      const byService = this.#engines.get(declared) ?? new Map<string, Engine>();
+      if (!byService.has(service)) {
+        const engine = createEngine(
+          { service, ...declared },
+          { store: this.#store, findSibling },
+          this.#context,
+        );
+        this.#engines.set(declared, byService.set(service, engine));
+      }
+      return byService.get(service)!;
+    };
+    return engineFor(this.#declared);
   }
 
   /** Returns what operators and metrics use. Its code is loaded when somebody asks. */
-  async inspectorOf(service: string): Promise<WorkflowInspector> {
+  async inspectorOf(service: string, jobs: readonly JobDefinition[]): Promise<WorkflowInspector> {
     const { inspectorOf } = await outsideOfTime(this.#context.system.clock, import("./inspect/operator.ts"));
-    return inspectorOf(await this.engineOf(service));
+    return inspectorOf(await this.engineOf(service, jobs));
   }
 
   async schedule(job: HostedJob): Promise<void> {
-    const { worker } = await this.engineOf(job.host.service.name);
+    const { worker } = await this.engineOf(job.host.service.name, job.host.service.jobs);
     await worker.workUntilStop(job);
   }
 
   async runIfDue(job: HostedJob): Promise<number> {
-    const { worker } = await this.engineOf(job.host.service.name);
+    const { worker } = await this.engineOf(job.host.service.name, job.host.service.jobs);
     return await worker.workUntilIdle(job);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all(Array.from(this.#engines.values(), ({ worker }) => worker.handOver()));
+    const own = this.#engines.get(this.#declared)?.values() ?? [];
+    await Promise.all(Array.from(own, ({ worker }) => worker.handOver()));
   }
 
   async #load(): Promise<typeof import("./engine.ts")> {

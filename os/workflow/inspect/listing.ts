@@ -6,8 +6,7 @@
 
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
 import type { EngineParts } from "../parts.ts";
-import { decode } from "../replay/facts.ts";
-import { type Head, statusOf, type StoredHead } from "../store/head.ts";
+import { decodeHead, statusOf, type StoredHead, versionIn } from "../store/head.ts";
 import { idOf, timeOf } from "../store/keys.ts";
 import type { RunStore } from "../store/run_store.ts";
 import {
@@ -36,7 +35,7 @@ export async function listRuns(
     const entries = await runs.list(runs.keys.of(area, prefix), range);
     const heads = await Promise.all(
       entries.map(({ key, value, revision }) =>
-        area === "run" ? { id: idOf(key), head: decode<Head>(value), revision } : runs.head(idOf(key))
+        area === "run" ? { id: idOf(key), head: decodeHead(value), revision } : runs.head(idOf(key))
       ),
     );
     for (const [index, stored] of heads.entries()) {
@@ -75,5 +74,5 @@ export async function summaryOf(parts: EngineParts): Promise<WorkflowSummary> {
     backlogOf(parts),
     runs.list(runs.keys.of("due"), { limit: MOST_COUNTED }),
   ]);
-  return { version, ...backlog, newer: due.filter(({ value }) => decode<number>(value) > version).length };
+  return { version, ...backlog, newer: due.filter(({ value }) => versionIn(value) > version).length };
 }

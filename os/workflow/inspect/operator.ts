@@ -14,12 +14,13 @@ import { exportJournal } from "../replay/exported.ts";
 import { ERROR_ID, type Fact } from "../replay/facts.ts";
 import { RUN_ID } from "../schemas.ts";
 import { statusOf } from "../store/head.ts";
+import { publicId } from "../store/run_id.ts";
 import { backlogOf, listRuns, summaryOf } from "./listing.ts";
 import { CHANGES, type OperatorRequest, PAGE_SIZE, type RunDetails } from "./messages.ts";
 import { timeLineOf } from "./time_line.ts";
 
 const REQUEST = fields<OperatorRequest>({
-  action: oneOf(["summary", "list", "show", "export", ...CHANGES]),
+  action: oneOf(["summary", "list", "show", "export", "retry", ...CHANGES]),
   id: optional(RUN_ID),
   prefix: optional(RUN_ID),
   state: optional(oneOf(RUN_STATES)),
@@ -59,7 +60,7 @@ async function* respond(engine: Engine, request: unknown): AsyncIterable<unknown
 
 async function change(
   { parts: { runs, log, workflow: { service } }, operations }: Engine,
-  action: "cancel" | "resume" | "delete",
+  action: "cancel" | "resume" | "retry" | "delete",
   id: string,
 ): Promise<{ readonly id: string }> {
   if (action === "resume") {
@@ -80,7 +81,7 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
   const stored = await runs.existing(id);
   const { head } = stored;
   const open = worker.slots?.executionOf(stored)?.openTasks() ?? head.open ?? [];
-  const { facts, damage } = await runs.journal(id);
+  const { facts, damage } = await runs.journal(id, head);
   const [start] = facts;
   const all = timeLineOf(facts, open);
   const openNames = new Set(open.map(({ name }) => name));
@@ -100,11 +101,18 @@ async function* journalInParts(
   { parts: { runs, workflow } }: Engine,
   id: string,
 ): AsyncIterable<ExportedJournal> {
-  const { head: { version, begun } } = await runs.existing(id);
-  const { facts, damage } = await runs.journal(id);
+  const { head } = await runs.existing(id);
+  const { version, begun } = head;
+  const { facts, damage } = await runs.journal(id, head);
   // A replay of the first facts alone would pass, and prove nothing.
   if (damage !== undefined) throw new MuonError("data_loss", damage, { id: ERROR_ID });
-  const run = { service: workflow.service, workflow: workflow.member, id, version, begun };
+  const run = {
+    service: workflow.service,
+    workflow: workflow.member,
+    id: publicId(id),
+    version,
+    begun,
+  };
   let part: Fact[] = [];
   let bytes = 0;
   for (const fact of facts) {

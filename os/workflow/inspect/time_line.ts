@@ -50,8 +50,9 @@ function afterFact(before: TimedTask | undefined, fact: TaskFact): TimedTask {
   const attempts = kind === "retry" || kind === "error"
     ? { failures: failures + 1, failedAt: [...failedAt, time].slice(-MOST_FAILURES), reason: fact.reason }
     : { failures, failedAt, reason };
-  const task = { type, name, began, ...attempts };
-  if (kind === "open" || kind === "retry") return { ...task, outcome: "open", until };
+  const child = fact.child ?? before?.child;
+  const task = { type, name, began, ...attempts, ...child && { child } };
+  if (kind === "open" || kind === "retry" || kind === "cancel") return { ...task, outcome: "open", until };
   if (kind === "error") return { ...task, outcome: "failed", ended: time };
   return {
     ...task,

@@ -6,11 +6,12 @@
 
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
 import { isOfCall, messageOf, MuonError, ofCall } from "../../../runtime/model/errors.ts";
+import { isObject } from "../../../runtime/model/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
-import { redact } from "../../../runtime/system/log.ts";
-import type { TaskType } from "../flow.ts";
+import { redact, stringify } from "../../../runtime/system/redact.ts";
+import type { ChildRun, TaskType } from "../flow.ts";
 
-/** The first fact of a run. */
+/** The first fact of a run, and the first after each restart. */
 export interface StartFact {
   /** Distinguishes it from the other facts. */
   readonly kind: "start";
@@ -22,12 +23,18 @@ export interface StartFact {
   readonly metadata: readonly (readonly [string, string])[];
   /** The verified account of the start, as events carry it. */
   readonly account?: string | undefined;
+  /** What the keys of the steps are derived from. It is the same if a restore repeats a restart or a call. @default {`time`} */
+  readonly seed?: string;
+  /** What the head says after a restart. A restore may have to mend the head from it. */
+  readonly restart?: Readonly<Record<"restarts" | "started" | "version", number>>;
+  /** After a restart, the digests of the signals that were still unread. */
+  readonly unread?: readonly string[];
 }
 
-/** A fact about a step, sleep, wait or undo. */
+/** A fact about a step, sleep, wait, call or undo. */
 export interface TaskFact {
-  /** `open` begins a sleep or wait, and `retry` is a failed attempt. `ok` and `error` end a task. */
-  readonly kind: "open" | "retry" | "ok" | "error";
+  /** `open` begins a sleep, wait or call, `retry` is a failed attempt, and `cancel` cancels a child. The others end a task. */
+  readonly kind: "open" | "retry" | "cancel" | "ok" | "error";
   /** When it happened. */
   readonly time: number;
   /** The type of the task. */
@@ -42,6 +49,10 @@ export interface TaskFact {
   readonly until?: number | undefined;
   /** The signal that a wait has taken. */
   readonly signal?: string;
+  /** The last part of the key of that signal. Preview 4 has not noted it. */
+  readonly digest?: string;
+  /** The run that a call has started. */
+  readonly child?: ChildRun;
   /** Why the attempt has failed, for people. */
   readonly reason?: string;
 }
@@ -66,6 +77,7 @@ export const ERROR_ID = "muon.workflow";
 /** The most bytes of an input, an output or a signal. */
 export const MAX_VALUE: number = 256 * 1_024;
 const MAX_REASON = 1_000;
+const MAX_LOGGED = 10_000;
 
 const marshal = cbor().bind();
 
@@ -139,7 +151,21 @@ export function decodeError(bytes: Uint8Array): MuonError {
 
 /** Describes an error and its causes for people, without secrets. */
 export function reasonOf(error: unknown): string {
-  return shortText(withCauses(messageOf(error), error));
+  return shortText(describe(error));
+}
+
+/** Returns an error for the log, or only its beginning if it is very long. */
+export function loggable(error: unknown): unknown {
+  return describe(error).length <= MAX_LOGGED ? error : `${reasonOf(error)}…`;
+}
+
+/** Whether a thrown value is a plain object, whose text would be `[object Object]`. */
+export function isPlainObject(thrown: unknown): boolean {
+  return isObject(thrown) && /^\[object( Object)?\]$/.test(messageOf(thrown));
+}
+
+function describe(error: unknown): string {
+  return withCauses(isPlainObject(error) ? stringify(error) ?? "" : messageOf(error), error);
 }
 
 function shortText(text: string): string {

@@ -9,19 +9,36 @@ import type { Throws } from "../../../runtime/model/declared_errors.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { declaredError } from "../../../runtime/server/declared_error.ts";
+import { type Logger, SILENT } from "../../../runtime/system/log.ts";
+import { digest } from "../../responses/digest.ts";
 import { isKey } from "../../store/names.ts";
-import type { Flow, Signals, StepOptions, TaskType } from "../flow.ts";
+import type { Flow, Restart, Signals, StepOptions, TaskType } from "../flow.ts";
 import type { WorkflowSettings } from "../options.ts";
 import {
   decode,
   decodeError,
+  encodeValue,
   type Fact,
   reasonOf,
   type RunFact,
   type StartFact,
   type TaskFact,
 } from "./facts.ts";
-import { isStep, labelOf, sleepOf, type Step, stepOf, type Task, undoOf, waitOf } from "./tasks.ts";
+import { logWhile } from "./first_time_log.ts";
+import {
+  type Call,
+  callOf,
+  isPause,
+  isStep,
+  labelOf,
+  type Pause,
+  sleepOf,
+  type Step,
+  stepOf,
+  type Task,
+  undoOf,
+  waitOf,
+} from "./tasks.ts";
 
 /** A workflow of a service. */
 export interface NamedWorkflow {
@@ -45,6 +62,8 @@ export interface ReplayOptions {
   readonly version: number;
   /** When a node first worked on the run. @default {at its start} */
   readonly begun?: number | undefined;
+  /** Gets the lines that the method writes for new facts. @default {none} */
+  readonly log?: Logger;
   /** Calls `continueMethod`, and resolves after all microtasks. */
   readonly inTurn: (continueMethod: () => void) => Promise<void>;
 }
@@ -52,11 +71,12 @@ export interface ReplayOptions {
 /** How a method has ended. It then gets no further facts. */
 export type Outcome =
   | { readonly as: "returned"; readonly output: unknown }
+  | { readonly as: "restarted"; readonly input: Uint8Array }
   | { readonly as: "failed"; readonly error: MuonError; readonly task: Task | undefined }
   | { readonly as: "bug"; readonly reason: string; readonly error?: unknown };
 
 const ONLY_FLOW =
-  "A workflow may await only flow.step, flow.sleep and flow.wait, and a step may not use flow";
+  "A workflow may await only flow.step, flow.sleep, flow.wait and flow.call, and a step may not use flow";
 
 /** The state of a run's method after some facts. */
 export class Replay {
@@ -76,22 +96,36 @@ export class Replay {
   /** The undos that have not succeeded, in the order in which the method reached their steps. */
   readonly #undos: Step[] = [];
   readonly #failedTasks = new WeakMap<MuonError, Task>();
+  readonly #log: Logger;
+  /** What `flow.restart` has returned, and the inputs that it got. */
+  readonly #restarts = new Map<unknown, Uint8Array>();
+  /** The waits that have begun in earlier turns, and have not ended. */
+  readonly #earlierWaits = new Set<Pause>();
   #now: number;
   #isMethodsTurn = false;
+  #isNew = false;
 
   constructor(options: ReplayOptions) {
     this.#options = options;
     this.#now = options.begun ?? 0;
+    this.#log = logWhile(() => this.#isNew && this.#isMethodsTurn, options.log ?? SILENT);
   }
 
-  /** Returns the tasks that have not ended. While the run undoes, that is its next undo. */
+  /** Returns the tasks that have not ended. While the run undoes, these are its children, and then its next undo. */
   tasks(): Task[] {
-    if (this.undoing === undefined) return Array.from(this.#open.values(), ({ task }) => task);
-    return this.#undos.slice(-1);
+    const open = Array.from(this.#open.values(), ({ task }) => task);
+    if (this.undoing === undefined) return open;
+    const children = open.filter((task) => task.type === "call" && task.child !== undefined);
+    return children.length > 0 ? children : this.#undos.slice(-1);
   }
 
-  /** Takes the next fact. Returns a promise if the method continues with it. */
-  apply(fact: Fact): Promise<void> | undefined {
+  /**
+   * Takes the next fact. Returns a promise if the method continues with it.
+   *
+   * @param isNew Whether no method has got the fact before.
+   */
+  apply(fact: Fact, isNew = false): Promise<void> | undefined {
+    this.#isNew = isNew;
     if (this.mismatch !== undefined) return undefined;
     switch (fact.kind) {
       case "start":
@@ -125,17 +159,21 @@ export class Replay {
     if (task?.type !== fact.type || task.name !== fact.name || !takes(task, fact.signal)) {
       const signal = fact.signal === undefined ? "" : ` with the signal "${fact.signal}"`;
       this.mismatch = `The journal has ${labelOf(fact)}${signal}, but ${this.#position()}`;
-    } else if (fact.kind === "open" || fact.kind === "retry") {
+    } else if (fact.kind === "ok" || fact.kind === "error") return this.#end(task, fact);
+    else if (task.type === "call") applyToCall(task, fact);
+    else {
       task.until = fact.until ?? Infinity;
       if (isStep(task)) task.failures++;
-    } else return this.#end(task, fact);
+      else if (task.type === "wait") this.#earlierWaits.add(task);
+    }
     return undefined;
   }
 
   #end(task: Task, fact: TaskFact): Promise<void> | undefined {
     const { resolve, reject } = this.#open.get(task.name)!;
     this.#open.delete(task.name);
-    if (isStep(task) && task.undo !== undefined && fact.kind === "ok") {
+    if (isPause(task)) this.#earlierWaits.delete(task);
+    else if (task.undo !== undefined && fact.kind === "ok") {
       this.#undos.findLast(({ name }) => name === task.name)!.output = fact.value;
     }
     if (this.outcome !== undefined || this.undoing !== undefined) return undefined;
@@ -165,7 +203,7 @@ export class Replay {
 
   async #callMethod(input: unknown): Promise<void> {
     try {
-      this.#settle({ as: "returned", output: await this.#options.method(input, this.#flow() as never) });
+      this.#settle(this.#outcomeOf(await this.#options.method(input, this.#flow() as never)));
     } catch (thrown) {
       const error = failureIn(thrown);
       this.#settle(
@@ -178,6 +216,16 @@ export class Replay {
           : { as: "failed", error, task: this.#failedTasks.get(error) },
       );
     }
+  }
+
+  #outcomeOf(output: unknown): Outcome {
+    const input = this.#restarts.get(output);
+    if (input !== undefined) return { as: "restarted", input };
+    if (this.#restarts.size === 0) return { as: "returned", output };
+    return {
+      as: "bug",
+      reason: "The method has not returned the result of flow.restart: write return flow.restart(…)",
+    };
   }
 
   #settle(outcome: Outcome): void {
@@ -198,6 +246,7 @@ export class Replay {
     return {
       id,
       version,
+      log: this.#log,
       now: () => this.#now,
       step: (name, work, options) =>
         this.#ask("step", name, () => stepOf(name, work, options as StepOptions<unknown>)),
@@ -206,9 +255,39 @@ export class Replay {
         name: string,
         wanted: string | readonly string[],
         options?: { readonly timeout?: number | Date },
-      ) => this.#ask("wait", name, () => waitOf(name, { wanted, declared }, options)),
+      ) => this.#ask("wait", name, () => this.#warnIfShadowed(waitOf(name, { wanted, declared }, options))),
+      call: (name: string, method: unknown, input?: unknown, options?: object) =>
+        this.#ask("call", name, () => {
+          const { seed, time, metadata } = this.start!;
+          const tag = digest(service, member, id, seed ?? time, metadata, name).slice(0, 32);
+          return callOf({ name, tag }, { method, input }, options);
+        }),
+      restart: (input) => this.#restart(input),
       error: (type: string, data?: unknown) => declaredError({ type, data }, { service, endpoint }),
     };
+  }
+
+  #restart<I>(input: I | undefined): Restart<I> {
+    const restart = { "~restart": input as I };
+    try {
+      this.#restarts.set(restart, encodeValue(input, "input of flow.restart"));
+    } catch (error) {
+      this.#settle({ as: "bug", reason: reasonOf(error) });
+    }
+    return restart;
+  }
+
+  /** The earlier wait has probably lost a race. Ending it would change the replays of existing runs. */
+  #warnIfShadowed(wait: Pause): Pause {
+    for (const earlier of this.#earlierWaits) {
+      if (!earlier.signals.some((signal) => wait.signals.includes(signal))) continue;
+      this.#log.warn(
+        "an earlier wait is still open, and takes the next signal; if it has lost a race, await it again instead of a new wait",
+        { earlier: earlier.name, wait: wait.name },
+      );
+      break;
+    }
+    return wait;
   }
 
   #ask(type: TaskType, name: string, create: () => Task): Promise<never> {
@@ -224,7 +303,7 @@ export class Replay {
       const task = create();
       this.#names.add(name);
       this.#open.set(name, { ...pending, task });
-      if (isStep(task) && task.undo !== undefined) this.#undos.push(undoOf(task));
+      if (!isPause(task) && task.undo !== undefined) this.#undos.push(undoOf(task));
     } catch (error) {
       // The promise stays pending: if the method could catch the mistake, it would go on along a wrong path.
       const reason = reasonOf(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
@@ -244,8 +323,14 @@ export class Replay {
   }
 }
 
+/** After `retry`, the child is started again if it is missing, and otherwise its result is read again. */
+function applyToCall(call: Call, { kind, child, time }: TaskFact): void {
+  if (kind === "cancel") call.isCanceled = true;
+  else Object.assign(call, { child: kind === "open" ? child : undefined, began: time });
+}
+
 function takes(task: Task, signal: string | undefined): boolean {
-  return signal === undefined || (!isStep(task) && task.signals.includes(signal));
+  return signal === undefined || (isPause(task) && task.signals.includes(signal));
 }
 
 /** Returns the error with which a run fails; `undefined` for a bug. `Promise.any` rejects with the errors of all its steps. */

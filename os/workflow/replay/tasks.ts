@@ -1,5 +1,5 @@
 /**
- * The steps, sleeps and waits that a method asks for, and the checks of their arguments.
+ * The steps, sleeps, waits and calls that a method asks for, and the checks of their arguments.
  *
  * @module
  */
@@ -10,7 +10,9 @@ import type { Context } from "../../../runtime/model/context.ts";
 import { timeoutProblem } from "../../../runtime/model/definition.ts";
 import { valueText } from "../../../runtime/model/errors.ts";
 import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/model/policy.ts";
-import type { OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
+import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
+import { RUN_ID } from "../schemas.ts";
+import { encodeValue } from "./facts.ts";
 
 /** A step, or the undo of a step. */
 export interface Step {
@@ -24,6 +26,8 @@ export interface Step {
   readonly undo: StepOptions<unknown>["undo"];
   /** How a failed attempt is repeated. */
   readonly retry: RetryPolicy;
+  /** Chooses the pause before the next attempt. */
+  readonly retryAfter: StepOptions<unknown>["retryAfter"];
   /** Whether the method has set `retry.attempts`. Then the step never gets further attempts. */
   readonly hasOwnAttempts: boolean;
   /** Timeout of one attempt, in ms. */
@@ -52,8 +56,34 @@ export interface Pause {
   until?: number | undefined;
 }
 
+/** The start of a child, and the wait for its end. */
+export interface Call {
+  /** Distinguishes it from the other tasks. */
+  readonly type: "call";
+  /** The name that the method has given it. */
+  readonly name: string;
+  /** 32 hexadecimal digits that only this call of this run has. */
+  readonly tag: string;
+  /** Name of the child's method. */
+  readonly workflow: string;
+  /** The input of the child, as it was when the method asked. */
+  readonly input: Uint8Array;
+  /** The id that the method has chosen. */
+  readonly id: string | undefined;
+  /** What reverses the child. */
+  readonly undo: StepOptions<unknown>["undo"];
+  /** A call has no deadline. */
+  readonly until?: undefined;
+  /** `undefined` until the start of the child is recorded. */
+  child?: ChildRun | undefined;
+  /** When that was. */
+  began?: number;
+  /** Whether the cancellation of the child is recorded. */
+  isCanceled?: boolean;
+}
+
 /** What a run does under a name. */
-export type Task = Step | Pause;
+export type Task = Step | Pause | Call;
 
 /** The longest delay of a timer, in ms: almost 25 days. */
 const LONGEST_TIMER = 2 ** 31 - 1;
@@ -61,6 +91,11 @@ const LONGEST_TIMER = 2 ** 31 - 1;
 /** Whether a task is a step or an undo. */
 export function isStep(task: Task): task is Step {
   return task.type === "step" || task.type === "undo";
+}
+
+/** Whether a task is a sleep or a wait. */
+export function isPause(task: Task): task is Pause {
+  return task.type === "sleep" || task.type === "wait";
 }
 
 /** Names a task for people: `the step "charge"`. */
@@ -76,19 +111,18 @@ export function describeTask(task: Task): OpenTask {
     name,
     ...Number.isFinite(until) && { until },
     ...task.type === "wait" && { signals: task.signals },
+    ...task.type === "call" && task.child !== undefined && { child: task.child },
   };
 }
 
 /** @throws {TypeError | RangeError} If an argument of `flow.step` is invalid. */
 export function stepOf(name: string, work: Step["work"], options: StepOptions<unknown> = {}): Step {
-  checkNames(options, { names: ["undo", "retry", "timeout"], of: "step" });
-  const { undo, timeout = EVENT_TIMEOUT } = options;
+  checkNames(options, { names: ["undo", "retry", "retryAfter", "timeout"], of: "step" });
+  const { undo, retryAfter, timeout = EVENT_TIMEOUT } = options;
   if (typeof work !== "function") {
     throw new TypeError(`its work must be a function: current value is ${valueText(work)}`);
   }
-  if (undo !== undefined && typeof undo !== "function") {
-    throw new TypeError(`undo must be a function: current value is ${valueText(undo)}`);
-  }
+  checkFunctions({ undo, retryAfter });
   const problem = timeoutProblem(timeout);
   if (problem !== undefined) throw new RangeError(problem);
   const retry = options.retry === undefined ? STORED_RETRY : retryPolicyOf(options.retry, STORED_RETRY);
@@ -98,6 +132,7 @@ export function stepOf(name: string, work: Step["work"], options: StepOptions<un
     work,
     undo,
     retry,
+    retryAfter,
     hasOwnAttempts: options.retry?.attempts !== undefined,
     timeout: timeout > LONGEST_TIMER ? Infinity : timeout,
     failures: 0,
@@ -105,9 +140,27 @@ export function stepOf(name: string, work: Step["work"], options: StepOptions<un
 }
 
 /** Returns the undo of a step. A step that must not be repeated still needs an undo that outlasts a short outage. */
-export function undoOf(step: Step): Step {
+export function undoOf(task: Step | Call): Step {
+  const step = task.type === "call" ? { ...stepOf(task.name, () => {}), undo: task.undo } : task;
   const retry = step.retry.attempts >= STORED_RETRY.attempts ? step.retry : STORED_RETRY;
   return { ...step, type: "undo", retry, failures: 0, until: undefined };
+}
+
+/** @throws {TypeError | RangeError | MuonError} If an argument of `flow.call` is invalid. */
+export function callOf(
+  { name, tag }: Pick<Call, "name" | "tag">,
+  { method, input }: Readonly<Record<"method" | "input", unknown>>,
+  options: ChildOptions<unknown> = {},
+): Call {
+  checkNames(options, { names: ["id", "undo"], of: "call" });
+  const { id, undo } = options;
+  const workflow = typeof method === "function" ? method.name : method;
+  if (typeof workflow !== "string") {
+    throw new TypeError(`its workflow must be a method or its name: current value is ${valueText(method)}`);
+  }
+  if (id !== undefined && !RUN_ID.accepts(id)) throw new TypeError(`its id must be ${RUN_ID.expected}`);
+  checkFunctions({ undo });
+  return { type: "call", name, tag, workflow, id, undo, input: encodeValue(input, `input of ${workflow}`) };
 }
 
 /** @throws {RangeError} If the time of `flow.sleep` is invalid. */
@@ -139,6 +192,13 @@ export function waitOf(
     deadlineFrom,
     date: typeof timeout === "number" ? undefined : timeout.getTime(),
   };
+}
+
+function checkFunctions(options: Readonly<Record<string, unknown>>): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined || typeof value === "function") continue;
+    throw new TypeError(`${name} must be a function: current value is ${valueText(value)}`);
+  }
 }
 
 function deadlineOf(time: number | Date): (now: number) => number {

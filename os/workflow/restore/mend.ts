@@ -5,13 +5,15 @@
  * @module
  */
 
-import { decode } from "../replay/facts.ts";
-import type { Head, StoredHead, StoredSignal } from "../store/head.ts";
-import { idOf } from "../store/keys.ts";
-import type { RunStore } from "../store/run_store.ts";
+import { decode, type StartFact } from "../replay/facts.ts";
+import { decodeHead, type Head, type StoredHead, type StoredSignal } from "../store/head.ts";
+import { idOf, indexOf } from "../store/keys.ts";
+import { publicId } from "../store/run_id.ts";
+import type { Journal, RunStore } from "../store/run_store.ts";
 import { RestoredEntries } from "./entries.ts";
 import { Places } from "./places.ts";
-import { reconcile } from "./reconcile.ts";
+import { atLastRestart } from "./last_restart.ts";
+import { reconcile, type RestoredRun } from "./reconcile.ts";
 
 /** Options of {@link mendRuns}. */
 export interface MendOptions {
@@ -32,9 +34,13 @@ export async function mendRuns(runs: RunStore, options: MendOptions): Promise<nu
   for await (const page of entries.pages(runs.keys.of("run"))) {
     await Promise.all(page.map(async ({ key, value, revision }) => {
       const id = idOf(key);
-      const stored: StoredHead = { id, head: decode(value), revision };
+      const stored: StoredHead = { id, head: decodeHead(value), revision };
       await addIndexKeys(entries, stored);
-      const head = await mendRun(entries, stored, options);
+      const onLoss = (id: string, what: string): void => options.onLoss(publicId(id), what);
+      const head = await mendRun(entries, await atLastRestart(entries, stored, options.now), {
+        ...options,
+        onLoss,
+      });
       if (head === undefined) return;
       ids.add(id);
       places.add({ id, head });
@@ -42,7 +48,7 @@ export async function mendRuns(runs: RunStore, options: MendOptions): Promise<nu
   }
   await places.mend(options.now);
   await removeOrphans(entries, ids);
-  await removeStaleBlocks(entries);
+  for (const state of ["blocked", "failed"] as const) await removeStaleKeys(entries, state);
   return entries.repairs;
 }
 
@@ -70,13 +76,14 @@ async function mendRun(
     }
     return head;
   }
-  const journal = await runs.journal(id);
+  const journal = await runs.journal(id, head);
   const rest = journal.damage === undefined
     ? []
-    : (await entries.all(runs.keys.under("log", id))).slice(journal.entries);
+    : (await entries.all(runs.keys.under("log", id))).filter(({ key }) => indexOf(key) >= journal.entries);
   // An entry that cannot be read is no fault of the backup. A node blocks such a run, and its entries are kept.
   if (rest[0]?.key === runs.keys.log(id, journal.entries)) return head;
-  if (journal.facts[0]?.time !== head.started) {
+  const [first] = journal.facts;
+  if (first?.kind !== "start" || (first.restart?.started ?? first.time) !== head.started) {
     await entries.commit(...runs.replacing(stored, undefined));
     onLoss(id, "It is left out, because the backup lacks its input: start it again");
     return undefined;
@@ -84,9 +91,14 @@ async function mendRun(
   const signals = new Map(
     (await entries.all(runs.keys.under("in", id))).map((
       { key, value },
-    ) => [idOf(key), decode<StoredSignal>(value).value]),
+    ) => [idOf(key), decode<StoredSignal>(value)]),
   );
-  const mended = reconcile({ head, facts: journal.facts, hasGap: rest.length > 0, signals }, now);
+  const mended = reconcile({
+    head,
+    facts: journal.facts,
+    hasGap: rest.length > 0,
+    ...sorted(signals, journal),
+  }, now);
   const strays = mended.strays.map((digest) => runs.keys.under("in", id) + digest);
   for (const key of [...rest.map(({ key }) => key), ...strays]) {
     await entries.commit(runs.unchanged(stored), { key, value: null });
@@ -96,6 +108,22 @@ async function mendRun(
     onLoss(id, mended.loss + (mended.head.state === "blocked" ? ". It is blocked until you resume it" : ""));
   }
   return mended.head;
+}
+
+/** Tells the signals that the journal may still take from those that are spent. A restart has spent all but the unread signals. */
+function sorted(
+  stored: ReadonlyMap<string, StoredSignal>,
+  { facts, entries }: Journal,
+): Pick<RestoredRun, "signals" | "spent"> {
+  const { restart, unread = [] } = facts[0] as StartFact;
+  const signals = new Map<string, Uint8Array>();
+  const spent = new Map<string, boolean>();
+  for (const [digest, { value, restarts = 0, spentBy }] of stored) {
+    if (spentBy !== undefined) spent.set(digest, spentBy < entries);
+    else if (restarts < (restart?.restarts ?? 0) && !unread.includes(digest)) spent.set(digest, true);
+    else signals.set(digest, value!);
+  }
+  return { signals, spent };
 }
 
 /** A journal without a head would keep its id from ever being started. */
@@ -111,12 +139,12 @@ async function removeOrphans(entries: RestoredEntries, ids: ReadonlySet<string>)
   }
 }
 
-async function removeStaleBlocks(entries: RestoredEntries): Promise<void> {
+async function removeStaleKeys(entries: RestoredEntries, state: "blocked" | "failed"): Promise<void> {
   const { runs } = entries;
-  for (const { key } of await entries.all(runs.keys.of("blocked"))) {
+  for (const { key } of await entries.all(runs.keys.of(state))) {
     const id = idOf(key);
     const stored = await runs.head(id);
-    if (stored?.head.state !== "blocked") {
+    if (stored?.head.state !== state) {
       await entries.commit(runs.unchanged(stored ?? { id, revision: 0 }), { key, value: null });
     }
   }

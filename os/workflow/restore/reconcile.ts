@@ -20,6 +20,8 @@ export interface RestoredRun {
   readonly hasGap: boolean;
   /** The data of its stored signals, by digest. */
   readonly signals: ReadonlyMap<string, Uint8Array>;
+  /** Its spent signals by digest, and whether the journal reaches the entry that has spent each. @default {none} */
+  readonly spent?: ReadonlyMap<string, boolean>;
 }
 
 /** How a run goes on. */
@@ -44,7 +46,7 @@ export function reconcile(run: RestoredRun, now: number): Reconciled {
   const loss = losses.size === 0 ? undefined : `The backup lacks ${[...losses].join(", and ")}`;
   const isInboxWhole = inbox.length === head.inbox.length;
   // A run that has not begun keeps its turn under its limit.
-  if (head.unclaimed && facts.length === 1 && !hasGap) {
+  if (((head.unclaimed && facts.length === 1) || head.requeued) && !hasGap) {
     return { head: isInboxWhole ? head : { ...head, inbox }, strays, loss };
   }
   const missesCancel = !head.canceled &&
@@ -56,6 +58,7 @@ export function reconcile(run: RestoredRun, now: number): Reconciled {
     inbox,
     owner: undefined,
     unclaimed: undefined,
+    requeued: undefined,
     queued: undefined,
     ...missesCancel && { canceled: true },
   };
@@ -75,19 +78,20 @@ function hasSameWaits({ head: { open = [] }, facts }: RestoredRun): boolean {
     open.every(({ name, until }) => recorded.some((task) => task.name === name && task.until === until));
 }
 
-/** Each stored signal must be either unread or taken. A fact does not have the digest of its signal, so data is compared. */
+/** Each stored signal must be either unread or taken. For a fact that lacks the digest of its signal, data is compared. */
 function matchSignals(
-  { head, facts, signals }: RestoredRun,
+  { head, facts, signals, spent = new Map() }: RestoredRun,
 ): Readonly<Record<"inbox" | "missing", readonly UnreadSignal[]> & Pick<Reconciled, "strays">> {
-  const unread = [...head.inbox];
+  const named = new Set(facts.map((fact) => fact.kind === "ok" ? fact.digest : undefined));
+  const unread = head.inbox.filter(({ digest }) => !named.has(digest) && !spent.get(digest));
   const data = new Map([...signals].map(([digest, value]) => [digest, toBase64(value)]));
-  const listed = new Set(unread.map(({ digest }) => digest));
+  const listed = new Set([...named, ...unread.map(({ digest }) => digest)]);
   const unlisted = Map.groupBy(
     [...data.keys()].filter((digest) => !listed.has(digest)),
     (digest) => data.get(digest),
   );
   for (const fact of facts) {
-    if (fact.kind !== "ok" || fact.signal === undefined) continue;
+    if (fact.kind !== "ok" || fact.signal === undefined || fact.digest !== undefined) continue;
     const taken = toBase64(fact.value!);
     if (unlisted.get(taken)?.pop() !== undefined) continue;
     const index = unread.findIndex(({ signal, digest }) =>
@@ -98,6 +102,6 @@ function matchSignals(
   return {
     inbox: unread.filter(({ digest }) => data.has(digest)),
     missing: unread.filter(({ digest }) => !data.has(digest)),
-    strays: [...unlisted.values()].flat(),
+    strays: [...[...unlisted.values()].flat(), ...[...spent.keys()].filter((digest) => !spent.get(digest))],
   };
 }

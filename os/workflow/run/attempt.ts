@@ -8,7 +8,7 @@ import { retryDelay } from "../../../runtime/broker/delivery_policy.ts";
 import { ACCOUNT, CARRIED, decodeAccount } from "../../../runtime/events/event_credentials.ts";
 import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { declaredOf } from "../../../runtime/model/declared_detail.ts";
-import { MuonError, type Status } from "../../../runtime/model/errors.ts";
+import { MuonError, type Status, valueText } from "../../../runtime/model/errors.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/model/span.ts";
 import { isSampled, TRACEPARENT } from "../../../runtime/model/trace.ts";
@@ -23,11 +23,14 @@ import {
   encodeError,
   encodeValue,
   ERROR_ID,
+  isPlainObject,
+  loggable,
   reasonOf,
   type StartFact,
   type TaskFact,
 } from "../replay/facts.ts";
 import { labelOf, type Step } from "../replay/tasks.ts";
+import { publicId } from "../store/run_id.ts";
 
 /** The run that an attempt belongs to. */
 export interface AttemptScope {
@@ -35,7 +38,7 @@ export interface AttemptScope {
   readonly parts: EngineParts;
   /** The method, and what the context of a step needs. */
   readonly host: JobHost;
-  /** Id of the run. */
+  /** The id under which the run is stored. */
   readonly id: string;
   /** Has the metadata and the account that steps inherit. */
   readonly start: StartFact;
@@ -43,6 +46,8 @@ export interface AttemptScope {
 
 /** With these, the called service lacks a deploy, or this service lacks valid credentials. */
 const SETUP_FAULTS: readonly Status[] = ["unimplemented", "unauthenticated"];
+/** The most characters of an error that a span gets. */
+const MAX_DETAIL = 10_000;
 
 /** The context of a step. Its log names the run and the step, where that of an event names a topic. */
 class StepContext extends ServerCall {
@@ -59,7 +64,7 @@ class StepContext extends ServerCall {
       metadata: Metadata.trusted(new Map(start.metadata)),
       carrier,
     });
-    this.#log = () => parts.log.with({ run: id, [step.type]: step.name, trace: this.traceId });
+    this.#log = () => parts.log.with({ run: publicId(id), [step.type]: step.name, trace: this.traceId });
     if (start.account === undefined) return;
     this.values.set(ACCOUNT, decodeAccount(start.account));
     this.values.set(CARRIED, {
@@ -144,11 +149,19 @@ export class Attempt implements Carrier {
       return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };
     } catch (thrown) {
       const error = MuonError.from(thrown);
-      end = { status: error.status, detail: error.detail };
-      ctx.log.warn(`${type} failed`, { attempt: this.#step.failures + 1, error: thrown });
+      end = { status: error.status, detail: error.detail.slice(0, MAX_DETAIL) };
+      ctx.log.warn(`${type} failed`, {
+        attempt: this.#step.failures + 1,
+        error: loggable(thrown),
+        ...hintFor(thrown),
+      });
       if (ctx.span === undefined) recorder?.keep({ ...what, ...end, ms: clock.wall() - began }, traceparent);
       this.blocksRun = this.#isBlockedBy(error, hasReturned);
-      return { ...this.#factOf(error), began, reason: reasonOf(thrown) };
+      return {
+        ...this.#factOf(error, () => this.#chosenPause(thrown, ctx.log)),
+        began,
+        reason: reasonOf(thrown),
+      };
     } finally {
       timer?.cancel();
       ctx.span?.end(end);
@@ -159,7 +172,7 @@ export class Attempt implements Carrier {
     const { parts: { workflow }, id, start } = this.#scope;
     const { type, name, work, undo, output, failures } = this.#step;
     const keyOf = (type: string): string =>
-      digest(workflow.service, workflow.member, id, start.time, type, name);
+      digest(workflow.service, workflow.member, id, start.seed ?? start.time, type, name);
     const attempt = { key: keyOf(type), attempt: failures + 1 };
     return await (type === "step"
       ? work(ctx, attempt)
@@ -176,7 +189,7 @@ export class Attempt implements Carrier {
     return hasReturned || (SETUP_FAULTS.includes(error.status) && declaredOf(error) === undefined);
   }
 
-  #factOf(error: MuonError): TaskFact {
+  #factOf(error: MuonError, chosenPause: () => number | undefined): TaskFact {
     const { clock, random } = this.#scope.parts.system;
     const { type, name, retry, failures } = this.#step;
     const time = Math.floor(clock.wall());
@@ -186,7 +199,26 @@ export class Attempt implements Carrier {
       return { kind: "error", type, name, time, value: encodeError(error) };
     }
     // Beyond 2 ** 1023, a backoff of 0 would give NaN.
-    const until = time + Math.ceil(retryDelay(retry, Math.min(failures + 1, 1_000), random.next()));
-    return { kind: "retry", type, name, time, until };
+    const pause = chosenPause() ?? retryDelay(retry, Math.min(failures + 1, 1_000), random.next());
+    return { kind: "retry", type, name, time, until: time + Math.ceil(pause) };
   }
+
+  /** The pause may come from the header of another server, so a wrong value must not stop the step. */
+  #chosenPause(thrown: unknown, log: Logger): number | undefined {
+    try {
+      const pause = this.#step.retryAfter?.(thrown);
+      if (pause === undefined || Number.isFinite(pause)) return pause && Math.max(0, pause);
+      throw new RangeError(`It must return a number of ms, or undefined: it returned ${valueText(pause)}`);
+    } catch (error) {
+      log.warn("retryAfter has failed; the step gets its usual pause", { error: loggable(error) });
+      return undefined;
+    }
+  }
+}
+
+/** Says what the method will not see of an error. Giving it more would change what existing methods do. */
+function hintFor(thrown: unknown): { readonly hint?: string } {
+  const isSubclass = thrown instanceof MuonError && thrown.constructor !== MuonError;
+  if (!isSubclass && !isPlainObject(thrown)) return {};
+  return { hint: "the method gets a MuonError without these fields; to pass data, throw a declared error" };
 }

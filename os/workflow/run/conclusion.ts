@@ -9,7 +9,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { validate } from "../../../runtime/model/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
 import { isFailure } from "../../responses/failures.ts";
-import { encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
+import { decode, encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
 import type { NamedWorkflow, Outcome } from "../replay/replay.ts";
 import { labelOf } from "../replay/tasks.ts";
 import type { Conclusion } from "./decision.ts";
@@ -17,7 +17,7 @@ import type { Conclusion } from "./decision.ts";
 /** Returns what to record for the end of a method. An output that cannot be recorded is a bug, which a deploy can mend. */
 export async function concluded(
   outcome: Outcome,
-  { member, settings: { output, errors } }: NamedWorkflow,
+  { member, settings: { input, output, errors } }: NamedWorkflow,
   service: ServiceDefinition,
 ): Promise<Conclusion> {
   if (outcome.as === "bug") return outcome;
@@ -30,6 +30,11 @@ export async function concluded(
     return { as: "failed", value: encodeError(error), reason: `${failed}: ${reasonOf(outcome.error)}` };
   }
   try {
+    if (outcome.as === "restarted") {
+      const what = "input of flow.restart";
+      const value = input && encodeValue(await validate(input, decode(outcome.input), what), what);
+      return { as: "restarted", value: value ?? outcome.input };
+    }
     const what = `output of ${member}`;
     const checked = output === undefined
       ? outcome.output

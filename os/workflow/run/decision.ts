@@ -5,12 +5,15 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
+import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
 import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
 import type { Replay } from "../replay/replay.ts";
-import { describeTask, isStep, labelOf, type Pause, type Step, type Task } from "../replay/tasks.ts";
+import { describeTask, isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
 import { dueAt, endedHead, type Head, type UnreadSignal } from "../store/head.ts";
 import type { Attempt } from "./attempt.ts";
+import { type Errand, nextErrand } from "./calls.ts";
+import type { CallFault } from "./children.ts";
 import { beginningOf, endedPauses } from "./pauses.ts";
 
 /** What the owner knows of a run, after the method has got all recorded facts. */
@@ -27,6 +30,10 @@ export interface Situation {
   readonly busy: ReadonlyMap<string, Pick<Attempt, "blocksRun">>;
   /** Those facts, oldest first. */
   readonly finished: readonly TaskFact[];
+  /** What an errand has met that a deploy or an operator must mend. */
+  readonly callFault: CallFault | undefined;
+  /** The version of this node's code. */
+  readonly version: number;
   /** Whether the node stops, and so begins no step. */
   readonly isStopping: boolean;
   /** How long a run is kept after its end, in ms. */
@@ -37,13 +44,13 @@ export interface Situation {
   readonly now: number;
 }
 
-/** The end of a method: its encoded output, the encoded error for its callers, or a bug. */
+/** The end of a method: its encoded output or next input, the encoded error for its callers, or a bug. */
 export interface Conclusion extends Pick<RunFact, "value" | "reason"> {
-  /** Which of the three it is. */
-  readonly as: "returned" | "failed" | "bug";
+  /** Which of these it is. */
+  readonly as: "returned" | "restarted" | "failed" | "bug";
 }
 
-/** What to do. If it has neither facts nor a head, the owner waits. */
+/** What to do. If it has no facts, no head and no errand, the owner waits. */
 export interface Decision {
   /** The steps to begin. */
   readonly begin?: readonly Step[];
@@ -51,7 +58,9 @@ export interface Decision {
   readonly facts?: readonly Fact[];
   /** The signal that the last fact takes. Its data is still to be read. */
   readonly taken?: UnreadSignal | undefined;
-  /** The head with which the owner leaves the run: parked, blocked or ended. */
+  /** The work for children that leads to the next facts. */
+  readonly errand?: Errand;
+  /** The head with which the owner leaves the run: parked, blocked, restarted or ended. */
   readonly leave?: Head;
   /** When to decide again at the latest. */
   readonly next?: number;
@@ -60,7 +69,7 @@ export interface Decision {
 /** A run fails or is blocked when its journal reaches one of these sizes. Its undos may then add as much again. */
 export const MAX_JOURNAL = { facts: 10_000, bytes: 16 * 2 ** 20 } as const;
 const FULL_JOURNAL =
-  `The journal has reached its limit of ${MAX_JOURNAL.facts} facts or 16 MiB. Let a long run start a successor`;
+  `The journal has reached its limit of ${MAX_JOURNAL.facts} facts or 16 MiB. Let a long run return flow.restart(…), or start a successor`;
 /** A commit takes no further fact after this many facts or bytes of values. So an entry stays below 900 kB. */
 const BATCH = { facts: 64, bytes: 256 * 1_024 } as const;
 const MOST_LISTED = 100;
@@ -76,21 +85,28 @@ export function shareOfLimit({ facts, bytes }: Situation["size"]): number {
 export function decide(situation: Situation): Decision {
   const { replay, conclusion, head, busy, finished, now } = situation;
   if (replay.mismatch !== undefined) return { leave: blockedHead(head, replay.mismatch, now) };
-  if (replay.undoing !== undefined) return undo(situation);
+  if (replay.undoing !== undefined) return blockForCall(situation) ?? undo(situation);
   // This fact comes before those of running steps, so that the method reaches no further step.
   const failure = failureOf(situation);
   if (failure !== undefined) {
     return { facts: [{ kind: "undo", time: now, value: failure.value, reason: failure.reason }] };
   }
-  if (conclusion === undefined) return blockForFault(situation) ?? proceed(situation, replay.tasks());
+  if (conclusion === undefined) {
+    return blockForFault(situation) ?? blockForCall(situation) ?? proceed(situation, replay.tasks());
+  }
   if (conclusion.as === "bug") {
     return busy.size > 0
       ? { facts: batchOf(finished) }
       : { leave: blockedHead(head, conclusion.reason!, now) };
   }
-  // A step that the method has not awaited, such as the loser of a race, still gets its first attempt.
-  const steps = replay.tasks().filter((task) => isStep(task) && (task.failures === 0 || busy.has(task.name)));
-  return steps.length > 0 ? proceed(situation, steps) : end(situation, "done", conclusion);
+  // A step that the method has not awaited, such as the loser of a race, still gets its first attempt, and a child its time.
+  const rest = replay.tasks().filter((task) =>
+    task.type === "call" || (isStep(task) && (task.failures === 0 || busy.has(task.name)))
+  );
+  if (rest.length > 0) return blockForCall(situation) ?? proceed(situation, rest);
+  return conclusion.as === "restarted"
+    ? restart(situation, conclusion.value!)
+    : end(situation, "done", conclusion);
 }
 
 /** Returns the head of a run that is blocked, and is tried again later. */
@@ -154,7 +170,17 @@ function blockForFault({ replay, head, size, busy, finished, now }: Situation): 
   };
 }
 
-/** Undos run one at a time, after the last step has ended. */
+/** Blocks a run whose child cannot be started, found or canceled, after its running steps have been recorded. */
+function blockForCall({ replay, head, callFault, busy, finished, now }: Situation): Decision | undefined {
+  if (callFault === undefined) return undefined;
+  if (busy.size > 0) return { facts: batchOf(finished) };
+  const blocked = blockedHead(activeHead(head, replay, replay.tasks()), callFault.reason, now);
+  return callFault.fact === undefined
+    ? { leave: blocked }
+    : { facts: [callFault.fact], leave: { ...blocked, due: undefined } };
+}
+
+/** Undos run one at a time, after the last step and the last child have ended. */
 function undo(situation: Situation): Decision {
   const { replay, head, size, busy, finished, now } = situation;
   const [first] = finished;
@@ -164,8 +190,8 @@ function undo(situation: Situation): Decision {
     const reason = `The last attempt of ${labelOf(first)} has failed: ${first.reason}`;
     return { facts: [first], leave: { ...blockedHead(head, reason, now), due: undefined } };
   }
-  if (busy.size > 0) return { facts: batchOf(finished) };
   const tasks = replay.tasks();
+  if (busy.size > 0 && tasks[0]?.type !== "call") return { facts: batchOf(finished) };
   if (tasks.length > 0) return proceed(situation, tasks);
   return head.canceled ? end(situation, "canceled", {}) : end(situation, "failed", replay.undoing!);
 }
@@ -174,12 +200,20 @@ function proceed(situation: Situation, tasks: readonly Task[]): Decision {
   const { replay, head, busy, finished, isStopping, now } = situation;
   const idle = tasks.filter(isStep).filter(({ name }) => !busy.has(name));
   const begin = isStopping ? [] : idle.filter(({ until = now }) => until <= now);
-  const pauses = tasks.filter((task): task is Pause => !isStep(task));
+  const pauses = tasks.filter(isPause);
   // One pause ends in a commit: the method may then ask for a signal that is older than the end of the next pause.
   const [ended] = endedPauses(pauses, head.inbox, now);
   const unopened = pauses.filter((pause) => pause.until === undefined && pause !== ended?.pause);
   const beginnings = unopened.map((pause) => beginningOf(pause, now));
-  if (ended !== undefined && finished.every(({ time }) => time > ended.at)) {
+  const calls = tasks.filter((task) => task.type === "call");
+  const isUndoing = replay.undoing !== undefined;
+  const { errand, at: errandAt = Infinity } =
+    nextErrand(calls, { head, isUndoing, now, until: ended?.at ?? Infinity }) ?? {};
+  if (errandAt <= now && !isStopping && finished.every(({ time }) => time > errandAt)) {
+    // A pause begins when the method asks for it, however long the errands take.
+    return beginnings.length > 0 ? { begin, facts: batchOf(beginnings) } : { begin, errand: errand! };
+  }
+  if (ended !== undefined && errand === undefined && finished.every(({ time }) => time > ended.at)) {
     const { pause: { type, name }, taken } = ended;
     return {
       begin,
@@ -189,7 +223,7 @@ function proceed(situation: Situation, tasks: readonly Task[]): Decision {
         type,
         name,
         time: now,
-        ...taken && { signal: taken.signal },
+        ...taken && { signal: taken.signal, digest: taken.digest },
       }],
     };
   }
@@ -199,14 +233,52 @@ function proceed(situation: Situation, tasks: readonly Task[]): Decision {
     ...pauses.map((pause) => ({ ...pause, until: pause.until ?? pause.deadlineFrom(now) })),
   ];
   if (begin.length > 0 || busy.size > 0 || facts.length < unopened.length) {
-    return { begin, facts, next: earliestOf(waiting.filter(({ until = now }) => until > now), now) };
+    const next = earliestOf(waiting.filter(({ until = now }) => until > now), now);
+    return { begin, facts, next: errandAt > now ? Math.min(next, errandAt) : next };
   }
-  const due = Math.max(now, earliestOf(waiting, now));
-  const active = activeHead(head, replay, waiting);
+  const due = Math.max(now, Math.min(earliestOf(waiting, now), errandAt));
+  const active = activeHead(head, replay, [...waiting, ...calls]);
   const state = active.state === "running" && due > now ? "waiting" : active.state;
   return {
     facts,
     leave: { ...active, state, due: dueAt(due), owner: undefined, takeovers: undefined, blocks: undefined },
+  };
+}
+
+/** The run is left as due, so that a run which restarts all the time takes turns with the others. */
+function restart({ replay, head, size, version, now }: Situation, value: Uint8Array): Decision {
+  const { seed, time, metadata, account } = replay.start!;
+  const restart = { restarts: (head.restarts ?? 0) + 1, started: head.started, version };
+  const unread = head.inbox.map((signal) => signal.digest);
+  const cleared = {
+    owner: undefined,
+    open: undefined,
+    reason: undefined,
+    takeovers: undefined,
+    blocks: undefined,
+    notices: undefined,
+  };
+  return {
+    facts: [{
+      kind: "start",
+      time: now,
+      value,
+      metadata,
+      account,
+      seed: digest(seed ?? time),
+      restart,
+      unread,
+    }],
+    leave: {
+      ...head,
+      ...cleared,
+      ...restart,
+      firstVersion: head.firstVersion ?? head.version,
+      format: 2,
+      state: "running",
+      firstEntry: size.entries,
+      due: now,
+    },
   };
 }
 
@@ -226,7 +298,7 @@ function earliestOf(tasks: readonly Task[], now: number): number {
 }
 
 /** Returns the first facts, as many as fit into one entry of the journal. */
-function batchOf(facts: readonly TaskFact[]): TaskFact[] {
+export function batchOf(facts: readonly TaskFact[]): TaskFact[] {
   const batch: TaskFact[] = [];
   let bytes = 0;
   for (const fact of facts) {

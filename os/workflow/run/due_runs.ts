@@ -6,7 +6,7 @@
 
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { KvEntry } from "../../store/kv.ts";
-import { decode } from "../replay/facts.ts";
+import { versionIn } from "../store/head.ts";
 import { idOf, timeOf } from "../store/keys.ts";
 import type { RunStore } from "../store/run_store.ts";
 
@@ -78,7 +78,7 @@ export class DueRuns {
     for (let limit = Math.min(PAGE, room + 1);; limit = Math.min(PAGE, 4 * limit)) {
       const page = await this.#runs.list(keys.of("due"), { after, before, limit, poll });
       for (const entry of page) {
-        if (decode<number>(entry.value) > this.#version) continue;
+        if (versionIn(entry.value) > this.#version) continue;
         const run = { id: idOf(entry.key), time: timeOf(entry.key), entry };
         oldest = Math.min(oldest, run.time);
         if (run.time <= now && skips(run.id)) continue;

@@ -7,15 +7,28 @@
 import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
+import type { KvEntry, KvStep } from "../../store/kv.ts";
 import type { EngineParts } from "../parts.ts";
-import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
+import { decode, ERROR_ID, type Fact, loggable, type TaskFact } from "../replay/facts.ts";
 import { Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
 import type { Head, StoredSignal, UnreadSignal } from "../store/head.ts";
+import { spending, takenSignals } from "../store/restarts.ts";
+import { publicId } from "../store/run_id.ts";
 import type { Journal } from "../store/run_store.ts";
 import { Attempt } from "./attempt.ts";
+import type { Errand } from "./calls.ts";
+import { type CallFault, perform } from "./children.ts";
 import { concluded } from "./conclusion.ts";
-import { activeHead, blockedHead, type Conclusion, decide, type Decision, shareOfLimit } from "./decision.ts";
+import {
+  activeHead,
+  batchOf,
+  blockedHead,
+  type Conclusion,
+  decide,
+  type Decision,
+  shareOfLimit,
+} from "./decision.ts";
 import { type Claim, LostRun, Ownership } from "./ownership.ts";
 import type { ParkedRun } from "./parked_runs.ts";
 import { Wakeup } from "./wakeup.ts";
@@ -54,7 +67,11 @@ export class Execution {
   #finished: TaskFact[] = [];
   /** The recorded facts that the replay has not got yet. */
   #unapplied: readonly Fact[];
+  /** Whether no method has got those facts yet. */
+  #areNew: boolean;
   #conclusion: Conclusion | undefined;
+  #callFault: CallFault | undefined;
+  #restart: Execution["restart"];
   #isHeadStale = false;
   #isAbandoned = false;
   /** Settles when {@link Execution.run} has ended. */
@@ -70,12 +87,14 @@ export class Execution {
       journal,
     );
     this.#unapplied = parked?.unapplied.concat(journal.facts) ?? journal.facts;
+    this.#areNew = journal.skipped === 0 && journal.facts.length === 1;
     this.#replay = parked?.replay ?? new Replay({
       workflow: parts.workflow,
       method: host.method,
-      id: claim.id,
+      id: publicId(claim.id),
       version: claim.head.version,
       begun: claim.head.begun,
+      log: this.#log,
       inTurn: (continueMethod) => this.#inTurn(continueMethod),
     });
     this.#replay.onLateBug = (reason) => void this.#blockLate(reason);
@@ -89,9 +108,17 @@ export class Execution {
 
   /** What a later claim can continue with; `undefined` unless this node has parked the run. */
   get parked(): ParkedRun | undefined {
-    const { owner, ended, state } = this.head;
-    if (owner !== undefined || ended !== undefined || state === "blocked") return undefined;
-    return { replay: this.#replay, unapplied: this.#unapplied, end: this.#ownership.journalEnd };
+    const { owner, state, firstEntry = 0 } = this.head;
+    // A retry may take back the beginning of the undos.
+    if (owner !== undefined || (state !== "running" && state !== "waiting") || this.restart !== undefined) {
+      return undefined;
+    }
+    return { replay: this.#replay, unapplied: this.#unapplied, end: this.#ownership.journalEnd, firstEntry };
+  }
+
+  /** The entry of the journal with which this node has restarted the run, if it has. */
+  get restart(): Readonly<Record<"index" | "revision", number>> | undefined {
+    return this.#restart;
   }
 
   /** Describes the tasks that have not ended; `undefined` during a replay. */
@@ -134,7 +161,7 @@ export class Execution {
   }
 
   get #log(): Logger {
-    return this.#options.parts.log.with({ run: this.#id });
+    return this.#options.parts.log.with({ run: publicId(this.#id) });
   }
 
   #reportLoss(): void {
@@ -185,12 +212,18 @@ export class Execution {
       size: ownership.size,
       busy: this.#busy,
       finished: this.#finished,
+      callFault: this.#callFault,
+      version: workflow.settings.version,
       isStopping: isStopping(),
       retention: workflow.settings.retention,
       blocksWhenFull: workflow.settings.onFault === "block",
       now,
     });
     for (const step of decision.begin ?? []) if (ownership.isSure()) this.#begin(step);
+    if (decision.errand !== undefined) return await this.#runErrand(decision.errand, now);
+    if (decision.leave?.restarts === 1 && this.head.restarts === undefined && !await this.#spendSignals()) {
+      return;
+    }
     const head = decision.leave ?? this.#changedHead(decision);
     if (head !== undefined || decision.facts?.length) return await this.#record(decision, head);
     const pause = Math.min(ownership.untilRenewal(), (decision.next ?? Infinity) - now);
@@ -204,7 +237,7 @@ export class Execution {
       if (index > 0 && this.#ownership.untilRenewal() <= 0) {
         await this.#ownership.commit({ facts: [], head: this.head });
       }
-      await this.#replay.apply(fact);
+      await this.#replay.apply(fact, this.#areNew);
     }
     this.#unapplied = [];
   }
@@ -233,71 +266,146 @@ export class Execution {
     });
   }
 
-  /** Returns the head to write with some facts, if it must be written. Most steps leave the head as it is. */
-  #changedHead({ facts = [], taken }: Decision): Head | undefined {
+  async #runErrand(errand: Errand, now: number): Promise<void> {
     const { head } = this;
-    const isUndoing = this.#replay.undoing !== undefined || facts[0]?.kind === "undo";
-    const state = isUndoing ? "undoing" : "running";
-    // A failed attempt shows that the node is alive, but not that the cause of a block is gone.
-    const blocks = head.blocks !== undefined && facts.every(({ kind }) => kind === "retry")
-      ? head.blocks
-      : undefined;
-    const hasRecovered = facts.length > 0 && (head.takeovers !== undefined || head.blocks !== blocks);
-    if (state === head.state && taken === undefined && !hasRecovered && this.#ownership.untilRenewal() > 0) {
-      return undefined;
-    }
-    const ending = new Set(
-      facts.map((fact) => fact.kind === "ok" || fact.kind === "error" ? fact.name : undefined),
+    const { start, undoing } = this.#replay;
+    const family = {
+      parts: this.#options.parts,
+      id: this.#id,
+      head,
+      start: start!,
+      isUndoing: undoing !== undefined,
+      now,
+    };
+    const report = await this.#ownership.untilStoreResponds(async (patience) =>
+      await perform({ ...family, patience }, errand)
     );
+    this.#callFault = report.fault;
+    if (report.fault !== undefined) return;
+    const facts = batchOf(report.facts);
+    const ending = endingIn(facts);
+    const open = new Set(
+      this.#replay.tasks().flatMap((task) => task.type === "call" && !ending.has(task.name) ? task.tag : []),
+    );
+    const notices = (report.notices ?? head.notices)?.filter(({ call }) => open.has(call));
+    const checked = errand.to === "check" ? now : head.checked;
+    await this.#record(
+      { facts },
+      { ...this.#headAfter({ facts }), format: 2, notices, checked },
+      report.steps,
+    );
+    if (this.#unapplied.length > 0) report.onCommit?.();
+  }
+
+  /** Lets the signals expire that the run has taken so far. Returns `false` if the head has changed meanwhile. */
+  async #spendSignals(): Promise<boolean> {
+    const { runs, workflow: { settings: { retention } } } = this.#options.parts;
+    const { head } = this;
+    const spentBy = this.#ownership.size.entries - 1;
+    for await (const taken of takenSignals(runs, this.#id, head.inbox)) {
+      const steps = taken.map((signal) => spending(signal, { spentBy, retention }));
+      if (!await this.#ownership.commit({ facts: [], head: { ...head, format: 2 }, steps })) return false;
+    }
+    return true;
+  }
+
+  /** Returns the head to write with some facts, if it must be written. Most steps leave the head as it is. */
+  #changedHead(decision: Decision): Head | undefined {
+    const { head } = this;
+    const { state, takeovers, blocks } = this.#progressBy(decision.facts ?? []);
+    const isSame = state === head.state && takeovers === head.takeovers && blocks === head.blocks;
+    return isSame && decision.taken === undefined && this.#ownership.untilRenewal() > 0
+      ? undefined
+      : this.#headAfter(decision);
+  }
+
+  #progressBy(facts: readonly Fact[]): Pick<Head, "state" | "takeovers" | "blocks"> {
+    const { takeovers, blocks } = this.head;
+    const isUndoing = this.#replay.undoing !== undefined || facts[0]?.kind === "undo";
+    return {
+      state: isUndoing ? "undoing" : "running",
+      takeovers: facts.length === 0 ? takeovers : undefined,
+      // A failed attempt shows that the node is alive, but not that the cause of a block is gone.
+      blocks: facts.every(({ kind }) => kind === "retry") ? blocks : undefined,
+    };
+  }
+
+  #headAfter({ facts = [], taken }: Decision): Head {
+    const { head } = this;
+    const ending = endingIn(facts);
     return {
       ...activeHead(head, this.#replay, this.#replay.tasks().filter(({ name }) => !ending.has(name))),
-      ...facts[0]?.kind === "undo" && { state, reason: facts[0].reason, open: undefined },
-      ...hasRecovered && { takeovers: undefined, blocks },
+      ...this.#progressBy(facts),
+      ...facts[0]?.kind === "undo" && { reason: facts[0].reason, open: undefined },
       inbox: head.inbox.filter((signal) => signal !== taken),
     };
   }
 
-  async #record({ facts: decided = [], taken }: Decision, head: Head | undefined): Promise<void> {
+  async #record(
+    { facts: decided = [], taken }: Decision,
+    head: Head | undefined,
+    further: readonly KvStep[] = [],
+  ): Promise<void> {
+    const { retention } = this.#options.parts.workflow.settings;
+    const { entries } = this.#ownership.size;
     const facts = [...decided];
+    const steps = [...further];
     if (taken !== undefined) {
-      const value = await this.#dataOf(taken);
+      const entry = await this.#entryOf(taken);
+      const value = entry && decode<StoredSignal>(entry.value).value;
       if (value === undefined) {
         this.#replay.mismatch = `The data of the signal "${taken.signal}" is missing in the store`;
         return;
       }
       facts.push({ ...facts.pop()!, value });
+      if (this.head.restarts !== undefined) steps.push(spending(entry!, { spentBy: entries, retention }));
     }
     const shareBefore = shareOfLimit(this.#ownership.size);
-    if (!await this.#ownership.commit({ facts, head })) return;
+    if (!await this.#ownership.commit({ facts, head, steps })) return;
     this.#unapplied = facts;
+    this.#areNew = true;
+    if (facts[0]?.kind === "start") {
+      this.#restart = { index: entries, revision: this.#ownership.lastRevision };
+    }
+    // Undos go on without the child that could not be started.
+    if (facts[0]?.kind === "undo") this.#callFault = undefined;
     for (const fact of this.#finished) if (facts.includes(fact)) this.#busy.delete(fact.name);
     this.#finished = this.#finished.filter((fact) => this.#busy.has(fact.name));
     if (shareBefore < 0.5 && shareOfLimit(this.#ownership.size) >= 0.5) {
       this.#log.warn(
-        "the journal of a run has half of its largest size; start a successor",
+        "the journal of a run has half of its largest size; return flow.restart(…), or start a successor",
         this.#ownership.size,
       );
     }
     if (head !== undefined && head.owner === undefined) this.#report(head, facts.at(-1));
   }
 
-  async #dataOf({ digest }: UnreadSignal): Promise<Uint8Array | undefined> {
+  #entryOf({ digest }: UnreadSignal): Promise<KvEntry | undefined> {
     const { runs } = this.#options.parts;
     const key = runs.keys.under("in", this.#id) + digest;
-    const entry = await this.#ownership.untilStoreResponds((patience) => runs.get(key, patience));
-    return entry && decode<StoredSignal>(entry.value).value;
+    return this.#ownership.untilStoreResponds((patience) => runs.get(key, patience));
   }
 
-  #report({ state, reason, ended }: Head, last: Fact | undefined): void {
+  #report({ state, reason, ended, inbox }: Head, last: Fact | undefined): void {
     const { outcome } = this.#replay;
     if (state === "blocked") {
-      this.#log.error("run blocked", { reason, ...outcome?.as === "bug" && { error: outcome.error } });
+      this.#log.error("run blocked", {
+        reason,
+        ...outcome?.as === "bug" && { error: loggable(outcome.error) },
+      });
     }
     if (state === "failed") {
       const fault = outcome?.as === "failed" && CallLog.isFault(outcome.error.status)
         ? outcome.error
         : undefined;
       this.#log.warn("run failed", alsoReporting(fault, { reason }));
+    }
+    if (state === "done" && inbox.length > 0) {
+      const signals = [...new Set(inbox.map(({ signal }) => signal))].join(", ");
+      this.#log.warn("a run has ended with unread signals; flow.restart would keep them", {
+        count: inbox.length,
+        signals,
+      });
     }
     if (ended !== undefined) this.#options.parts.endings.ended(this.#id, { state, value: last?.value });
   }
@@ -329,4 +437,9 @@ export class Execution {
     const head = blockedHead(this.head, reason, this.#options.parts.system.clock.wall());
     await this.#record({}, head).catch((error) => this.#log.error("a run cannot go on", { reason, error }));
   }
+}
+
+/** Returns the names of the tasks that some facts end. */
+function endingIn(facts: readonly Fact[]): ReadonlySet<string> {
+  return new Set(facts.flatMap((fact) => fact.kind === "ok" || fact.kind === "error" ? fact.name : []));
 }

@@ -13,6 +13,7 @@ import { isRetryable } from "../../store/retries.ts";
 import type { EngineParts } from "../parts.ts";
 import { ERROR_ID, type Fact } from "../replay/facts.ts";
 import { type Head, leaseOf, type StoredHead } from "../store/head.ts";
+import { notifying } from "../store/notices.ts";
 import type { Journal, JournalEnd, Patience, RunStore } from "../store/run_store.ts";
 
 /** A run that this node has claimed. */
@@ -27,6 +28,8 @@ export interface Change {
   readonly facts: readonly Fact[];
   /** The new head. If it has an owner, the lease is renewed. @default {the head stays} */
   readonly head?: Head | undefined;
+  /** Further steps of the commit. */
+  readonly steps?: readonly KvStep[] | undefined;
 }
 
 /** Options of {@link Ownership}. */
@@ -96,6 +99,11 @@ export class Ownership {
     return { ...this.#size, last: this.#lastEntry };
   }
 
+  /** The revision of the journal's last entry. */
+  get lastRevision(): number {
+    return this.#lastRevision;
+  }
+
   /** Returns the time until the lease should be renewed, in ms. */
   untilRenewal(): number {
     return this.#leaseLeft() - (this.#lease - this.#usualLease / 3);
@@ -123,17 +131,26 @@ export class Ownership {
   }
 
   /**
-   * Commits a change. Returns `false` if the head or the gate has changed meanwhile, so that the owner must decide again.
+   * Commits a change. Returns `false` if an entry that it depends on has changed meanwhile, so that the owner must decide again.
    *
    * @throws {LostRun}
    */
   commit(change: Change): Promise<boolean> {
     const { gates } = this.#options.parts;
-    const { gate } = this.head;
-    if (gate === undefined || change.head?.ended === undefined) return this.#commit(change, []);
-    return gates.inTurn(gate, async () => {
-      return await this.#commit(change, await this.untilStoreResponds(() => gates.leaving(this.head)));
-    });
+    const { gate, parent } = this.head;
+    const { head } = change;
+    if (head?.ended === undefined) return this.#commit(change, change.steps ?? []);
+    const end = async (): Promise<boolean> =>
+      await this.#commit(
+        change,
+        await this.untilStoreResponds(async (patience) => [
+          ...await gates.leaving(this.head),
+          ...await notifying(this.#runs, head, patience),
+        ]),
+      );
+    if (gate !== undefined) return gates.inTurn(gate, end);
+    if (parent === undefined) return this.#commit(change, []);
+    return this.#runs.store.turns.run(this.#runs.keys.ofSibling(parent.workflow).of("run", parent.id), end);
   }
 
   /** Repeats an operation while the store is away, also after the lease has ended: other nodes may be cut off, too. */
@@ -166,7 +183,9 @@ export class Ownership {
     const steps = [
       ...head === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, head),
       // A failover may lose the last entries and keep the head. The next entry must then not leave a gap.
-      ...entries === 0 ? [] : [{ key: runs.keys.log(id, entries - 1), revision: this.#lastRevision }],
+      ...this.#lastRevision === 0
+        ? []
+        : [{ key: runs.keys.log(id, entries - 1), revision: this.#lastRevision }],
       ...entry === undefined ? [] : [entry],
       ...further,
     ];

@@ -17,6 +17,8 @@ export interface ParkedRun {
   readonly unapplied: readonly Fact[];
   /** The end of the journal, after those facts. */
   readonly end: JournalEnd;
+  /** The index of the journal's first entry. */
+  readonly firstEntry: number;
 }
 
 /** A shorter journal is cheap to replay, so most runs need no memory while they wait. */
@@ -32,7 +34,7 @@ export class ParkedRuns {
 
   /** Keeps a run if its journal is long, and forgets the oldest runs to make room. */
   keep(id: string, run: ParkedRun): void {
-    if (Math.max(run.end.facts, run.end.entries) < FEWEST_FACTS) return;
+    if (Math.max(run.end.facts, run.end.entries - run.firstEntry) < FEWEST_FACTS) return;
     this.take(id);
     this.#runs.set(id, run);
     this.#bytes += run.end.bytes;

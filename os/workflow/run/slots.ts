@@ -8,9 +8,18 @@ import { captureContext } from "../../../runtime/system/async_context.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import type { RunInContext } from "../../../runtime/system/platform.ts";
-import { encode } from "../replay/facts.ts";
 import { deleteRun } from "../store/deletion.ts";
-import { type Head, leaseOf, MAX_TAKEOVERS, type StoredHead, SUSPECT_TAKEOVERS } from "../store/head.ts";
+import {
+  type Head,
+  indexValue,
+  leaseOf,
+  MAX_TAKEOVERS,
+  type StoredHead,
+  SUSPECT_TAKEOVERS,
+} from "../store/head.ts";
+import { isAwaited } from "../store/notices.ts";
+import { dropEarlierEntries } from "../store/restarts.ts";
+import { publicId } from "../store/run_id.ts";
 import type { DueRun } from "./due_runs.ts";
 import { type ClaimedRun, Execution, type ExecutionOptions } from "./execution.ts";
 import { ParkedRuns } from "./parked_runs.ts";
@@ -21,6 +30,8 @@ export interface SlotsOptions extends ExecutionOptions {
   readonly onFree: (due: number | undefined) => void;
   /** Called when further runs have got their turns. */
   readonly onAdmitted: () => void;
+  /** Called when this node has ended a run. */
+  readonly onEnded: (head: Head) => void;
 }
 
 interface Slot {
@@ -38,6 +49,8 @@ const PAUSE = 1_000;
 const GRACE = 1_000;
 /** How long a node tries to park its runs after the time for its stop is over, in ms. */
 const HAND_OVER = 1_000;
+/** How much longer a child is kept whose parent has not read its result yet, in ms. */
+const KEPT_FOR_PARENT = 3_600_000;
 
 /** The runs of one workflow that this node works on. */
 export class Slots {
@@ -87,6 +100,7 @@ export class Slots {
       owner: uuid(entropy),
       due: Math.ceil(clock.wall() + leaseOf({ takeovers }, workflow.settings.lease)),
       unclaimed: undefined,
+      requeued: undefined,
       begun: head.unclaimed ? Math.floor(clock.wall()) : head.begun,
       takeovers,
     };
@@ -113,14 +127,18 @@ export class Slots {
   wake(stored: StoredHead): boolean {
     const { system: { clock }, workflow } = this.#options.parts;
     const { owner, due = Infinity, version } = stored.head;
-    const slot = this.#taken.get(stored.id);
-    if (slot !== undefined) {
-      slot.isTouched = true;
-      slot.execution?.refresh();
-      return true;
-    }
+    if (this.touch(stored.id)) return true;
     if (owner !== undefined || due > clock.wall() || version > workflow.settings.version) return true;
     return this.#occupy(stored.id, (free) => this.#claim(free, stored));
+  }
+
+  /** Takes note that this node has changed the head of a run. Returns `false` if the run has no slot here. */
+  touch(id: string): boolean {
+    const slot = this.#taken.get(id);
+    if (slot === undefined) return false;
+    slot.isTouched = true;
+    slot.execution?.refresh();
+    return true;
   }
 
   /** Returns the execution of a run, if its head names this node as the owner. */
@@ -163,7 +181,7 @@ export class Slots {
       try {
         await work(slot);
       } catch (error) {
-        log.warn("cannot continue a run now; it is tried again", { run: id, error });
+        log.warn("cannot continue a run now; it is tried again", { run: publicId(id), error });
         slot.isTouched = true;
         if (!isStopping()) await sleep(clock, PAUSE);
       }
@@ -181,7 +199,11 @@ export class Slots {
 
   async #claim(slot: Slot, stored: StoredHead): Promise<void> {
     const { runs, gates, log, system: { clock } } = this.#options.parts;
-    if (stored.head.ended !== undefined) return await deleteRun(runs, stored);
+    if (stored.head.ended !== undefined) return await this.#expire(stored);
+    // A node of preview 4 does not know that a run which was retried can be in a queue, and has woken it.
+    if (stored.head.queued !== undefined) {
+      return void await runs.replace(stored, { ...stored.head, due: undefined });
+    }
     // If the owner renews its lease meanwhile, the store refuses the claim.
     const grace = stored.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
     if (grace > 0) await sleep(clock, grace);
@@ -198,7 +220,7 @@ export class Slots {
         due: undefined,
         takeovers: SUSPECT_TAKEOVERS,
       };
-      if (await runs.replace(stored, blocked)) log.error("run blocked", { run: stored.id, reason });
+      if (await runs.replace(stored, blocked)) log.error("run blocked", { run: publicId(stored.id), reason });
       return;
     }
     if (takeovers >= SUSPECT_TAKEOVERS) {
@@ -209,15 +231,23 @@ export class Slots {
     const claim = await runs.replace(stored, head);
     // Another node has claimed the run, or a call has changed its head and left it due.
     if (claim === undefined) slot.isTouched = true;
-    else await this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#read(stored.id) });
+    else await this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#read(stored) });
+  }
+
+  async #expire(stored: StoredHead): Promise<void> {
+    const { runs, system: { clock } } = this.#options.parts;
+    if (stored.head.deleting || !await isAwaited(runs, stored.head)) return await deleteRun(runs, stored);
+    await runs.replace(stored, { ...stored.head, due: Math.ceil(clock.wall() + KEPT_FOR_PARENT) });
   }
 
   /** Reads the journal of a run, or only its new facts if this node still has the run's method. */
-  async #read(id: string): Promise<Omit<ClaimedRun, "claim">> {
+  async #read({ id, head }: StoredHead): Promise<Omit<ClaimedRun, "claim">> {
     const { runs } = this.#options.parts;
     const parked = this.#parked.take(id);
-    const journal = parked && await runs.journalAfter(id, parked.end);
-    return journal === undefined ? { journal: await runs.journal(id) } : { journal, parked };
+    const journal = parked?.firstEntry === (head.firstEntry ?? 0)
+      ? await runs.journalAfter(id, parked.end)
+      : undefined;
+    return journal === undefined ? { journal: await runs.journal(id, head) } : { journal, parked };
   }
 
   async #execute(slot: Slot, run: ClaimedRun): Promise<void> {
@@ -231,6 +261,9 @@ export class Slots {
     // The end of a run with a place may have let another run in.
     const hasFreedPlace = run.claim.head.gate !== undefined && execution.head.ended !== undefined;
     slot.due = hasFreedPlace ? execution.head.ended : execution.head.due;
+    if (execution.head.ended !== undefined) this.#options.onEnded(execution.head);
+    const { restart } = execution;
+    if (restart !== undefined) await dropEarlierEntries(this.#options.parts.runs, run.claim.id, restart);
   }
 
   /** A run is no longer suspected once it has recorded a fact. */
@@ -249,7 +282,7 @@ export class Slots {
     await runs.commit([
       runs.unchanged(stored ?? { id, revision: 0 }),
       { key: entry.key, value: null, revision: entry.revision },
-      ...due === undefined ? [] : [{ key: runs.keys.due(due, id), value: encode(stored!.head.version) }],
+      ...due === undefined ? [] : [{ key: runs.keys.due(due, id), value: indexValue(stored!.head) }],
     ]);
   }
 }

@@ -9,6 +9,7 @@ import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import type { EngineParts } from "../parts.ts";
+import type { Head } from "../store/head.ts";
 import { DueRuns } from "./due_runs.ts";
 import { Slots } from "./slots.ts";
 import { Wakeup } from "./wakeup.ts";
@@ -53,6 +54,14 @@ export class Worker {
     this.#next = time;
     this.#wakeup.raise();
   };
+
+  /** Takes note that a run has ended, so that its parent need not wait for the next look. */
+  expectParentOf({ parent }: Head): void {
+    const worker = parent && this.#parts.findSibling(parent.workflow)?.worker;
+    if (worker !== undefined && !worker.#slots?.touch(parent!.id)) {
+      worker.expect(this.#parts.system.clock.wall());
+    }
+  }
 
   /** Works until the service stops, and then until its runs are parked. */
   async workUntilStop(job: HostedJob): Promise<void> {
@@ -115,6 +124,7 @@ export class Worker {
       host: job.host,
       isStopping: () => stopping.aborted,
       onAdmitted: () => this.expect(clock.wall()),
+      onEnded: (head) => this.expectParentOf(head),
       onFree: (due) => {
         this.expect(due);
         if (endsWhenIdle || this.#next <= clock.wall()) wakeup.raise();

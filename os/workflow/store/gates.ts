@@ -16,7 +16,8 @@ import { digest } from "../../responses/digest.ts";
 import { type KvStep, MAX_TTL } from "../../store/kv.ts";
 import type { WorkflowSettings } from "../options.ts";
 import { decode, encode } from "../replay/facts.ts";
-import { dueAt, type Head } from "./head.ts";
+import type { NamedWorkflow } from "../replay/replay.ts";
+import { dueAt, type Head, isAtGate, type Parent } from "./head.ts";
 import { idOf } from "./keys.ts";
 import {
   bookTurn,
@@ -54,12 +55,14 @@ const REASONS = {
 /** The gates of one workflow. */
 export class Gates {
   readonly #runs: RunStore;
+  readonly #member: string;
   readonly #limit: WorkflowSettings["limit"];
   readonly #clock: Clock;
 
-  constructor(runs: RunStore, limit: WorkflowSettings["limit"], clock: Clock) {
+  constructor(runs: RunStore, { member, settings }: NamedWorkflow, clock: Clock) {
     this.#runs = runs;
-    this.#limit = limit;
+    this.#member = member;
+    this.#limit = settings.limit;
     this.#clock = clock;
   }
 
@@ -69,15 +72,25 @@ export class Gates {
   }
 
   /**
-   * Returns the name of the gate for an input; `undefined` if the workflow has no limit.
+   * Returns the name of the gate for an input; `undefined` if the workflow has no limit. A child also needs no place at a
+   * gate at which a parent has one: the two would wait for each other.
    *
    * @throws {TypeError} If `by` returns no text.
    */
-  nameFor(input: unknown): string | undefined {
+  nameFor(input: unknown, parent?: Parent): string | undefined {
     if (this.#limit === undefined) return undefined;
     const key: unknown = this.#limit.by(input);
-    if (typeof key === "string") return digest(key).slice(0, 32);
-    throw new TypeError(`limit.by must return a text: it returned ${valueText(key)}`);
+    if (typeof key !== "string") {
+      throw new TypeError(`limit.by must return a text: it returned ${valueText(key)}`);
+    }
+    const name = digest(key).slice(0, 32);
+    return parent?.places.includes(`${this.#member}/${name}`) ? undefined : name;
+  }
+
+  /** Returns {@link Parent.places} for the children of a run. */
+  placesOf({ gate, parent }: Head): readonly string[] {
+    const holdsPlace = gate !== undefined && this.#limit !== undefined && this.#limit.runs < Infinity;
+    return [...parent?.places ?? [], ...holdsPlace ? [`${this.#member}/${gate}`] : []];
   }
 
   /** Repeats a commit that changes a gate until it has no conflict. Those of this process wait for each other. */
@@ -109,7 +122,8 @@ export class Gates {
   }
 
   /** Returns the steps with which a run gives up its place, or leaves the queue. */
-  async leaving({ gate: name, queued, unclaimed, due }: Head): Promise<KvStep[]> {
+  async leaving(head: Head): Promise<KvStep[]> {
+    const { gate: name, queued, due } = head;
     if (name === undefined) return [];
     const { gate, revision } = await this.#read(name);
     if (queued !== undefined) {
@@ -117,14 +131,15 @@ export class Gates {
       return [{ key: this.#runs.keys.queue(name, queued), value: null }, this.#writing(name, gate, revision)];
     }
     gate.running--;
-    if (unclaimed && gate.booked !== undefined && gate.booked.at === due) cancelTurn(gate);
+    if (isAtGate(head) && gate.booked !== undefined && gate.booked.at === due) cancelTurn(gate);
     const steps = await this.#admitWaiting(name, gate);
     return [...steps, this.#writing(name, gate, revision)];
   }
 
   /** Call it before a run is claimed, so that no crash can come between. Returns whether it has let further runs in. */
-  async beginning({ gate: name, unclaimed, state }: Head): Promise<boolean> {
-    if (name === undefined || !unclaimed || !(this.hasRate || state === "waiting")) return false;
+  async beginning(head: Head): Promise<boolean> {
+    const { gate: name, state } = head;
+    if (name === undefined || !isAtGate(head) || !(this.hasRate || state === "waiting")) return false;
     return await this.inTurn(name, () => this.#admitSome(name));
   }
 
@@ -183,7 +198,9 @@ export class Gates {
     const { id, at } = gate.booked!;
     const stored = await this.#runs.head(id);
     // A node of an earlier release may have canceled the run.
-    if (!stored?.head.unclaimed || stored.head.gate !== name || stored.head.due !== at) {
+    if (
+      stored === undefined || !isAtGate(stored.head) || stored.head.gate !== name || stored.head.due !== at
+    ) {
       gate.booked = undefined;
       return [];
     }

@@ -5,6 +5,8 @@
  */
 
 import type { OpenTask, RunState, RunStatus } from "../flow.ts";
+import { decode, encode } from "../replay/facts.ts";
+import { publicId } from "./run_id.ts";
 
 /** A signal that no wait has taken. */
 export interface UnreadSignal {
@@ -18,20 +20,60 @@ export interface UnreadSignal {
 
 /** The data of a signal. It is kept as long as its run, so that a repeated `send` is recognized. */
 export interface StoredSignal {
-  /** What the schema of the signal has returned. */
-  readonly value: Uint8Array;
+  /** What the schema of the signal has returned. @default {the signal is spent} */
+  readonly value?: Uint8Array;
   /** The digest of the data as it was sent. */
   readonly digest: string;
+  /** How often the run had restarted when the signal was sent. @default {0} */
+  readonly restarts?: number;
+  /** In a run that restarts, a signal that was taken is spent, and expires: the index of a journal entry that proves it. */
+  readonly spentBy?: number;
+}
+
+/** The run that waits for a child. */
+export interface Parent {
+  /** Name of its method. */
+  readonly workflow: string;
+  /** Its stored id. */
+  readonly id: string;
+  /** The tag of its call. */
+  readonly call: string;
+  /** The places that it and its own parents have under limits, as `method/gate`. */
+  readonly places: readonly string[];
+}
+
+/** Tells a parent to look at a child, which has probably ended. */
+export interface Notice {
+  /** The tag of the call. */
+  readonly call: string;
+  /** When the child ended. */
+  readonly time: number;
 }
 
 /** The head of a run. Times are in ms since the epoch. */
 export interface Head {
   /** The state that callers see. */
   readonly state: RunState;
-  /** The version of the workflow at the start. */
+  /** The version of the workflow at the start, or at the last restart. */
   readonly version: number;
+  /** 2, if preview 4 would misread the run. */
+  readonly format?: 2;
   /** The time of the first fact. */
   readonly started: number;
+  /** The account that has started the run. Preview 4 has not noted it. */
+  readonly account?: string | undefined;
+  /** How often the run has restarted. @default {0} */
+  readonly restarts?: number | undefined;
+  /** In a run that has restarted, the version at its start. A restore may take the run back there. */
+  readonly firstVersion?: number;
+  /** The index of the journal's entry with the last restart. @default {0} */
+  readonly firstEntry?: number | undefined;
+  /** The run that has started this run with `flow.call`. */
+  readonly parent?: Parent | undefined;
+  /** The children to look at, oldest first. */
+  readonly notices?: readonly Notice[] | undefined;
+  /** When the run last looked at all its children. */
+  readonly checked?: number | undefined;
   /** The digest of the input as it was sent, to recognize a second start. */
   readonly input: string;
   /** Oldest first. */
@@ -42,6 +84,8 @@ export interface Head {
   readonly owner?: string | undefined;
   /** Whether no node has ever claimed the run. */
   readonly unclaimed?: true | undefined;
+  /** Whether the run was retried under a limit, and no node has claimed it since. */
+  readonly requeued?: true | undefined;
   /** When a node first claimed the run. Under a limit, that can be long after its start. */
   readonly begun?: number | undefined;
   /** How many owners in a row have let their lease end without a new fact. */
@@ -59,9 +103,9 @@ export interface Head {
   /** The number of the run in the queue of its gate. */
   readonly queued?: number | undefined;
   /** When the run ended. Only runs in a final state have it. */
-  readonly ended?: number;
+  readonly ended?: number | undefined;
   /** The index of the journal's entry that has the fact `end`. */
-  readonly lastEntry?: number;
+  readonly lastEntry?: number | undefined;
   /** Whether its deletion has begun. For callers, the run is gone. */
   readonly deleting?: true;
 }
@@ -76,12 +120,51 @@ export interface StoredHead {
   readonly revision: number;
 }
 
+/** Added to the stored version of a run in format 2. Preview 4 leaves the runs of a higher version to other nodes. */
+const FORMAT_2 = 1e15;
 /** After this many takeovers, the run may be what kills its nodes. A node works on only one such run at a time. */
 export const SUSPECT_TAKEOVERS = 3;
 /** After this many takeovers, the run is blocked until it is resumed. */
 export const MAX_TAKEOVERS = 10;
 /** Takeovers do not make a lease longer than this, in ms. */
 const LONGEST_GROWN_LEASE = 300_000;
+
+/** Returns the value that is stored for a head. */
+export function encodeHead(head: Head): Uint8Array {
+  const fields = Object.entries(head).filter(([, value]) => value !== undefined);
+  return encode({ ...Object.fromEntries(fields), version: storedVersion(head) });
+}
+
+/** Reads what {@link encodeHead} has written. */
+export function decodeHead(value: Uint8Array): Head {
+  const head = decode<Head>(value);
+  return head.format === undefined ? head : { ...head, version: head.version - FORMAT_2 };
+}
+
+/** Returns the value of the keys that list a run as due, blocked or failed. */
+export function indexValue(head: Head): Uint8Array {
+  return encode(storedVersion(head));
+}
+
+/** Returns the version of a run from its {@link indexValue}. */
+export function versionIn(value: Uint8Array): number {
+  const stored = decode<number>(value);
+  return stored > FORMAT_2 ? stored - FORMAT_2 : stored;
+}
+
+function storedVersion({ version, format }: Head): number {
+  return format === undefined ? version : version + FORMAT_2;
+}
+
+/** Whether a run has not begun since its start or its retry. Under a limit, only its gate may make it due. */
+export function isAtGate({ unclaimed, requeued }: Head): boolean {
+  return unclaimed === true || requeued === true;
+}
+
+/** Makes a run due. An owner notices a change by its next commit. */
+export function woken(head: Head, now: number): Head {
+  return head.owner === undefined ? { ...head, due: Math.min(head.due ?? now, now) } : head;
+}
 
 /**
  * Returns the lease of a claim, in ms. It doubles from the second takeover in a row: the owners may be alive, and in a step
@@ -104,6 +187,7 @@ export function endedHead(
     reason: undefined,
     gate: undefined,
     queued: undefined,
+    notices: undefined,
   };
   return { ...head, ...cleared, ...end, due: dueAt(end.ended + retention) };
 }
@@ -115,12 +199,13 @@ export function dueAt(time: number): number | undefined {
 
 /** Describes a run for its callers and operators. */
 export function statusOf({ id, head }: StoredHead): RunStatus {
-  const { state, version, started, ended, reason, open = [], inbox } = head;
+  const { state, version, started, ended, reason, open = [], inbox, restarts } = head;
   return {
-    id,
+    id: publicId(id),
     state,
     version,
     started,
+    ...restarts !== undefined && { restarts },
     ...ended !== undefined && { ended },
     ...reason !== undefined && { reason },
     open,

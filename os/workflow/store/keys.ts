@@ -5,14 +5,21 @@
  */
 
 /** The kinds of entries. */
-export type Area = "run" | "log" | "in" | "due" | "blocked" | "gate" | "queue";
+export type Area = "run" | "log" | "in" | "due" | "blocked" | "failed" | "gate" | "queue";
 
 /** Builds and reads the keys of one workflow. */
 export class Keys {
+  readonly #service: string;
   readonly #workflow: string;
 
   constructor(service: string, member: string) {
+    this.#service = service;
     this.#workflow = `${service}/${escaped(member)}`;
+  }
+
+  /** Returns the keys of another workflow of the same service. */
+  ofSibling(member: string): Keys {
+    return new Keys(this.#service, member);
   }
 
   /** Returns the prefix of a kind of entries, or the key of the entry with an id. */
@@ -25,9 +32,10 @@ export class Keys {
     return `${this.of(area, id)}/`;
   }
 
-  /** Returns the key of an entry of a journal. */
+  /** Returns the key of an entry of a journal. Only a run that restarts needs the longer form, which sorts last. */
   log(id: string, index: number): string {
-    return this.under("log", id) + String(index).padStart(6, "0");
+    const digits = index < 1e6 ? String(index).padStart(6, "0") : `x${String(index).padStart(16, "0")}`;
+    return this.under("log", id) + digits;
   }
 
   /** Returns the key of a place in the queue of a gate. */
@@ -44,6 +52,11 @@ export class Keys {
 /** Returns the id of the run with which a key ends. */
 export function idOf(key: string): string {
   return key.slice(key.lastIndexOf("/") + 1).replaceAll("%2F", "/").replaceAll("%25", "%");
+}
+
+/** Returns the index of an entry of a journal. */
+export function indexOf(logKey: string): number {
+  return Number(idOf(logKey).replace("x", ""));
 }
 
 /** Returns the time of a key that wakes a run. */

@@ -10,8 +10,9 @@ import type { Store, StoreCall } from "../../kv/stores.ts";
 import { weaknessOf } from "../../store/abilities.ts";
 import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";
 import { decode, encode, ERROR_ID, type Fact } from "../replay/facts.ts";
-import type { Head, StoredHead } from "./head.ts";
+import { decodeHead, encodeHead, type Head, indexValue, type StoredHead } from "./head.ts";
 import type { Keys } from "./keys.ts";
+import { publicId } from "./run_id.ts";
 
 /** Limits the wait for the store, and gets its spans. */
 export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
@@ -22,7 +23,7 @@ export interface Journal {
   readonly facts: readonly Fact[];
   /** {@link JournalEnd.facts} of the earlier entries, which the reader already had. */
   readonly skipped: number;
-  /** Number of entries in the store. Each has the facts of one commit. */
+  /** The index of the next entry. Each entry has the facts of one commit. */
   readonly entries: number;
   /** The size of all entries. */
   readonly bytes: number;
@@ -67,6 +68,11 @@ export class RunStore {
     this.keys = keys;
   }
 
+  /** Returns the entries of another workflow of the same service. One commit can change both. */
+  ofSibling(member: string): RunStore {
+    return new RunStore(this.store, this.keys.ofSibling(member));
+  }
+
   /** Returns an entry. */
   get(key: string, call?: Patience): Promise<KvEntry | undefined> {
     return this.store.use((kv, options) => kv.get(key, options), call, "get muon.flow");
@@ -103,7 +109,7 @@ export class RunStore {
   /** Returns the head of a run, also while the run is being deleted. */
   async head(id: string, call?: Patience): Promise<StoredHead | undefined> {
     const entry = await this.get(this.keys.of("run", id), call);
-    return entry && { id, head: decode(entry.value), revision: entry.revision };
+    return entry && { id, head: decodeHead(entry.value), revision: entry.revision };
   }
 
   /**
@@ -114,9 +120,8 @@ export class RunStore {
   async existing(id: string, call?: Patience): Promise<StoredHead> {
     const stored = await this.head(id, call);
     if (stored !== undefined && !stored.head.deleting) return stored;
-    throw new MuonError("not_found", `There is no run "${id}": it was not started, or has been deleted`, {
-      id: ERROR_ID,
-    });
+    const text = `There is no run "${publicId(id)}": it was not started, or has been deleted`;
+    throw new MuonError("not_found", text, { id: ERROR_ID });
   }
 
   /** Returns the step that lets a commit succeed only if a head is unchanged. */
@@ -125,7 +130,7 @@ export class RunStore {
   }
 
   /**
-   * Returns the steps that replace a head if it is unchanged, and keep the lists of due and blocked runs true.
+   * Returns the steps that replace a head if it is unchanged, and keep the lists of due, blocked and failed runs true.
    *
    * @param from The head that was read. A new run has no head, and the revision 0.
    * @param head `undefined` deletes the head.
@@ -133,11 +138,12 @@ export class RunStore {
   replacing(from: Omit<StoredHead, "head"> & { readonly head?: Head }, head: Head | undefined): KvStep[] {
     const before = this.#indexKeys(from.id, from.head);
     const after = this.#indexKeys(from.id, head);
-    const fields = head && Object.entries(head).filter(([, value]) => value !== undefined);
+    const hasSameVersion = head?.version === from.head?.version && head?.format === from.head?.format;
+    const added = hasSameVersion ? after.filter((key) => !before.includes(key)) : after;
     return [
-      { ...this.unchanged(from), value: fields === undefined ? null : encode(Object.fromEntries(fields)) },
+      { ...this.unchanged(from), value: head === undefined ? null : encodeHead(head) },
       ...before.filter((key) => !after.includes(key)).map((key): KvStep => ({ key, value: null })),
-      ...after.filter((key) => !before.includes(key)).map((key) => ({ key, value: encode(head!.version) })),
+      ...added.map((key) => ({ key, value: indexValue(head!) })),
     ];
   }
 
@@ -152,9 +158,9 @@ export class RunStore {
     return { key: this.keys.log(id, index), value: encode(facts), revision: 0 };
   }
 
-  /** Reads the journal of a run. */
-  journal(id: string): Promise<Journal> {
-    return this.#journalFrom(id, { skipped: 0, entries: 0, bytes: 0, revision: 0, last: new Uint8Array() });
+  /** Reads the journal of a run, from its start or its last restart. */
+  journal(id: string, { firstEntry: entries = 0 }: Pick<Head, "firstEntry"> = {}): Promise<Journal> {
+    return this.#journalFrom(id, { skipped: 0, entries, bytes: 0, revision: 0, last: new Uint8Array() });
   }
 
   /**
@@ -185,7 +191,7 @@ export class RunStore {
         read.revision = revision;
         read.last = value;
       }
-      if (page.length < JOURNAL_PAGE) return read.entries === 0 ? damaged() : read;
+      if (page.length < JOURNAL_PAGE) return read.bytes === 0 ? damaged() : read;
       after = page.at(-1)!.key;
     }
   }
@@ -194,11 +200,13 @@ export class RunStore {
     return [
       ...head?.due === undefined ? [] : [this.keys.due(head.due, id)],
       ...head?.state === "blocked" ? [this.keys.of("blocked", id)] : [],
+      ...head?.state === "failed" && !head.deleting ? [this.keys.of("failed", id)] : [],
     ];
   }
 }
 
-function factsIn(entry: Uint8Array): readonly Fact[] | undefined {
+/** Returns the facts of an entry of a journal; `undefined` if it is damaged. */
+export function factsIn(entry: Uint8Array): readonly Fact[] | undefined {
   try {
     const facts = decode(entry);
     return Array.isArray(facts) ? facts : undefined;

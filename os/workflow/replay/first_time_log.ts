@@ -1,0 +1,22 @@
+/**
+ * The log of a workflow's method, which is silent in replays.
+ *
+ * @module
+ */
+
+import { type LogFields, type Logger, type LogLevel, writes } from "../../../runtime/system/logger.ts";
+
+/** Returns a logger that passes its lines on only while a condition holds. */
+export function logWhile(holds: () => boolean, log: Logger): Logger {
+  const at = (level: LogLevel) => (message: string, fields?: LogFields): void => {
+    if (holds()) log[level](message, fields);
+  };
+  return {
+    debug: at("debug"),
+    info: at("info"),
+    warn: at("warn"),
+    error: at("error"),
+    with: (fields) => logWhile(holds, log.with(fields)),
+    enabled: (level) => holds() && writes(log, level),
+  };
+}

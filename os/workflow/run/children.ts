@@ -1,0 +1,199 @@
+/**
+ * Starts, reads and cancels the children of a run. The owner of the run commits what comes of it, so a child is stored in the
+ * same commit as the fact of its call.
+ *
+ * @module
+ */
+
+import { MuonError, valueText } from "../../../runtime/model/errors.ts";
+import { utf8 } from "../../../runtime/util/bytes.ts";
+import type { KvStep } from "../../store/kv.ts";
+import { accountIn } from "../accounts.ts";
+import type { ChildRun } from "../flow.ts";
+import type { EngineParts } from "../parts.ts";
+import { decode, encodeError, ERROR_ID, reasonOf, type StartFact, type TaskFact } from "../replay/facts.ts";
+import { type Call, labelOf } from "../replay/tasks.ts";
+import { canceledError, endOf } from "../result.ts";
+import { type CheckedInput, creating, inputOf } from "../start.ts";
+import { deleteRun } from "../store/deletion.ts";
+import type { Head, Notice, Parent, StoredHead } from "../store/head.ts";
+import { withNotice } from "../store/notices.ts";
+import { LONGEST_ID, publicId, storedId } from "../store/run_id.ts";
+import type { Patience } from "../store/run_store.ts";
+import type { Errand } from "./calls.ts";
+
+/** The run whose children are meant. */
+export interface Family {
+  /** What all parts of its engine share. */
+  readonly parts: EngineParts;
+  /** Its stored id. */
+  readonly id: string;
+  /** Its head. */
+  readonly head: Head;
+  /** Has the metadata and the account that its children inherit. */
+  readonly start: StartFact;
+  /** Whether it has failed or is canceled. */
+  readonly isUndoing: boolean;
+  /** Limits the waits for the store. */
+  readonly patience: Patience;
+  /** The present time, in ms since the epoch. */
+  readonly now: number;
+}
+
+/** What blocks a run as soon as its running steps have ended. */
+export interface CallFault {
+  /** For people. */
+  readonly reason: string;
+  /** Recorded with the block. Such a run waits for an operator. @default {the run is tried again later} */
+  readonly fact?: TaskFact;
+}
+
+/** What to commit after an errand. */
+export interface Report {
+  /** The facts of the calls. */
+  readonly facts: readonly TaskFact[];
+  /** The new notices of the head. @default {they stay} */
+  readonly notices?: readonly Notice[];
+  /** The steps that store a child. */
+  readonly steps?: readonly KvStep[];
+  /** Call it after the commit. */
+  readonly onCommit?: () => void;
+  /** If it is set, there is nothing to commit. */
+  readonly fault?: CallFault;
+}
+
+/** Prepares the commit of an errand. It can be repeated. */
+export function perform(family: Family, { to, calls }: Errand): Promise<Report> | Report {
+  if (to === "start") return start(family, calls[0]!);
+  if (to === "collect") return collect(family, calls);
+  if (to === "cancel") return cancel(family, calls);
+  return { facts: [], notices: noticing(family, calls) };
+}
+
+async function start(family: Family, call: Call): Promise<Report> {
+  const { parts, id, head, start: { metadata, account }, patience, now } = family;
+  const { workflow, tag } = call;
+  const parent: Parent = {
+    workflow: parts.workflow.member,
+    id,
+    call: tag,
+    places: parts.gates.placesOf(head),
+  };
+  const engine = parts.findSibling(workflow);
+  if (engine === undefined) {
+    return refused(call, `${parts.workflow.service} has no workflow ${valueText(workflow)}`);
+  }
+  let input: CheckedInput;
+  try {
+    input = await inputOf(engine.parts, decode(call.input), parent);
+  } catch (error) {
+    return refused(call, reasonOf(error));
+  }
+  const { runs, workflow: { settings } } = engine.parts;
+  const starter = await accountIn(parts.runs, family, patience);
+  const child: ChildRun = {
+    workflow,
+    id: call.id ?? defaultId(publicId(id), call),
+    ...settings.perAccount && starter !== undefined && { account: starter },
+  };
+  const childId = storedId(child.id, child.account);
+  const opened: TaskFact = { ...factOf(call, "open", now), child };
+  const existing = await runs.head(childId, patience);
+  if (existing?.head.deleting) await deleteRun(runs, existing);
+  else if (existing?.head.parent?.call === tag) return { facts: [opened], notices: noticing(family, [call]) };
+  else if (existing !== undefined) {
+    const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
+    return { facts: [failureOf(call, new MuonError("already_exists", text, { id: ERROR_ID }), now)] };
+  }
+  const fact = { kind: "start", value: input.value, metadata, account, seed: tag } as const;
+  const created = await creating(engine.parts, { ...input, id: childId, fact, account: starter, parent });
+  return {
+    facts: [opened],
+    steps: [...runs.replacing({ id: childId, revision: 0 }, created.head), ...created.steps],
+    onCommit: () => engine.worker.expect(created.head.due),
+  };
+}
+
+function refused(call: Call, why: string): Report {
+  return { facts: [], fault: { reason: `Cannot begin ${labelOf(call)}: ${why}` } };
+}
+
+/** The tag keeps the children of each start and restart apart, and keeps strangers from taking the id first. */
+function defaultId(parentId: string, { name, tag }: Call): string {
+  const suffix = `/${tag.slice(0, 12)}`;
+  const characters = [...`${parentId}/${name}`].slice(0, LONGEST_ID);
+  while (utf8(characters.join("") + suffix).length > LONGEST_ID) characters.pop();
+  return characters.join("") + suffix;
+}
+
+async function collect(family: Family, calls: readonly Call[]): Promise<Report> {
+  const found = await Promise.all(calls.map((call) => resultOf(family, call)));
+  const facts = found.filter((fact) => fact !== undefined);
+  const missing = facts.find(({ kind }) => kind === "retry");
+  if (missing !== undefined) return { facts: [], fault: { reason: missing.reason!, fact: missing } };
+  // A call with a fact keeps its notice until the fact is recorded, as an entry may not have room for all facts.
+  const running = new Set(calls.filter((_, index) => found[index] === undefined).map(({ tag }) => tag));
+  return { facts, notices: (family.head.notices ?? []).filter(({ call }) => !running.has(call)) };
+}
+
+/** Returns the fact that a child results in; `undefined` if it has not ended. */
+async function resultOf(family: Family, call: Call): Promise<TaskFact | undefined> {
+  const { parts, isUndoing, patience, now } = family;
+  const { workflow, id } = call.child!;
+  const stored = await childOf(family, call);
+  if (stored !== undefined && stored.head.ended === undefined) return undefined;
+  const end = stored && await endOf(parts.runs.ofSibling(workflow), stored, patience);
+  if (end === undefined) {
+    const missing = `The child "${id}" of ${workflow} has been deleted or lost`;
+    if (isUndoing) return failureOf(call, new MuonError("not_found", missing, { id: ERROR_ID }), now);
+    return { ...factOf(call, "retry", now), reason: `${missing}. To start it again, resume this run` };
+  }
+  if (end.state === "done") return { ...factOf(call, "ok", now), value: end.value };
+  const failure = end.state === "failed"
+    ? { ...factOf(call, "error", now), value: end.value, reason: stored!.head.reason! }
+    : failureOf(call, canceledError(id), now);
+  return { ...failure, child: call.child! };
+}
+
+/** Each child gets a notice: it may have ended already. */
+async function cancel(family: Family, calls: readonly Call[]): Promise<Report> {
+  const { parts, patience, now } = family;
+  const unknown: string[] = [];
+  await Promise.all(calls.map(async (call) => {
+    const stored = await childOf(family, call);
+    if (stored === undefined || stored.head.ended !== undefined) return;
+    const { workflow, id } = call.child!;
+    const engine = parts.findSibling(workflow);
+    if (engine === undefined) {
+      return void unknown.push(`the child "${id}": this code lacks its workflow ${workflow}`);
+    }
+    try {
+      await engine.operations.cancel(stored, patience);
+    } catch (error) {
+      if (!["failed_precondition", "not_found"].includes(MuonError.from(error).status)) throw error;
+    }
+  }));
+  if (unknown.length > 0) return { facts: [], fault: { reason: `Cannot cancel ${unknown[0]}` } };
+  return { facts: calls.map((call) => factOf(call, "cancel", now)), notices: noticing(family, calls) };
+}
+
+/** After the deletion of a child, another run may have its id. */
+async function childOf({ parts, patience }: Family, { child, tag }: Call): Promise<StoredHead | undefined> {
+  const stored = await parts.runs.ofSibling(child!.workflow).head(
+    storedId(child!.id, child!.account),
+    patience,
+  );
+  return stored?.head.parent?.call === tag && !stored.head.deleting ? stored : undefined;
+}
+
+function noticing({ head: { notices = [] }, now }: Family, calls: readonly Call[]): readonly Notice[] {
+  return calls.reduce((all, { tag }) => withNotice(all, { call: tag, time: now }), notices);
+}
+
+function factOf({ type, name }: Call, kind: TaskFact["kind"], time: number): TaskFact {
+  return { kind, type, name, time };
+}
+
+function failureOf(call: Call, error: MuonError, time: number): TaskFact {
+  return { ...factOf(call, "error", time), value: encodeError(error), reason: reasonOf(error) };
+}
