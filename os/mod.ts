@@ -130,12 +130,20 @@ export { router } from "./router/service.ts";
 export { routeChanged } from "./router/store.ts";
 export { traces } from "./trace/service.ts";
 export type { FoundTraces, Trace, TraceQuery, Traces, TraceSpan } from "./trace/trace.ts";
-export { type RunOptions, type WorkflowRun, type Workflows, workflows } from "./workflow/client.ts";
+export {
+  type FullWorkflowRun,
+  type FullWorkflows,
+  type RunOptions,
+  type WorkflowRun,
+  type Workflows,
+  workflows,
+} from "./workflow/client.ts";
 export { starterOf, type WorkflowCall, workflowCallOf } from "./workflow/endpoints.ts";
 export type {
   ChildOptions,
   ChildRun,
   Flow,
+  FullFlow,
   OpenTask,
   Recorded,
   Restart,

@@ -9,7 +9,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { CALLER_NAME, RUN_ACCOUNT } from "./client.ts";
 import type { EngineParts } from "./parts.ts";
-import { decode, ERROR_ID, type Fact } from "./replay/facts.ts";
+import { decode, ERROR_ID, type Fact, type StartFact } from "./replay/facts.ts";
 import type { StoredHead } from "./store/head.ts";
 import { storedId } from "./store/run_id.ts";
 import type { Patience, RunStore } from "./store/run_store.ts";
@@ -64,13 +64,16 @@ export async function locate({ workflow, runs }: EngineParts, id: string, call: 
 /** Returns the account that has started a run. Earlier releases have noted it only in the first fact. */
 export async function accountIn(
   runs: RunStore,
-  { id, head }: Pick<StoredHead, "id" | "head">,
+  { id, head }: StoredHead,
   call?: Patience,
 ): Promise<string | undefined> {
   if (head.account !== undefined) return head.account;
   const entry = await runs.get(runs.keys.log(id, head.firstEntry ?? 0), call);
   const [start] = decode<readonly Fact[] | undefined>(entry?.value) ?? [];
-  return start?.kind === "start" && start.account !== undefined
-    ? decodeAccount(start.account)?.id
-    : undefined;
+  return start?.kind === "start" ? accountAt(start) : undefined;
+}
+
+/** Returns the id of the verified account in the first fact of a run. */
+export function accountAt({ account }: StartFact): string | undefined {
+  return account === undefined ? undefined : decodeAccount(account)?.id;
 }

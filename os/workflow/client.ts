@@ -47,13 +47,6 @@ export interface WorkflowRun<I, R, S> {
   cancel(options?: CallOptions): Promise<void>;
   /** Tries a blocked run again now. */
   resume(options?: CallOptions): Promise<void>;
-  /**
-   * For operators and tests: lets a failed run go on, if it has undone nothing. The workflow's interceptors do not run. As
-   * `muon workflows`, this process needs the key file of the user who runs the service, or a client certificate.
-   *
-   * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
-   */
-  retry(options?: Pick<CallOptions, "signal" | "timeout">): Promise<void>;
   /** Returns the state of the run, and what it waits for. */
   status(options?: CallOptions): Promise<RunStatus>;
   /**
@@ -64,12 +57,23 @@ export interface WorkflowRun<I, R, S> {
   result(options?: CallOptions): R;
 }
 
+/** A run as {@link workflows} returns it. */
+export interface FullWorkflowRun<I, R, S> extends WorkflowRun<I, R, S> {
+  /**
+   * For operators and tests: lets a failed run go on, if it has undone nothing. The workflow's interceptors do not run. As
+   * `muon workflows`, this process needs the key file of the user who runs the service, or a client certificate.
+   *
+   * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
+   */
+  retry(options?: Pick<CallOptions, "signal" | "timeout">): Promise<void>;
+}
+
 type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
   ? "~signals" extends keyof W ? NonNullable<W["~signals"]> : never
   : never;
 
 type RunOf<F> = F extends (input: infer I, flow: never) => infer R
-  ? WorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
+  ? FullWorkflowRun<Sendable<I>, Promise<Returned<OutputOf<R>>> & Declared<F, MuonError>, SignalsOf<F>>
   : never;
 
 /** Options of a function of {@link Workflows}. */
@@ -82,12 +86,20 @@ export interface RunOptions {
   readonly account?: string;
 }
 
-/** The workflows of a service class. Each is a function that returns the run with an id. */
-export type Workflows<T> = {
+/** What {@link workflows} returns: the workflows of a service class. Each is a function that returns the run with an id. */
+export type FullWorkflows<T> = {
   readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
     id: string,
     options?: RunOptions,
   ) => RunOf<T[K]>;
+};
+
+/** The same without `retry`, which only operators need. */
+export type Workflows<T> = {
+  readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
+    id: string,
+    options?: RunOptions,
+  ) => Omit<RunOf<T[K]>, "retry">;
 };
 
 /** What the operation `result` responds with. */
@@ -128,13 +140,13 @@ export function workflows<T>(
   caller: Caller,
   service: string | ServiceContract<T>,
   options?: ClientOptions,
-): Workflows<T> {
+): FullWorkflows<T> {
   const endpoints = caller.client(service, options) as unknown as Endpoints;
   const runOf = (
     workflow: string,
     id: string,
     { account }: RunOptions = {},
-  ): WorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
+  ): FullWorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
     const call = async (
       operation: WorkflowOperation,
       fields: object,
@@ -159,7 +171,7 @@ export function workflows<T>(
       result: (options = {}) => outputOf(caller, options, (limited) => call("result", {}, limited)),
     };
   };
-  return new Proxy({} as Workflows<T>, {
+  return new Proxy({} as FullWorkflows<T>, {
     // With `then`, the client would pass for a promise.
     get: (_, name) =>
       typeof name === "symbol" || name === "then"

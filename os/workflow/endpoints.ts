@@ -11,7 +11,6 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
 import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/workflow.ts";
-import type { Operations } from "./operations.ts";
 import { OPERATIONS, type WorkflowOperation, type WorkflowSettings } from "./options.ts";
 import { RUN_ID, schemasOf } from "./schemas.ts";
 
@@ -25,7 +24,11 @@ export interface WorkflowCall {
   readonly id: string;
 }
 
-type OperationsOf = (ctx: Context) => Promise<Operations>;
+/** Returns what serves the calls of a workflow. It loads the engine. */
+type OperationsOf = (ctx: Context) => Promise<{
+  serve(operation: WorkflowOperation, request: never, ctx: Context): Promise<unknown>;
+  starterOf(run: Pick<WorkflowCall, "id">, ctx: Context): Promise<string | undefined>;
+}>;
 
 /** Leads a guard from the handler of an endpoint to its workflow. */
 const operationsBehind = new WeakMap<AddedMethod["handle"], OperationsOf>();

@@ -58,7 +58,7 @@ export interface StepOptions<T> {
   readonly timeout?: number;
 }
 
-/** Options of {@link Flow.call}. */
+/** Options of {@link FullFlow.call}. */
 export interface ChildOptions<T> {
   /** Id of the child. @default {the id of this run, the name of the call, and some hexadecimal digits} */
   readonly id?: string;
@@ -66,7 +66,7 @@ export interface ChildOptions<T> {
   readonly undo?: (ctx: Context, output: Recorded<T> | undefined, attempt: StepAttempt) => unknown;
 }
 
-/** What {@link Flow.restart} returns, for the method to return it. `I` is the new input. */
+/** What {@link FullFlow.restart} returns, for the method to return it. `I` is the new input. */
 export interface Restart<I> {
   /** The new input. */
   readonly "~restart": I;
@@ -91,8 +91,6 @@ export interface Flow<S extends Signals = Record<never, never>> {
   readonly id: string;
   /** The `version` that the workflow had when the run started, or last restarted. */
   readonly version: number;
-  /** Writes a line only when the method passes that point for the first time, and not in replays. */
-  readonly log: Logger;
   /** Returns when the last step, sleep or wait ended, or else when the run began, in ms since the epoch. */
   now(): number;
   /**
@@ -116,6 +114,12 @@ export interface Flow<S extends Signals = Record<never, never>> {
     signals: K | readonly K[],
     options: { readonly timeout?: number | Date },
   ): Promise<Received<S, K> | undefined>;
+}
+
+/** All that a workflow's method gets: a {@link Flow}, with a log, children and restarts. */
+export interface FullFlow<S extends Signals = Record<never, never>> extends Flow<S> {
+  /** Writes a line only when the method passes that point for the first time, and not in replays. */
+  readonly log: Logger;
   /**
    * Starts a run of a workflow of the same service, and returns its output. Meanwhile this run needs no memory and no slot. If
    * this run fails or is canceled, the child is canceled.
@@ -152,7 +156,7 @@ export type RunState = typeof RUN_STATES[number];
 /** What a run does under a name. */
 export type TaskType = "step" | "sleep" | "wait" | "call" | "undo";
 
-/** The run that {@link Flow.call} has started. */
+/** The run that {@link FullFlow.call} has started. */
 export interface ChildRun {
   /** Name of its method. */
   readonly workflow: string;

@@ -17,7 +17,7 @@ import { accountIn, locate } from "./accounts.ts";
 import type { RunResult } from "./client.ts";
 import type { RunStatus } from "./flow.ts";
 import type { WorkflowOperation } from "./options.ts";
-import type { EngineParts } from "./parts.ts";
+import { type EngineParts, wakeParent } from "./parts.ts";
 import { decode, encode, encodeValue } from "./replay/facts.ts";
 import { resultOf } from "./result.ts";
 import { retryRun } from "./retry.ts";
@@ -219,7 +219,7 @@ export class Operations {
       );
       if (revision === undefined) return CONFLICT;
       const updated = { id, head: update.head, revision };
-      if (update.head.ended !== undefined) this.#worker.expectParentOf(update.head);
+      if (update.head.ended !== undefined) wakeParent(this.#parts, update.head);
       else if (!this.#worker.slots?.wake(updated)) this.#worker.expect(update.head.due);
       return updated;
     });

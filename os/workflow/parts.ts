@@ -6,11 +6,11 @@
 
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import type { Engine } from "./engine.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 import type { Endings } from "./run/endings.ts";
 import type { Gates } from "./store/gates.ts";
-import type { RunStore } from "./store/run_store.ts";
+import type { Head } from "./store/head.ts";
+import type { Patience, RunStore } from "./store/run_store.ts";
 
 /** One workflow on one node. */
 export interface EngineParts {
@@ -27,7 +27,22 @@ export interface EngineParts {
   /** Adds the service and the workflow to each line. */
   readonly log: Logger;
   /** Returns a workflow of the same service, if this code has it. */
-  readonly findSibling: (member: string) => Engine | undefined;
+  readonly findSibling: (member: string) => Sibling | undefined;
   /** Resolves after all microtasks. Virtual time stands still until then. */
   readonly nextTurn: () => Promise<void>;
+}
+
+/** What a parent and its child need of each other's engines. */
+export interface Sibling {
+  /** What all parts of that engine share. */
+  readonly parts: EngineParts;
+  /** Is told what another workflow has committed, so that a run need not wait for the next look. */
+  readonly worker: { expect(time?: number): void; noteChangeOf(id: string): void };
+  /** Cancels a child. */
+  readonly operations: { cancel(run: { readonly id: string }, call: Patience): Promise<void> };
+}
+
+/** Lets this node look at the parent of a run that it has ended, if the run has one. */
+export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void {
+  if (parent !== undefined) findSibling(parent.workflow)?.worker.noteChangeOf(parent.id);
 }

@@ -65,7 +65,7 @@ export async function resultOf(
         await checkRetried(runs, stored, ctx);
         continue;
       }
-      if (stored.head.state === "blocked" && clock.at !== undefined && !isWarned) {
+      if (clock.at !== undefined && !isWarned && staysBlocked(stored.head, clock.wall())) {
         isWarned = true;
         // A test on a virtual clock seldom has a log, and would hang without a word.
         console.warn(
@@ -103,6 +103,11 @@ function responseTo(id: string, { state, value }: RunEnd): RunResult {
   if (state === "canceled") throw canceledError(publicId(id));
   if (state === "failed") throw decodeError(value!);
   return { state, output: decode(value) };
+}
+
+/** A run that was resumed is still shown as blocked until its replay has succeeded. */
+function staysBlocked({ state, owner, due = Infinity }: Head, now: number): boolean {
+  return state === "blocked" && owner === undefined && due > now;
 }
 
 /** A reason may quote any error of a step, which is not for callers outside of the mesh. */

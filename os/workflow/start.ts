@@ -8,20 +8,17 @@ import { ACCOUNT, encodeAccount, isCredential } from "../../runtime/events/event
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
-import { validate } from "../../runtime/model/schema.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
-import { digest } from "../responses/digest.ts";
-import type { KvStep } from "../store/kv.ts";
 import { locate } from "./accounts.ts";
 import { CALLER_NAME } from "./client.ts";
+import { creating, inputOf, type NewRun } from "./new_run.ts";
 import type { EngineParts } from "./parts.ts";
-import { encodeValue, ERROR_ID, type StartFact } from "./replay/facts.ts";
+import { ERROR_ID, type StartFact } from "./replay/facts.ts";
 import type { ClaimedRun } from "./run/execution.ts";
 import type { Worker } from "./run/worker.ts";
 import { deleteRun } from "./store/deletion.ts";
-import type { Head, Parent } from "./store/head.ts";
 import { isOwned } from "./store/run_id.ts";
 
 /** The input of the operation `start`. */
@@ -30,70 +27,6 @@ export interface StartRequest {
   readonly id: string;
   /** The input, not checked yet. */
   readonly input?: unknown;
-}
-
-/** What follows from the input of a run. */
-export interface CheckedInput {
-  /** What its schema has returned. */
-  readonly value: Uint8Array;
-  /** As {@link Head.input}. */
-  readonly digest: string;
-  /** @default {the run needs no place under a limit} */
-  readonly gate: string | undefined;
-}
-
-/** A run that is not stored yet. */
-export interface NewRun extends Omit<CheckedInput, "value">, Pick<Head, "account" | "parent"> {
-  /** Its stored id. */
-  readonly id: string;
-  /** Its first fact. */
-  readonly fact: Omit<StartFact, "time">;
-}
-
-/** The commit of a new run, without the steps for its head. */
-interface Creation {
-  readonly head: Head;
-  readonly facts: readonly StartFact[];
-  readonly entry: Uint8Array;
-  readonly steps: readonly KvStep[];
-}
-
-/** @throws {MuonError} `invalid_argument`, if the input does not fit its schema, or cannot be recorded. */
-export async function inputOf(
-  { workflow: { member, settings }, gates }: EngineParts,
-  given: unknown,
-  parent?: Parent,
-): Promise<CheckedInput> {
-  const what = `input of ${member}`;
-  const input = settings.input === undefined ? given : await validate(settings.input, given, what);
-  return {
-    value: encodeValue(input, what),
-    // What the schema returns may differ between two starts, such as a default of the present time.
-    digest: digest(given).slice(0, 32),
-    gate: gates.nameFor(input, parent),
-  };
-}
-
-/** Prepares the commit that stores a run. The commit is refused if the run exists, or its gate has changed. */
-export async function creating(
-  { workflow: { settings: { version } }, gates, runs, system: { clock } }: EngineParts,
-  { id, gate, account, parent, ...run }: NewRun,
-): Promise<Creation> {
-  const entering = gate === undefined ? undefined : await gates.entering(gate, id);
-  const time = Math.floor(clock.wall());
-  const head: Head = {
-    ...entering?.admission ?? { state: "running", due: time },
-    version,
-    started: time,
-    input: run.digest,
-    inbox: [],
-    unclaimed: true,
-    account,
-    ...(parent !== undefined || isOwned(id)) && { parent, format: 2 },
-  };
-  const facts = [{ ...run.fact, time }];
-  const entry = runs.appending(id, 0, facts);
-  return { head, facts, entry: entry.value, steps: [entry, ...entering?.steps ?? []] };
 }
 
 /** Starts the runs of one workflow. */

@@ -12,7 +12,7 @@ import {
   type Throws,
 } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { type Flow, Workflow, type Workflows, workflows } from "../mod.ts";
+import { type Flow, type FullFlow, type Restart, Workflow, type Workflows, workflows } from "../mod.ts";
 
 const Order = z.object({ item: z.string(), count: z.number().default(1) });
 const signals = { delivered: z.object({ by: z.string() }), lost: z.void() };
@@ -37,6 +37,37 @@ class Orders {
 
   @Method()
   ping(_: void, _ctx: Context) {}
+}
+
+@Service("parents")
+export class Parents extends Orders {
+  @Workflow({ input: z.number(), output: z.string() })
+  async count(rounds: number, flow: FullFlow) {
+    const by = await flow.call("order", this.fulfil, { item: "tea", count: rounds }, {
+      undo: (_, output) => output?.toUpperCase(),
+    });
+    flow.log.info("delivered", { by });
+    return rounds > 0 ? flow.restart(rounds - 1) : by;
+  }
+
+  @Workflow({ signals })
+  async forEver(_: void, flow: FullFlow<typeof signals>): Promise<Restart<void>> {
+    (await flow.call("count", this.count, 1)).toUpperCase();
+    (await flow.call<number>("by name", "count", 1)).toFixed();
+    // @ts-expect-error The input does not fit the child.
+    await flow.call("wrong", this.count, "one");
+    return flow.restart();
+  }
+
+  // @ts-expect-error The new input does not fit the method.
+  @Workflow({ input: z.number() })
+  wrong(_: number, flow: FullFlow) {
+    return flow.restart("one");
+  }
+}
+
+export async function resultOf(parents: Workflows<Parents>) {
+  return await parents.count("1").result() satisfies string;
 }
 
 type Json = string | number | Json[] | { [key: string]: Json };
@@ -103,4 +134,15 @@ test("callers know the input, signals, output and errors of a workflow from the 
   await orders.fulfil("1").send("lost");
   const { output, error } = await safe(orders.fulfil("1").result());
   assert.deepEqual([output?.toUpperCase(), error?.data.count.toFixed()], [undefined, "1"]);
+});
+
+test("a parent names its child by the method, also one of its base class", async () => {
+  await using service = createService({ ...inMemory({ isolated: true }), log: SILENT }).handle(Parents);
+  await service.start();
+  const { count, fulfil } = workflows<Parents>(service, "parents");
+  await count("1").start(0);
+  let child;
+  while (child === undefined) child = (await count("1").status()).open[0]?.child;
+  await fulfil(child.id).send("delivered", { by: "post" });
+  assert.equal(await count("1").result(), "post");
 });

@@ -10,13 +10,14 @@ import {
   type Kv,
   type KvListOptions,
   type KvStep,
+  type RunOptions,
   type RunStatus,
   Workflow,
   workflows,
 } from "../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
-import { decode, encode, type Fact } from "../../os/workflow/replay/facts.ts";
-import type { Head } from "../../os/workflow/store/head.ts";
+import { decode, type Fact } from "../../os/workflow/replay/facts.ts";
+import { decodeHead, encodeHead, type Head } from "../../os/workflow/store/head.ts";
 import type { WorkflowScheduler } from "../../os/workflow/workflow.ts";
 import { definePlugin, type PluginContext } from "../../plugin.ts";
 import { sleep } from "../../runtime/system/clock.ts";
@@ -27,10 +28,11 @@ export const DAY = 86_400_000;
 
 type Method = (input: void, flow: Flow) => void;
 type Operation = { name: string; key: string; steps?: readonly KvStep[]; range?: KvListOptions };
+type ShopOptions = { pack?: { method: Method; options?: object } };
 type Run = { status(): Promise<RunStatus> };
 
-/** Returns the service `shop` with the workflow `order`. */
-export function shopWith(method: Method, options = {}, serviceOptions = {}) {
+/** Returns the service `shop` with the workflow `order`. With the option `pack`, a method and its options, it has a second. */
+export function shopWith(method: Method, { pack, ...options }: ShopOptions = {}, serviceOptions = {}) {
   @Service("shop", serviceOptions)
   class Shop {
     @Workflow(options)
@@ -38,7 +40,17 @@ export function shopWith(method: Method, options = {}, serviceOptions = {}) {
       return method(input, flow);
     }
   }
-  return Shop;
+  if (pack === undefined) return Shop;
+  const { method: packMethod, options: packOptions } = pack;
+
+  @Service("shop", serviceOptions)
+  class PackingShop extends Shop {
+    @Workflow(packOptions)
+    pack(input: void, flow: Flow) {
+      return packMethod(input, flow);
+    }
+  }
+  return PackingShop;
 }
 
 /** Rejects as a store that cannot be reached. */
@@ -107,17 +119,19 @@ export class WorkflowWorld extends AuthWorld {
     this.own({ [Symbol.asyncDispose]: stop });
     const mesh = await this.mesh();
     const here: Filter = { name: "here", keep: (candidate) => candidate.node.address === service.address };
+    const client = workflows<InstanceType<typeof Shop>>(mesh, "shop", { filters: [here] });
     await this.clock.advance(0);
     return Object.assign(node, {
       Shop,
       service,
       mesh,
       stop,
-      run: (id = "1") => workflows<InstanceType<typeof Shop>>(mesh, "shop", { filters: [here] }).order(id),
+      client,
+      run: (id = "1", how?: RunOptions) => client.order(id, how),
       /** Deletes a run, as an operator does. */
-      async remove(id: string) {
-        const scheduler = service.use(definitionOf(Shop).jobs![0]!.scheduler) as WorkflowScheduler;
-        const { operations } = await scheduler.engineOf("shop");
+      async remove(id: string, workflow = "order") {
+        const job = definitionOf(Shop).jobs!.find(({ member }) => member === workflow)!;
+        const { operations } = await (service.use(job.scheduler) as WorkflowScheduler).engineOf("shop");
         await operations.delete({ id }, { service: "shop", remaining: () => Infinity });
       },
       /** For the other nodes, this is a crash: nothing reaches the store any more. */
@@ -166,12 +180,13 @@ export class WorkflowWorld extends AuthWorld {
   changeHead(fields: Partial<Head>, id = "1") {
     this.memory.commit([{
       key: `muon.flow/run/shop/order/${id}`,
-      value: encode({ ...this.head(id), ...fields }),
+      value: encodeHead({ ...this.head(id), ...fields }),
     }]);
   }
 
   /** Returns the stored head of a run. */
-  head(id = "1") {
-    return decode<Head>(this.memory.get(`muon.flow/run/shop/order/${id}`)?.value);
+  head(id = "1", workflow = "order") {
+    const entry = this.memory.get(`muon.flow/run/shop/${workflow}/${id}`);
+    return (entry && decodeHead(entry.value))!;
   }
 }

@@ -26,11 +26,15 @@ const access: Resource<Pick<ResourceContext, "caller" | "registry" | "system">> 
 /** Asks one node after the other, until a node responds that knows the action. */
 export async function retryAsOperator(
   process: Pick<Caller, "use">,
-  { service, ...run }: NamedRun,
+  { service, account, ...run }: NamedRun,
   { signal = new AbortController().signal, timeout = 5_000 }: Pick<CallOptions, "signal" | "timeout"> = {},
 ): Promise<void> {
   const { caller, registry, system } = process.use(access);
-  const call = { endpoint: "Debug.Workflows", input: { action: "retry", ...run }, signal };
+  const call = {
+    endpoint: "Debug.Workflows",
+    input: { action: "retry", ...run, ...account !== undefined && { account } },
+    signal,
+  };
   let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: "muon.workflow" });
   for (const place of placesOf(await recordsOf(registry, { service, signal }))) {
     try {

@@ -156,7 +156,7 @@ export function reasonOf(error: unknown): string {
 
 /** Returns an error for the log, or only its beginning if it is very long. */
 export function loggable(error: unknown): unknown {
-  return describe(error).length <= MAX_LOGGED ? error : `${reasonOf(error)}…`;
+  return (stringify(error) ?? "").length <= MAX_LOGGED ? error : `${reasonOf(error)}…`;
 }
 
 /** Whether a thrown value is a plain object, whose text would be `[object Object]`. */

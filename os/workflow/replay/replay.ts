@@ -12,7 +12,7 @@ import { declaredError } from "../../../runtime/server/declared_error.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isKey } from "../../store/names.ts";
-import type { Flow, Restart, Signals, StepOptions, TaskType } from "../flow.ts";
+import type { FullFlow, Restart, Signals, StepOptions, TaskType } from "../flow.ts";
 import type { WorkflowSettings } from "../options.ts";
 import {
   decode,
@@ -239,7 +239,7 @@ export class Replay {
     this.onLateBug?.(reason);
   }
 
-  #flow(): Flow<Signals> & Throws<Record<string, never>> {
+  #flow(): FullFlow<Signals> & Throws<Record<string, never>> {
     const { id, version, workflow: { service, member, settings: { signals: declared, errors } } } =
       this.#options;
     const endpoint = { name: member, member, idempotent: false, errors };

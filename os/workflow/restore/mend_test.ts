@@ -217,3 +217,86 @@ test("no repair overwrites what a node has written meanwhile", async () => {
   );
   assert.equal(world.head().state, "waiting");
 });
+
+/** Yields worlds with backups of a scenario whose keys are from different moments. */
+async function* mixedBackups(moments) {
+  for (let seed = 1; seed <= 2 * SEEDS; seed++) {
+    const random = seeded(seed);
+    const below = (bound) => Math.floor(random.next() * bound);
+    const length = [3, 10, moments.length][seed % 3];
+    const from = below(moments.length - length + 1);
+    // A store that is read in the order of its keys has the signals, the journal and the head from ever later moments.
+    const [signals, journal, rest] = [0, 0, 0].map(() => from + below(length)).sort((a, b) =>
+      seed % 2 ? a - b : b - a
+    );
+    await using world = new WorkflowWorld();
+    const { losses } = await restore(
+      world,
+      moments,
+      (key) => /\/in\//.test(key) ? signals : /\/log\//.test(key) ? journal : rest,
+    );
+    yield { world, losses, about: `seed ${seed}` };
+  }
+}
+
+async function collects(taken, flow) {
+  const { data } = await flow.wait("next", "go");
+  await flow.step("book", () => {});
+  return data === 0 ? taken : flow.restart([...taken, data]);
+}
+
+async function sendsSix(run, pass) {
+  await run().start([]);
+  for (const pair of [[1, 2], [3, 4], [5, 6]]) {
+    await Promise.all(pair.map((data) => send(run(), data))).then(() => pass());
+  }
+}
+
+test("a snapshot of a run that restarts needs no repair", async () => {
+  const moments = await record(sendsSix, collects);
+  for (const at of moments.keys()) {
+    await using world = new WorkflowWorld();
+    assert.deepEqual(
+      await restore(world, moments, () => at),
+      { repairs: 0, losses: new Map() },
+      `moment ${at}`,
+    );
+  }
+});
+
+test("a run that restarts takes each signal once after a mixed backup, if all are sent again", async () => {
+  const moments = (await record(sendsSix, collects)).slice(1);
+  for await (const { world, losses, about } of mixedBackups(moments)) {
+    const { run } = await world.node(collects, OPTIONS);
+    if (await world.state(run(), 15_000) === "blocked") {
+      assert.match(losses.get("1"), /until you resume it/, about);
+    }
+    await run().resume();
+    await world.clock.advance(15_000);
+    // A sender repeats only what the run lacks: a backup may also lack the note that a signal was sent.
+    const taken = decode(world.facts().findLast(({ kind }) => kind === "start").value);
+    for (const data of [1, 2, 3, 4, 5, 6, 0]) if (!taken.includes(data)) await send(run(), data);
+    assert.equal(await world.state(run(), 15_000), "done", about);
+    assert.deepEqual((await run().result()).toSorted(), [1, 2, 3, 4, 5, 6], about);
+  }
+});
+
+test("parents and children end after a mixed backup, and each step keeps its key", async () => {
+  const keys = new Set();
+  const tree = async (depth, flow) => {
+    if (depth === 0) return await flow.step("leaf", (_, { key }) => keys.add(key) && flow.id.length);
+    await flow.sleep("pause", 10);
+    return (await Promise.all([0, 1].map((n) => flow.call(`${n}`, "order", depth - 1)))).flat();
+  };
+  const moments = (await record((run, pass) => run().start(2).then(() => pass(100)), tree)).slice(1);
+  for await (const { world, about } of mixedBackups(moments)) {
+    const { run } = await world.node(tree, OPTIONS);
+    for (let round = 0; round < 6; round++) {
+      await world.clock.advance(2 * MINUTE);
+      for (const key of world.keys("blocked")) {
+        await run(decodeURIComponent(key.slice("blocked/".length))).resume();
+      }
+    }
+    assert.deepEqual([await world.state(run()), keys.size], ["done", 4], about);
+  }
+});

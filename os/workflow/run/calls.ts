@@ -9,7 +9,7 @@ import type { Head } from "../store/head.ts";
 
 /** Work on the runs of some calls. */
 export interface Errand {
-  /** `collect` reads the results of children. `check` only adds a notice for each child. */
+  /** `collect` reads the results of children. `check` looks for children that have ended without a notice. */
   readonly to: "start" | "collect" | "cancel" | "check";
   /** The calls that it is for. */
   readonly calls: readonly Call[];
@@ -23,8 +23,8 @@ export interface DueErrand {
   readonly at: number;
 }
 
-/** The most children that one errand reads or cancels. */
-const MOST_CHILDREN = 16;
+/** The most children that are read or canceled at a time. */
+export const MOST_CHILDREN = 16;
 /** The shortest and the longest time between two checks, in ms. */
 const CHECK = { first: 60_000, longest: 86_400_000 } as const;
 
@@ -39,16 +39,15 @@ export function nextErrand(
     & Readonly<Record<"now" | "until", number>>
     & { readonly head: Head; readonly isUndoing: boolean },
 ): DueErrand | undefined {
-  const started = new Map(calls.filter(({ child }) => child !== undefined).map((call) => [call.tag, call]));
-  const notices = (head.notices ?? []).filter(({ call, time }) => started.has(call) && time <= until);
+  if (calls.length === 0) return undefined;
   const unstarted = calls.find(({ child }) => child === undefined);
-  // Children that end must not keep further children from starting, unless a pause waits behind them.
-  if (notices.length > 0 && (unstarted === undefined || until < Infinity)) {
-    const ended = notices.slice(0, MOST_CHILDREN).map(({ call }) => started.get(call)!);
+  if (unstarted !== undefined) return { errand: { to: "start", calls: [unstarted] }, at: now };
+  const byTag = new Map(calls.map((call) => [call.tag, call]));
+  const notices = (head.notices ?? []).filter(({ call, time }) => byTag.has(call) && time <= until);
+  if (notices.length > 0) {
+    const ended = notices.slice(0, MOST_CHILDREN).map(({ call }) => byTag.get(call)!);
     return { errand: { to: "collect", calls: ended }, at: Math.min(now, notices[0]!.time) };
   }
-  if (until < Infinity || calls.length === 0) return undefined;
-  if (unstarted !== undefined) return { errand: { to: "start", calls: [unstarted] }, at: now };
   const uncanceled = isUndoing ? calls.filter(({ isCanceled }) => !isCanceled) : [];
   if (uncanceled.length > 0) {
     return { errand: { to: "cancel", calls: uncanceled.slice(0, MOST_CHILDREN) }, at: now };
@@ -59,6 +58,5 @@ export function nextErrand(
 /** A restore, a failover or a node of preview 4 can end or lose a child without a notice. The checks become rarer. */
 function nextCheck(calls: readonly Call[], { checked = 0 }: Head): number {
   const oldest = calls.reduce((earliest, { began }) => Math.min(earliest, began!), Infinity);
-  const last = Math.max(oldest, checked);
-  return last + Math.min(Math.max(CHECK.first, last - oldest), CHECK.longest);
+  return checked + Math.min(Math.max(CHECK.first, checked - oldest), CHECK.longest);
 }

@@ -8,19 +8,19 @@
 import { MuonError, valueText } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
-import { accountIn } from "../accounts.ts";
+import { accountAt } from "../accounts.ts";
 import type { ChildRun } from "../flow.ts";
 import type { EngineParts } from "../parts.ts";
 import { decode, encodeError, ERROR_ID, reasonOf, type StartFact, type TaskFact } from "../replay/facts.ts";
 import { type Call, labelOf } from "../replay/tasks.ts";
 import { canceledError, endOf } from "../result.ts";
-import { type CheckedInput, creating, inputOf } from "../start.ts";
+import { type CheckedInput, creating, inputOf } from "../new_run.ts";
 import { deleteRun } from "../store/deletion.ts";
 import type { Head, Notice, Parent, StoredHead } from "../store/head.ts";
 import { withNotice } from "../store/notices.ts";
 import { LONGEST_ID, publicId, storedId } from "../store/run_id.ts";
 import type { Patience } from "../store/run_store.ts";
-import type { Errand } from "./calls.ts";
+import { type Errand, MOST_CHILDREN } from "./calls.ts";
 
 /** The run whose children are meant. */
 export interface Family {
@@ -63,11 +63,8 @@ export interface Report {
 }
 
 /** Prepares the commit of an errand. It can be repeated. */
-export function perform(family: Family, { to, calls }: Errand): Promise<Report> | Report {
-  if (to === "start") return start(family, calls[0]!);
-  if (to === "collect") return collect(family, calls);
-  if (to === "cancel") return cancel(family, calls);
-  return { facts: [], notices: noticing(family, calls) };
+export function perform(family: Family, { to, calls }: Errand): Promise<Report> {
+  return to === "start" ? start(family, calls[0]!) : { collect, cancel, check }[to](family, calls);
 }
 
 async function start(family: Family, call: Call): Promise<Report> {
@@ -90,7 +87,7 @@ async function start(family: Family, call: Call): Promise<Report> {
     return refused(call, reasonOf(error));
   }
   const { runs, workflow: { settings } } = engine.parts;
-  const starter = await accountIn(parts.runs, family, patience);
+  const starter = head.account ?? accountAt(family.start);
   const child: ChildRun = {
     workflow,
     id: call.id ?? defaultId(publicId(id), call),
@@ -99,8 +96,12 @@ async function start(family: Family, call: Call): Promise<Report> {
   const childId = storedId(child.id, child.account);
   const opened: TaskFact = { ...factOf(call, "open", now), child };
   const existing = await runs.head(childId, patience);
-  if (existing?.head.deleting) await deleteRun(runs, existing);
-  else if (existing?.head.parent?.call === tag) return { facts: [opened], notices: noticing(family, [call]) };
+  const isOwn = existing?.head.parent?.call === tag;
+  // A restore may have brought the head of a child that has ended, but not its result.
+  const isLost = isOwn && existing.head.ended !== undefined &&
+    await endOf(runs, existing, patience) === undefined;
+  if (existing?.head.deleting || isLost) await deleteRun(runs, existing);
+  else if (isOwn) return { facts: [opened], notices: noticing(family, [call]) };
   else if (existing !== undefined) {
     const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
     return { facts: [failureOf(call, new MuonError("already_exists", text, { id: ERROR_ID }), now)] };
@@ -175,6 +176,19 @@ async function cancel(family: Family, calls: readonly Call[]): Promise<Report> {
   }));
   if (unknown.length > 0) return { facts: [], fault: { reason: `Cannot cancel ${unknown[0]}` } };
   return { facts: calls.map((call) => factOf(call, "cancel", now)), notices: noticing(family, calls) };
+}
+
+async function check(family: Family, calls: readonly Call[]): Promise<Report> {
+  const over: Call[] = [];
+  for (let from = 0; from < calls.length; from += MOST_CHILDREN) {
+    await Promise.all(
+      calls.slice(from, from + MOST_CHILDREN).map(async (call) => {
+        const stored = await childOf(family, call);
+        if (stored === undefined || stored.head.ended !== undefined) over.push(call);
+      }),
+    );
+  }
+  return { facts: [], notices: noticing(family, over) };
 }
 
 /** After the deletion of a child, another run may have its id. */

@@ -9,11 +9,12 @@ import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
 import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
 import type { Replay } from "../replay/replay.ts";
-import { describeTask, isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
+import { isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
 import { dueAt, endedHead, type Head, type UnreadSignal } from "../store/head.ts";
 import type { Attempt } from "./attempt.ts";
 import { type Errand, nextErrand } from "./calls.ts";
 import type { CallFault } from "./children.ts";
+import { activeHead, blockedHead, restartedHead } from "./heads.ts";
 import { beginningOf, endedPauses } from "./pauses.ts";
 
 /** What the owner knows of a run, after the method has got all recorded facts. */
@@ -72,9 +73,6 @@ const FULL_JOURNAL =
   `The journal has reached its limit of ${MAX_JOURNAL.facts} facts or 16 MiB. Let a long run return flow.restart(…), or start a successor`;
 /** A commit takes no further fact after this many facts or bytes of values. So an entry stays below 900 kB. */
 const BATCH = { facts: 64, bytes: 256 * 1_024 } as const;
-const MOST_LISTED = 100;
-/** The first and the longest time until a blocked run is tried again, in ms. */
-const BLOCKED = { first: 60_000, longest: 3_600_000 } as const;
 
 /** Returns how much of the largest journal a run has used: 1 is all. */
 export function shareOfLimit({ facts, bytes }: Situation["size"]): number {
@@ -107,31 +105,6 @@ export function decide(situation: Situation): Decision {
   return conclusion.as === "restarted"
     ? restart(situation, conclusion.value!)
     : end(situation, "done", conclusion);
-}
-
-/** Returns the head of a run that is blocked, and is tried again later. */
-export function blockedHead(head: Head, reason: string, now: number): Head {
-  const blocks = head.blocks ?? 0;
-  const due = dueAt(now + Math.min(BLOCKED.first * 2 ** blocks, BLOCKED.longest));
-  return {
-    ...head,
-    state: "blocked",
-    reason,
-    blocks: blocks + 1,
-    due,
-    owner: undefined,
-    takeovers: undefined,
-  };
-}
-
-/** Returns the head of a run that makes progress. */
-export function activeHead(head: Head, { undoing }: Replay, tasks: readonly Task[]): Head {
-  return {
-    ...head,
-    state: undoing === undefined ? "running" : "undoing",
-    reason: undoing?.reason,
-    open: tasks.slice(0, MOST_LISTED).map(describeTask),
-  };
 }
 
 function failureOf(
@@ -213,7 +186,7 @@ function proceed(situation: Situation, tasks: readonly Task[]): Decision {
     // A pause begins when the method asks for it, however long the errands take.
     return beginnings.length > 0 ? { begin, facts: batchOf(beginnings) } : { begin, errand: errand! };
   }
-  if (ended !== undefined && errand === undefined && finished.every(({ time }) => time > ended.at)) {
+  if (ended !== undefined && errandAt > now && finished.every(({ time }) => time > ended.at)) {
     const { pause: { type, name }, taken } = ended;
     return {
       begin,
@@ -250,14 +223,6 @@ function restart({ replay, head, size, version, now }: Situation, value: Uint8Ar
   const { seed, time, metadata, account } = replay.start!;
   const restart = { restarts: (head.restarts ?? 0) + 1, started: head.started, version };
   const unread = head.inbox.map((signal) => signal.digest);
-  const cleared = {
-    owner: undefined,
-    open: undefined,
-    reason: undefined,
-    takeovers: undefined,
-    blocks: undefined,
-    notices: undefined,
-  };
   return {
     facts: [{
       kind: "start",
@@ -269,16 +234,7 @@ function restart({ replay, head, size, version, now }: Situation, value: Uint8Ar
       restart,
       unread,
     }],
-    leave: {
-      ...head,
-      ...cleared,
-      ...restart,
-      firstVersion: head.firstVersion ?? head.version,
-      format: 2,
-      state: "running",
-      firstEntry: size.entries,
-      due: now,
-    },
+    leave: restartedHead(head, { ...restart, firstEntry: size.entries, due: now }),
   };
 }
 

@@ -9,31 +9,23 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
 import type { EngineParts } from "../parts.ts";
-import { decode, ERROR_ID, type Fact, loggable, type TaskFact } from "../replay/facts.ts";
+import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
 import { Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
 import type { Head, StoredSignal, UnreadSignal } from "../store/head.ts";
-import { spending, takenSignals } from "../store/restarts.ts";
+import { spending } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Journal } from "../store/run_store.ts";
 import { Attempt } from "./attempt.ts";
 import type { Errand } from "./calls.ts";
 import { type CallFault, perform } from "./children.ts";
 import { concluded } from "./conclusion.ts";
-import {
-  activeHead,
-  batchOf,
-  blockedHead,
-  type Conclusion,
-  decide,
-  type Decision,
-  shareOfLimit,
-} from "./decision.ts";
+import { batchOf, type Conclusion, decide, type Decision, shareOfLimit } from "./decision.ts";
+import { activeHead, blockedHead, changesHead, headAfter } from "./heads.ts";
+import { logLeaving } from "./leaving_log.ts";
 import { type Claim, LostRun, Ownership } from "./ownership.ts";
 import type { ParkedRun } from "./parked_runs.ts";
 import { Wakeup } from "./wakeup.ts";
-import { CallLog } from "../../../runtime/server/call_log.ts";
-import { alsoReporting } from "../../../runtime/system/error_reports.ts";
 
 /** What an {@link Execution} needs from its worker. */
 export interface ExecutionOptions {
@@ -221,10 +213,8 @@ export class Execution {
     });
     for (const step of decision.begin ?? []) if (ownership.isSure()) this.#begin(step);
     if (decision.errand !== undefined) return await this.#runErrand(decision.errand, now);
-    if (decision.leave?.restarts === 1 && this.head.restarts === undefined && !await this.#spendSignals()) {
-      return;
-    }
-    const head = decision.leave ?? this.#changedHead(decision);
+    const writesHead = changesHead(this.head, replay, decision) || ownership.untilRenewal() <= 0;
+    const head = decision.leave ?? (writesHead ? headAfter(this.head, replay, decision) : undefined);
     if (head !== undefined || decision.facts?.length) return await this.#record(decision, head);
     const pause = Math.min(ownership.untilRenewal(), (decision.next ?? Infinity) - now);
     await this.#wakeup.wait((raise) => clock.after(Math.max(0, Math.ceil(pause)), raise));
@@ -283,62 +273,9 @@ export class Execution {
     this.#callFault = report.fault;
     if (report.fault !== undefined) return;
     const facts = batchOf(report.facts);
-    const ending = endingIn(facts);
-    const open = new Set(
-      this.#replay.tasks().flatMap((task) => task.type === "call" && !ending.has(task.name) ? task.tag : []),
-    );
-    const notices = (report.notices ?? head.notices)?.filter(({ call }) => open.has(call));
-    const checked = errand.to === "check" ? now : head.checked;
-    await this.#record(
-      { facts },
-      { ...this.#headAfter({ facts }), format: 2, notices, checked },
-      report.steps,
-    );
+    const informed: Head = { ...head, format: 2, notices: report.notices ?? head.notices, checked: now };
+    await this.#record({ facts }, headAfter(informed, this.#replay, { facts }), report.steps);
     if (this.#unapplied.length > 0) report.onCommit?.();
-  }
-
-  /** Lets the signals expire that the run has taken so far. Returns `false` if the head has changed meanwhile. */
-  async #spendSignals(): Promise<boolean> {
-    const { runs, workflow: { settings: { retention } } } = this.#options.parts;
-    const { head } = this;
-    const spentBy = this.#ownership.size.entries - 1;
-    for await (const taken of takenSignals(runs, this.#id, head.inbox)) {
-      const steps = taken.map((signal) => spending(signal, { spentBy, retention }));
-      if (!await this.#ownership.commit({ facts: [], head: { ...head, format: 2 }, steps })) return false;
-    }
-    return true;
-  }
-
-  /** Returns the head to write with some facts, if it must be written. Most steps leave the head as it is. */
-  #changedHead(decision: Decision): Head | undefined {
-    const { head } = this;
-    const { state, takeovers, blocks } = this.#progressBy(decision.facts ?? []);
-    const isSame = state === head.state && takeovers === head.takeovers && blocks === head.blocks;
-    return isSame && decision.taken === undefined && this.#ownership.untilRenewal() > 0
-      ? undefined
-      : this.#headAfter(decision);
-  }
-
-  #progressBy(facts: readonly Fact[]): Pick<Head, "state" | "takeovers" | "blocks"> {
-    const { takeovers, blocks } = this.head;
-    const isUndoing = this.#replay.undoing !== undefined || facts[0]?.kind === "undo";
-    return {
-      state: isUndoing ? "undoing" : "running",
-      takeovers: facts.length === 0 ? takeovers : undefined,
-      // A failed attempt shows that the node is alive, but not that the cause of a block is gone.
-      blocks: facts.every(({ kind }) => kind === "retry") ? blocks : undefined,
-    };
-  }
-
-  #headAfter({ facts = [], taken }: Decision): Head {
-    const { head } = this;
-    const ending = endingIn(facts);
-    return {
-      ...activeHead(head, this.#replay, this.#replay.tasks().filter(({ name }) => !ending.has(name))),
-      ...this.#progressBy(facts),
-      ...facts[0]?.kind === "undo" && { reason: facts[0].reason, open: undefined },
-      inbox: head.inbox.filter((signal) => signal !== taken),
-    };
   }
 
   async #record(
@@ -346,7 +283,7 @@ export class Execution {
     head: Head | undefined,
     further: readonly KvStep[] = [],
   ): Promise<void> {
-    const { retention } = this.#options.parts.workflow.settings;
+    const { endings, workflow: { settings: { retention } } } = this.#options.parts;
     const { entries } = this.#ownership.size;
     const facts = [...decided];
     const steps = [...further];
@@ -377,37 +314,15 @@ export class Execution {
         this.#ownership.size,
       );
     }
-    if (head !== undefined && head.owner === undefined) this.#report(head, facts.at(-1));
+    if (head === undefined || head.owner !== undefined) return;
+    logLeaving(this.#log, head, this.#replay.outcome);
+    if (head.ended !== undefined) endings.ended(this.#id, { state: head.state, value: facts.at(-1)?.value });
   }
 
   #entryOf({ digest }: UnreadSignal): Promise<KvEntry | undefined> {
     const { runs } = this.#options.parts;
     const key = runs.keys.under("in", this.#id) + digest;
     return this.#ownership.untilStoreResponds((patience) => runs.get(key, patience));
-  }
-
-  #report({ state, reason, ended, inbox }: Head, last: Fact | undefined): void {
-    const { outcome } = this.#replay;
-    if (state === "blocked") {
-      this.#log.error("run blocked", {
-        reason,
-        ...outcome?.as === "bug" && { error: loggable(outcome.error) },
-      });
-    }
-    if (state === "failed") {
-      const fault = outcome?.as === "failed" && CallLog.isFault(outcome.error.status)
-        ? outcome.error
-        : undefined;
-      this.#log.warn("run failed", alsoReporting(fault, { reason }));
-    }
-    if (state === "done" && inbox.length > 0) {
-      const signals = [...new Set(inbox.map(({ signal }) => signal))].join(", ");
-      this.#log.warn("a run has ended with unread signals; flow.restart would keep them", {
-        count: inbox.length,
-        signals,
-      });
-    }
-    if (ended !== undefined) this.#options.parts.endings.ended(this.#id, { state, value: last?.value });
   }
 
   /** The results of these attempts are not recorded, so their steps run again with all their attempts. */
@@ -437,9 +352,4 @@ export class Execution {
     const head = blockedHead(this.head, reason, this.#options.parts.system.clock.wall());
     await this.#record({}, head).catch((error) => this.#log.error("a run cannot go on", { reason, error }));
   }
-}
-
-/** Returns the names of the tasks that some facts end. */
-function endingIn(facts: readonly Fact[]): ReadonlySet<string> {
-  return new Set(facts.flatMap((fact) => fact.kind === "ok" || fact.kind === "error" ? fact.name : []));
 }

@@ -8,6 +8,7 @@ import { captureContext } from "../../../runtime/system/async_context.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import type { RunInContext } from "../../../runtime/system/platform.ts";
+import { wakeParent } from "../parts.ts";
 import { deleteRun } from "../store/deletion.ts";
 import {
   type Head,
@@ -18,7 +19,7 @@ import {
   SUSPECT_TAKEOVERS,
 } from "../store/head.ts";
 import { isAwaited } from "../store/notices.ts";
-import { dropEarlierEntries } from "../store/restarts.ts";
+import { tidyAfterRestart } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
 import type { DueRun } from "./due_runs.ts";
 import { type ClaimedRun, Execution, type ExecutionOptions } from "./execution.ts";
@@ -30,8 +31,6 @@ export interface SlotsOptions extends ExecutionOptions {
   readonly onFree: (due: number | undefined) => void;
   /** Called when further runs have got their turns. */
   readonly onAdmitted: () => void;
-  /** Called when this node has ended a run. */
-  readonly onEnded: (head: Head) => void;
 }
 
 interface Slot {
@@ -261,9 +260,10 @@ export class Slots {
     // The end of a run with a place may have let another run in.
     const hasFreedPlace = run.claim.head.gate !== undefined && execution.head.ended !== undefined;
     slot.due = hasFreedPlace ? execution.head.ended : execution.head.due;
-    if (execution.head.ended !== undefined) this.#options.onEnded(execution.head);
+    if (execution.head.ended !== undefined) wakeParent(this.#options.parts, execution.head);
     const { restart } = execution;
-    if (restart !== undefined) await dropEarlierEntries(this.#options.parts.runs, run.claim.id, restart);
+    const { runs, workflow: { settings: { retention } } } = this.#options.parts;
+    if (restart !== undefined) await tidyAfterRestart(runs, run.claim.id, { ...restart, retention });
   }
 
   /** A run is no longer suspected once it has recorded a fact. */

@@ -9,7 +9,6 @@ import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import type { EngineParts } from "../parts.ts";
-import type { Head } from "../store/head.ts";
 import { DueRuns } from "./due_runs.ts";
 import { Slots } from "./slots.ts";
 import { Wakeup } from "./wakeup.ts";
@@ -55,12 +54,9 @@ export class Worker {
     this.#wakeup.raise();
   };
 
-  /** Takes note that a run has ended, so that its parent need not wait for the next look. */
-  expectParentOf({ parent }: Head): void {
-    const worker = parent && this.#parts.findSibling(parent.workflow)?.worker;
-    if (worker !== undefined && !worker.#slots?.touch(parent!.id)) {
-      worker.expect(this.#parts.system.clock.wall());
-    }
+  /** Takes note that this node has changed the head of a run, which may now be due. */
+  noteChangeOf(id: string): void {
+    if (!this.#slots?.touch(id)) this.expect(this.#parts.system.clock.wall());
   }
 
   /** Works until the service stops, and then until its runs are parked. */
@@ -124,7 +120,6 @@ export class Worker {
       host: job.host,
       isStopping: () => stopping.aborted,
       onAdmitted: () => this.expect(clock.wall()),
-      onEnded: (head) => this.expectParentOf(head),
       onFree: (due) => {
         this.expect(due);
         if (endsWhenIdle || this.#next <= clock.wall()) wakeup.raise();

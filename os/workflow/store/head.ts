@@ -72,7 +72,7 @@ export interface Head {
   readonly parent?: Parent | undefined;
   /** The children to look at, oldest first. */
   readonly notices?: readonly Notice[] | undefined;
-  /** When the run last looked at all its children. */
+  /** When the run last started, read or canceled a child. */
   readonly checked?: number | undefined;
   /** The digest of the input as it was sent, to recognize a second start. */
   readonly input: string;

@@ -6,7 +6,7 @@
 
 import { type KvEntry, type KvStep, MAX_TTL } from "../../store/kv.ts";
 import { decode, encode } from "../replay/facts.ts";
-import type { Head, StoredSignal } from "./head.ts";
+import type { StoredSignal } from "./head.ts";
 import { idOf } from "./keys.ts";
 import type { RunStore } from "./run_store.ts";
 
@@ -27,39 +27,41 @@ export function spending(
 }
 
 /**
- * Yields the signals that a run has taken before its first restart, as many at a time as fit into a commit. Such a commit must
- * depend on the head: a signal that is sent meanwhile is not in this inbox.
- */
-export async function* takenSignals(
-  runs: RunStore,
-  id: string,
-  inbox: Head["inbox"],
-): AsyncIterable<readonly KvEntry[]> {
-  const unread = new Set(inbox.map(({ digest }) => digest));
-  for (let after: string | undefined;;) {
-    const page = await runs.list(runs.keys.under("in", id), { after, limit: BATCH });
-    const taken = page.filter(({ key, value }) =>
-      !unread.has(idOf(key)) && decode<StoredSignal>(value).spentBy === undefined
-    );
-    if (taken.length > 0) yield taken;
-    if (page.length < BATCH) return;
-    after = page.at(-1)!.key;
-  }
-}
-
-/**
  * Deletes the entries before a restart, also those that a dead node has left. Each commit depends on the entry of the restart,
  * so a slow node cannot delete the entries of a later run with the same id.
  */
-export async function dropEarlierEntries(
+export async function tidyAfterRestart(
   runs: RunStore,
   id: string,
-  { index, revision }: Readonly<Record<"index" | "revision", number>>,
+  { index, revision, retention }: Readonly<Record<"index" | "revision" | "retention", number>>,
 ): Promise<void> {
   const key = runs.keys.log(id, index);
   for (;;) {
     const page = await runs.list(runs.keys.under("log", id), { before: key, limit: BATCH });
+    if (page[0]?.key === runs.keys.log(id, 0)) {
+      await spendTakenSignals(runs, id, { spentBy: index, retention });
+    }
     const deletions = page.map((entry): KvStep => ({ key: entry.key, value: null }));
     if (await runs.commit([{ key, revision }, ...deletions]) === undefined || page.length < BATCH) return;
+  }
+}
+
+/** Until its first restart, a run keeps the signals that it takes. Afterwards it spends each signal at once. */
+async function spendTakenSignals(
+  runs: RunStore,
+  id: string,
+  how: Parameters<typeof spending>[1],
+): Promise<void> {
+  let after: string | undefined;
+  for (;;) {
+    const page = await runs.list(runs.keys.under("in", id), { after, limit: BATCH });
+    // The head is read last, so its inbox has each of these signals that is unread.
+    const unread = new Set((await runs.head(id))?.head.inbox.map(({ digest }) => digest));
+    const steps = page
+      .filter(({ key, value }) => !unread.has(idOf(key)) && decode<StoredSignal>(value).spentBy === undefined)
+      .map((signal): KvStep => ({ ...spending(signal, how), revision: signal.revision }));
+    if (steps.length > 0 && await runs.commit(steps) === undefined) continue;
+    if (page.length < BATCH) return;
+    after = page.at(-1)!.key;
   }
 }

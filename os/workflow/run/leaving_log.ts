@@ -1,0 +1,30 @@
+/**
+ * What a node logs when it leaves a run.
+ *
+ * @module
+ */
+
+import { CallLog } from "../../../runtime/server/call_log.ts";
+import { alsoReporting } from "../../../runtime/system/error_reports.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import { loggable } from "../replay/facts.ts";
+import type { Outcome } from "../replay/replay.ts";
+import type { Head } from "../store/head.ts";
+
+/** Logs a run that is blocked, has failed, or has ended with unread signals. */
+export function logLeaving(log: Logger, { state, reason, inbox }: Head, outcome: Outcome | undefined): void {
+  if (state === "blocked") {
+    log.error("run blocked", { reason, ...outcome?.as === "bug" && { error: loggable(outcome.error) } });
+  } else if (state === "failed") {
+    const fault = outcome?.as === "failed" && CallLog.isFault(outcome.error.status)
+      ? outcome.error
+      : undefined;
+    log.warn("run failed", alsoReporting(fault, { reason }));
+  } else if (state === "done" && inbox.length > 0) {
+    const signals = [...new Set(inbox.map(({ signal }) => signal))].join(", ");
+    log.warn("a run has ended with unread signals; flow.restart would keep them", {
+      count: inbox.length,
+      signals,
+    });
+  }
+}
