@@ -52,6 +52,24 @@ test("runs survive a restart of workerd: in a step, in a sleep and in a wait", a
   assert.doesNotMatch(second.output(), /welcome| error | warn /);
 });
 
+test("runs restart, wake their children, are woken by them, and cancel them", async () => {
+  await using worker = await startWorkers([{
+    ...TRIALS,
+    name: "renewals",
+    main: "tests/fixtures/cloudflare/renewals.ts",
+  }]);
+  for (const [id, renewals] of [["ada", [1, 20, 0]], ["bob", [60_000]]]) {
+    assert.equal(await call(worker, `PUT /plans/${id}`, 0), "204");
+    for (const data of renewals) assert.equal(await call(worker, `POST /plans/${id}/renewed`, data), "204");
+  }
+  assert.equal(await call(worker, "GET /plans/ada"), '200 {"state":"done","output":21}');
+  await worker.printed(/STEP charge 60000/);
+  await call(worker, "DELETE /plans/bob");
+  assert.match(await call(worker, "GET /plans/bob"), /was canceled/);
+  await worker.printed(/STEP refund 60000/);
+  assert.doesNotMatch(worker.output(), / error | warn /);
+});
+
 test("an operator with the token sees, exports, cancels and deletes the runs of a Worker", async () => {
   const token = "the token of the operator";
   await using worker = await startWorkers([{ ...TRIALS, bindings: { MUON_OPERATOR_TOKEN: token } }]);

@@ -59,6 +59,40 @@ test("runs in a Redis of their own continue in SQLite, although the backup lacks
   assert.deepEqual(charged, ["a", "b"]);
 });
 
+test("a run of an account that has restarted and waits for a child goes on after a restore", async () => {
+  const start = async (url) => {
+    const Shop = shopWith(async (total, flow) => {
+      const { data } = await flow.wait("next", "go");
+      return total === 0
+        ? flow.restart(data)
+        : total + data + await flow.call("parcel", "pack", 0, { id: "p" });
+    }, {
+      signals: { go: z.number() },
+      perAccount: true,
+      pack: {
+        method: async (_, flow) => (await flow.wait("packed", "go")).data,
+        options: { signals: { go: z.number() } },
+      },
+    });
+    const service = createService({ ...OPTIONS, log: SILENT, settings: { kv: url } }).handle(Shop);
+    await service.start();
+    const { order, pack } = workflows(service, "shop");
+    return Object.assign(service, { run: order("1", { account: "ada" }), child: pack("p") });
+  };
+  {
+    await using shop = await start(`sqlite:${folder}/family.db`);
+    await shop.run.start(0);
+    for (const data of [1, 20]) await shop.run.send("go", data, { idempotencyKey: `${data}` });
+    await eventually(async () => (await shop.run.status()).open[0]?.child !== undefined);
+  }
+  await muon(`backup ${folder}/family.jsonl sqlite:${folder}/family.db`);
+  assert.match(await muon(`restore ${folder}/family.jsonl sqlite:${folder}/family_2.db`), /^\d+ entries/);
+  await using shop = await start(`sqlite:${folder}/family_2.db`);
+  await shop.run.send("go", 1, { idempotencyKey: "1" });
+  await shop.child.send("go", 300);
+  assert.deepEqual([await shop.run.result(), (await shop.run.status()).unread], [321, []]);
+});
+
 test("a target that cannot keep workflows is refused before any write, and --buckets divides the entries", async () => {
   const source = `sqlite:${folder}/all.db`;
   {

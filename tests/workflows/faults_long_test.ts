@@ -16,6 +16,7 @@ import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { spawnOn } from "../processes.ts";
+import { checkLedger, keepLedger } from "./ledgers.ts";
 import { checkRun, drive, endOf } from "./scenario.ts";
 
 const RUNS = Number(process.env.WORKFLOW_RUNS ?? 600);
@@ -40,8 +41,10 @@ for (const store of ["sqlite", "postgres", "mariadb", "redis", "etcd"]) {
       registryAddress,
       "--log_level=error",
     ];
-    const start = (runtime) => spawnOn(runtime, "tests/workflows/node.ts", { args, env });
-    const nodes = RUNTIMES.map(start);
+    const start = (runtime, BAD = "") =>
+      spawnOn(runtime, "tests/workflows/node.ts", { args, env: { ...env, BAD } });
+    // The first release has a bug, and the faults replace it node by node.
+    const nodes = RUNTIMES.map((runtime) => start(runtime, "1"));
     await using _nodes = {
       [Symbol.asyncDispose]: () => Promise.all(nodes.map((node) => node.stop("SIGKILL"))),
     };
@@ -64,12 +67,14 @@ for (const store of ["sqlite", "postgres", "mariadb", "redis", "etcd"]) {
     let next = 0;
     let caused = 0;
     const ends = [];
+    const ledgers = [];
     const perFault = RUNS / (FAULTS + 1);
     const caller = async () => {
       while (next < RUNS) {
         const n = next++;
         // The runs keep pace with the faults, so that each fault hits some.
         while (n > (caused + 2) * perFault) await sleep(20);
+        if (n % 10 === 1) ledgers.push(keepLedger(mesh, machine, (n - 1) / 10));
         await drive(mesh, machine, n);
         ends.push(await endOf(mesh, machine, n));
       }
@@ -85,8 +90,15 @@ for (const store of ["sqlite", "postgres", "mariadb", "redis", "etcd"]) {
       next = RUNS;
       caused = FAULTS;
     });
+    const kept = await Promise.all(ledgers);
 
-    const notes = readFileSync(env.NOTES, "utf8").trimEnd().split("\n").map((line) => JSON.parse(line));
+    const lines = readFileSync(env.NOTES, "utf8").trimEnd().split("\n").map((line) => JSON.parse(line));
+    const { effects, notes } = Object.groupBy(lines, (line) => "entry" in line ? "effects" : "notes");
+    for (const ledger of kept) checkLedger(ledger, effects.filter(({ id }) => id === ledger.id));
+    assert.ok(
+      kept.some(({ retries }) => retries > 0) && kept.some(({ resumes }) => resumes > 0),
+      "The bug has hit no run",
+    );
     const byRun = Map.groupBy(notes, ({ id }) => id);
     const repeats = ends.reduce((sum, end) => sum + checkRun(end, byRun.get(end.id)), 0);
     console.log(

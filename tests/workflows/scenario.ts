@@ -13,7 +13,8 @@ import { type Clock, sleep, type System } from "../../plugin.ts";
 
 /** An attempt of a step or undo. `seen`: what the method had seen when it reached the step. */
 export type Note = Readonly<Record<"id" | "name" | "key" | "seen", string>>;
-type Machine = Pick<System, "clock" | "random">;
+/** The time and the random numbers of a process. */
+export type Machine = Pick<System, "clock" | "random">;
 type Orders = InstanceType<ReturnType<typeof ordersWith>>;
 type End = RunStatus & { readonly output?: string };
 
@@ -67,7 +68,7 @@ function expectedState(n: number) {
 }
 
 /** Repeats a call until a node has responded. */
-async function insisting<T>(clock: Clock, call: () => Promise<T>) {
+export async function insisting<T>(clock: Clock, call: () => Promise<T>) {
   for (let tries = 1;; tries++) {
     try {
       return await call();

@@ -10,7 +10,7 @@ import { calls, drain } from "./calls.ts";
 import { fileRegistry } from "./file_registry.ts";
 import { gossip } from "./gossip.ts";
 import { httpQueue, queueDrain, sqliteQueue } from "./queues.ts";
-import { workflowRuns } from "./workflows.ts";
+import { badRelease, workflowRuns } from "./workflows.ts";
 
 /** The worlds by name. */
 export const WORLDS: Readonly<Record<string, World>> = {
@@ -22,6 +22,7 @@ export const WORLDS: Readonly<Record<string, World>> = {
   file_registry: fileRegistry,
   gossip,
   workflows: workflowRuns,
+  bad_release: badRelease,
 };
 
 /** Runs a world. A failure names the command that repeats it. `worlds_test.ts` checks that runs repeat. */

@@ -1,0 +1,172 @@
+/** A node of preview 4 beside a current node whose runs restart, have children, belong to accounts or are retried. */
+// test: once
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { z } from "zod";
+import { storedId } from "../../os/workflow/store/run_id.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+import { waitFor } from "../stored/part.ts";
+import { optionsOf, releaseIn } from "../stored/release.ts";
+import { statusOf } from "../support/auth_world.ts";
+import { keepAlive } from "../support/keep_alive.ts";
+import { release } from "../support/releases.ts";
+
+const old = release("eefecb9");
+/** Longer than the time between two looks for due runs. */
+const LOOKS = 2_500;
+const as = (account) => ({ metadata: { "muon-account": account } });
+
+/** Starts a node with the workflows `order` and `pack`. All have version 1. */
+async function node(folder, store, { order, pack = () => {}, options = {}, packOptions = {} }) {
+  const muon = await releaseIn(folder);
+  const signals = { go: z.number() };
+  @muon.Service("shop")
+  class Shop {
+    @muon.Workflow({ signals, ...options })
+    order(input, flow) {
+      return order(input, flow, muon);
+    }
+
+    @muon.Workflow({ signals, ...packOptions })
+    pack(input, flow) {
+      return pack(input, flow);
+    }
+  }
+  const settings = { kv: `sqlite://${join(old.folder, `flows-${store}.db`)}` };
+  const service = muon.createService(
+    await optionsOf(muon, { broker: "memory", settings }),
+  );
+  await service.handle(Shop).start();
+  const { order: run, pack: child } = muon.workflows(service, "shop");
+  return { run, child, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() };
+}
+
+const reaches = (run, state) =>
+  waitFor(`the state ${state}`, async () => (await run.status()).state === state);
+
+describe("a node of eefecb9", { skip: old.skip }, () => {
+  test("stores the signals of a run that has restarted, and does not work on it", async () => {
+    using _ = keepAlive();
+    const sums = async (total, flow) => {
+      const { data } = await flow.wait("next", "go");
+      return data === 0 ? total : flow.restart(total + data);
+    };
+    {
+      await using current = await node(ROOT, "restart", { order: sums });
+      await current.run("1").start(0);
+      await current.run("1").send("go", 1, { idempotencyKey: "first" });
+      await waitFor("the restart", async () => (await current.run("1").status()).restarts === 1);
+    }
+    const seen = [];
+    await using released = await node(old.folder, "restart", { order: () => void seen.push("called") });
+    await released.run("1").start(0);
+    await released.run("1").send("go", 1, { idempotencyKey: "first" });
+    for (const data of [2, 3, 0]) await released.run("1").send("go", data);
+    await sleep(LOOKS);
+    assert.deepEqual([seen, (await released.run("1").status()).unread.length], [[], 3]);
+    await using _current = await node(ROOT, "restart", { order: sums });
+    assert.equal(await released.run("1").result(), 6);
+  });
+
+  test("leaves a parent and its child alone, but lets the child in at its gate and passes a cancel on", async () => {
+    using _ = keepAlive();
+    const seen = [];
+    const packOptions = { limit: { runs: 1 } };
+    const code = (name) => ({
+      packOptions,
+      order: (id, flow) => (seen.push(name), flow.call("parcel", "pack", 1, { id })),
+      pack: async (
+        _,
+        flow,
+      ) => (flow.id !== "plain" && seen.push(name), (await flow.wait("packed", "go")).data),
+    });
+    await using released = await node(old.folder, "children", code("old"));
+    await released.child("plain").start();
+    {
+      await using current = await node(ROOT, "children", code("new"));
+      for (const id of ["a", "b"]) {
+        await current.run(id).start(id).then(() => reaches(current.run(id), "waiting"));
+      }
+    }
+    await released.child("a").send("go", 7);
+    await released.child("plain").send("go", 0);
+    await released.run("b").cancel();
+    await sleep(LOOKS);
+    await using current = await node(ROOT, "children", code("new"));
+    assert.equal(await released.run("a").result(), 7);
+    await reaches(current.run("b"), "canceled");
+    assert.deepEqual([(await current.child("b").status()).state, seen.includes("old")], ["canceled", false]);
+  });
+
+  test("gives another account no way to the run of an account", async () => {
+    using _ = keepAlive();
+    const order = async (owner, flow) => (await flow.wait("ready", "go"), `data of ${owner}`);
+    await using current = await node(ROOT, "accounts", { order, options: { perAccount: true } });
+    await using released = await node(old.folder, "accounts", { order });
+    await current.run("1").start("ada", as("ada"));
+    for (const [id, expected] of [["1", "not_found"], [storedId("1", "ada"), "invalid_argument"]]) {
+      const run = released.run(id);
+      const calls = [
+        run.status(as("bob")),
+        run.result(as("bob")),
+        run.send("go", 1, as("bob")),
+        run.resume(as("bob")),
+        run.cancel(as("bob")),
+      ];
+      assert.deepEqual(new Set(await Promise.all(calls.map(statusOf))), new Set([expected]));
+    }
+    for (const id of ["1", "2"]) await released.run(id).start("bob", as("bob"));
+    await current.run("2").start("ada", as("ada"));
+    for (const id of ["1", "2"]) {
+      await current.run(id).send("go", 1, as("ada"));
+      assert.equal(await current.run(id).result(as("ada")), "data of ada");
+    }
+  });
+
+  test("has failed a run, which a current node retries with the same key", async () => {
+    using _ = keepAlive();
+    const keys = [];
+    let isFixed = false;
+    const order = async (_, flow, { MuonError }) => {
+      await flow.step("charge", () => void keys.push("charge"));
+      await flow.step("mail", (_, { key }) => {
+        keys.push(key);
+        if (!isFixed) throw new MuonError("not_found", "a typo");
+      });
+      return (await flow.wait("delivery", "go")).data;
+    };
+    await using released = await node(old.folder, "retry", { order });
+    await released.run("1").start();
+    await reaches(released.run("1"), "failed");
+    isFixed = true;
+    {
+      await using current = await node(ROOT, "retry", { order });
+      await current.run("1").retry();
+      await reaches(current.run("1"), "waiting");
+    }
+    // The journal still has format 1, so a rollback can continue the run.
+    await released.run("1").send("go", 5);
+    assert.deepEqual([await released.run("1").result(), keys], [5, ["charge", keys[1], keys[1]]]);
+  });
+
+  test("continues a run that a current node has blocked for a fault", async () => {
+    using _ = keepAlive();
+    let isFixed = false;
+    const order = (_, flow, { MuonError }) =>
+      flow.step(
+        "mail",
+        () => isFixed ? "sent" : Promise.reject(new MuonError("unimplemented", "not deployed")),
+      );
+    {
+      await using current = await node(ROOT, "block", { order, options: { onFault: "block" } });
+      await current.run("1").start();
+      await reaches(current.run("1"), "blocked");
+    }
+    isFixed = true;
+    await using released = await node(old.folder, "block", { order });
+    await released.run("1").resume();
+    assert.equal(await released.run("1").result(), "sent");
+  });
+});
