@@ -96,6 +96,35 @@ describe("a parent", () => {
     assert.deepEqual([await world.state(run(), 10), await run().result()], ["done", 20]);
   });
 
+  test("starts many children in few commits, which fit the store whatever their inputs", async () => {
+    for (
+      const [size, options, most] of [[0, {}, 4], [100_000, {}, 100], [0, {
+        input: z.any().transform(() => "x".repeat(200_000)),
+      }, 100]]
+    ) {
+      await using world = new WorkflowWorld();
+      const { run, operations } = await family(
+        world,
+        (_, flow) => Promise.all(range(100).map((n) => flow.call(`${n}`, "pack", "x".repeat(size)))),
+        (_, flow) => flow.sleep("a day", DAY),
+        { pack: options },
+      );
+      await run().start();
+      await world.clock.advance(0);
+      const starts = operations.filter(({ steps }) =>
+        steps?.some(({ key }) => /\/pack\/.*\/000000$/.test(key) && steps[0].key.includes("/order/"))
+      );
+      const sizes = starts.map(({ steps }) =>
+        steps.reduce((sum, { value }) => sum + (value?.length ?? 0), 0)
+      );
+      assert.deepEqual([world.keys("run").length, starts.length, Math.max(...sizes) < 400_000], [
+        101,
+        most,
+        true,
+      ]);
+    }
+  });
+
   test("passes the input as it was at the call, and has other children after a restart", async () => {
     await using world = new WorkflowWorld();
     const got = [];
@@ -255,6 +284,20 @@ describe("a failure", () => {
       assert.deepEqual([await world.state(run()), await run().result()], ["done", "canceled"]);
     });
   }
+
+  test("is thrown for the second of two calls with the same id", async () => {
+    await using world = new WorkflowWorld();
+    const { run } = await family(
+      world,
+      (_, flow) =>
+        Promise.all(
+          range(2).map((n) => flow.call(`${n}`, "pack", n, { id: "p" }).catch(({ status }) => status)),
+        ),
+      (n) => n,
+    );
+    await run().start();
+    assert.deepEqual(await world.until(run().result()), [0, "already_exists"]);
+  });
 
   test("is thrown if another run has the child's id, and that run is left alone", async () => {
     await using world = new WorkflowWorld();

@@ -23,8 +23,8 @@ export interface DueErrand {
   readonly at: number;
 }
 
-/** The most children that are read or canceled at a time. */
-export const MOST_CHILDREN = 16;
+/** The most children that are started, read or canceled at a time. A commit has 100 steps, and a start needs 3. */
+export const MOST_CHILDREN = 30;
 /** The shortest and the longest time between two checks, in ms. */
 const CHECK = { first: 60_000, longest: 86_400_000 } as const;
 
@@ -40,13 +40,16 @@ export function nextErrand(
     & { readonly head: Head; readonly isUndoing: boolean },
 ): DueErrand | undefined {
   if (calls.length === 0) return undefined;
-  const unstarted = calls.find(({ child }) => child === undefined);
-  if (unstarted !== undefined) return { errand: { to: "start", calls: [unstarted] }, at: now };
-  const byTag = new Map(calls.map((call) => [call.tag, call]));
+  const unstarted = calls.filter(({ child }) => child === undefined);
+  const byTag = new Map(calls.flatMap((call) => call.child === undefined ? [] : [[call.tag, call]]));
   const notices = (head.notices ?? []).filter(({ call, time }) => byTag.has(call) && time <= until);
-  if (notices.length > 0) {
+  // Starts come first, but each end of a child writes all notices again.
+  if (notices.length >= (unstarted.length === 0 ? 1 : MOST_CHILDREN)) {
     const ended = notices.slice(0, MOST_CHILDREN).map(({ call }) => byTag.get(call)!);
     return { errand: { to: "collect", calls: ended }, at: Math.min(now, notices[0]!.time) };
+  }
+  if (unstarted.length > 0) {
+    return { errand: { to: "start", calls: unstarted.slice(0, MOST_CHILDREN) }, at: now };
   }
   const uncanceled = isUndoing ? calls.filter(({ isCanceled }) => !isCanceled) : [];
   if (uncanceled.length > 0) {

@@ -11,7 +11,15 @@ import type { KvStep } from "../../store/kv.ts";
 import { accountAt } from "../accounts.ts";
 import type { ChildRun } from "../flow.ts";
 import type { EngineParts } from "../parts.ts";
-import { decode, encodeError, ERROR_ID, reasonOf, type StartFact, type TaskFact } from "../replay/facts.ts";
+import {
+  decode,
+  encodeError,
+  ERROR_ID,
+  MAX_VALUE,
+  reasonOf,
+  type StartFact,
+  type TaskFact,
+} from "../replay/facts.ts";
 import { type Call, labelOf } from "../replay/tasks.ts";
 import { canceledError, endOf } from "../result.ts";
 import { type CheckedInput, creating, inputOf } from "../new_run.ts";
@@ -54,7 +62,7 @@ export interface Report {
   readonly facts: readonly TaskFact[];
   /** The new notices of the head. @default {they stay} */
   readonly notices?: readonly Notice[];
-  /** The steps that store a child. */
+  /** The steps that store children. */
   readonly steps?: readonly KvStep[];
   /** Call it after the commit. */
   readonly onCommit?: () => void;
@@ -64,10 +72,37 @@ export interface Report {
 
 /** Prepares the commit of an errand. It can be repeated. */
 export function perform(family: Family, { to, calls }: Errand): Promise<Report> {
-  return to === "start" ? start(family, calls[0]!) : { collect, cancel, check }[to](family, calls);
+  return { start, collect, cancel, check }[to](family, calls);
 }
 
-async function start(family: Family, call: Call): Promise<Report> {
+/** Starts the first child, and as many of the next as can share its commit. */
+async function start(family: Family, calls: readonly Call[]): Promise<Report> {
+  const together = canShareCommit(family, calls);
+  const reports = await Promise.all(together.map((call) => startOne(family, call)));
+  const steps = reports.flatMap(({ steps = [] }) => steps);
+  const bytes = steps.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+  if (bytes > MAX_VALUE || reports.some(({ fault, notices }) => (fault ?? notices) !== undefined)) {
+    return reports[0]!;
+  }
+  return {
+    facts: reports.flatMap(({ facts }) => facts),
+    steps,
+    onCommit: () => reports.forEach(({ onCommit }) => onCommit?.()),
+  };
+}
+
+/** A commit can change each key only once, so it has at most one child with a limit, and no id twice. */
+function canShareCommit({ parts }: Family, calls: readonly Call[]): readonly Call[] {
+  let bytes = 0;
+  const end = calls.findIndex(({ workflow, id, input }, index) =>
+    parts.findSibling(workflow)?.parts.workflow.settings.limit !== undefined ||
+    (id !== undefined && calls.findIndex((other) => other.id === id) < index) ||
+    (bytes += input.length) > MAX_VALUE / 2
+  );
+  return end < 0 ? calls : calls.slice(0, Math.max(1, end));
+}
+
+async function startOne(family: Family, call: Call): Promise<Report> {
   const { parts, id, head, start: { metadata, account }, patience, now } = family;
   const { workflow, tag } = call;
   const parent: Parent = {
