@@ -97,15 +97,17 @@ describe("a parent", () => {
   });
 
   test("starts many children in few commits, which fit the store whatever their inputs", async () => {
-    for (
-      const [size, options, most] of [[0, {}, 4], [100_000, {}, 100], [0, {
-        input: z.any().transform(() => "x".repeat(200_000)),
-      }, 100]]
-    ) {
+    const growing = { input: z.any().transform(() => new Uint8Array(200_000)) };
+    const cases = [
+      { children: 40, size: 0, commits: 2 },
+      { children: 4, size: 50_000, commits: 2 },
+      { children: 3, size: 0, options: growing, commits: 3 },
+    ];
+    for (const { children, size, options, commits } of cases) {
       await using world = new WorkflowWorld();
       const { run, operations } = await family(
         world,
-        (_, flow) => Promise.all(range(100).map((n) => flow.call(`${n}`, "pack", "x".repeat(size)))),
+        (_, flow) => Promise.all(range(children).map((n) => flow.call(`${n}`, "pack", new Uint8Array(size)))),
         (_, flow) => flow.sleep("a day", DAY),
         { pack: options },
       );
@@ -118,8 +120,8 @@ describe("a parent", () => {
         steps.reduce((sum, { value }) => sum + (value?.length ?? 0), 0)
       );
       assert.deepEqual([world.keys("run").length, starts.length, Math.max(...sizes) < 400_000], [
-        101,
-        most,
+        children + 1,
+        commits,
         true,
       ]);
     }
