@@ -7,6 +7,7 @@ import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
 import { joined } from "./inspect/messages.ts";
 import { decode } from "./replay/facts.ts";
+import { encodeHead } from "./store/head.ts";
 
 const signals = { go: z.void() };
 const range = (length) => Array.from({ length }, (_, n) => n);
@@ -356,6 +357,35 @@ describe("a retry", () => {
     });
   }
 
+  test("that was interrupted after the child can be repeated, and the child is not run again", async () => {
+    await using world = new WorkflowWorld();
+    let attempts = 0;
+    const node = await family(
+      world,
+      callsPack(),
+      (_, flow) => flow.step("pack", () => ++attempts > 1 || soldOut()),
+    );
+    await node.run().start();
+    await world.clock.advance(0);
+    node.around = (perform, { name, key }) =>
+      name === "commit" && key.includes("/order/") ? away() : perform();
+    await assert.rejects(world.until(node.run().retry()), { status: "unavailable" });
+    node.around = (perform) => perform();
+    assert.deepEqual([await world.state(node.run()), attempts], ["failed", 2]);
+    await node.run().retry();
+    assert.deepEqual([await world.until(node.run().result()), attempts], [true, 2]);
+  });
+
+  test("is refused if the code lacks the workflow of the child", async () => {
+    await using world = new WorkflowWorld();
+    const before = await family(world, callsPack(), soldOut);
+    await before.run().start();
+    await world.clock.advance(0);
+    await before.stop();
+    const { run } = await world.node(callsPack());
+    await assert.rejects(run().retry(), { id: "muon.workflow", detail: /this code lacks its workflow pack/ });
+  });
+
   test("is refused if the parent has canceled a child", async () => {
     await using world = new WorkflowWorld();
     const { run } = await family(
@@ -459,6 +489,25 @@ test("a parent finds a child that has ended without a notice, and looks ever mor
   ]);
   assert.equal(await world.state(node.run(), DAY), "done");
 });
+
+for (const meanwhile of ["has ended", "is deleted"]) {
+  test(`a parent is canceled although its child ${meanwhile} just before the cancellation`, async () => {
+    await using world = new WorkflowWorld();
+    const node = await family(world, callsPack({ id: "p" }), sleepsADay);
+    await node.run().start();
+    await world.clock.advance(0);
+    node.around = async (perform, { name, key }) => {
+      const result = await perform();
+      if (name !== "get" || !key.endsWith("/run/shop/pack/p")) return result;
+      node.around = (next) => next();
+      const ended = encodeHead({ ...world.head("p", "pack"), state: "done", ended: 1, lastEntry: 1 });
+      world.memory.commit([{ key, value: meanwhile === "has ended" ? ended : null }]);
+      return result;
+    };
+    await node.run().cancel();
+    assert.equal(await world.state(node.run()), "canceled");
+  });
+}
 
 test("a parent that undoes does not cancel another run with the id of its deleted child", async () => {
   await using world = new WorkflowWorld();

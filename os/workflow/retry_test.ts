@@ -67,6 +67,21 @@ describe("a retry", () => {
     assert.deepEqual([await world.until(run().result()), mail.keys.length], [["none", 1], 240]);
   });
 
+  test("keeps an output that was recorded in the same commit as the error", async () => {
+    await using world = new WorkflowWorld();
+    const mail = bug();
+    let charges = 0;
+    const { run } = await world.node((_, flow) =>
+      Promise.all([flow.step("charge", () => ++charges), flow.step("mail", mail.work)])
+    );
+    await run().start();
+    await world.clock.advance(0);
+    assert.equal(world.keys("log").length, 4, "The start, both steps, the undo and the end");
+    mail.isFixed = true;
+    await run().retry();
+    assert.deepEqual(await world.until(run().result()), [1, "mailed"]);
+  });
+
   test("rescues a run whose method has thrown by mistake", async () => {
     await using world = new WorkflowWorld();
     let isFixed = false;

@@ -6,6 +6,7 @@ import { seeded } from "../../../runtime/system/random.ts";
 import { MINUTE, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
 import { MemoryKv } from "../../store/drivers/memory.ts";
 import { decode, encode } from "../replay/facts.ts";
+import { decodeHead, encodeHead } from "../store/head.ts";
 import { Keys } from "../store/keys.ts";
 import { RunStore } from "../store/run_store.ts";
 import { mendRuns } from "./mend.ts";
@@ -279,6 +280,32 @@ test("a run that restarts takes each signal once after a mixed backup, if all ar
     assert.equal(await world.state(run(), 15_000), "done", about);
     assert.deepEqual((await run().result()).toSorted(), [1, 2, 3, 4, 5, 6], about);
   }
+});
+
+test("a run goes back to its first version if its journal lacks the restart, and ignores the restart of another run", async () => {
+  const moments = await record(sendsSix, collects);
+  const restarted = momentWhen(moments, "1", ({ restarts }) => restarts === 1);
+  await using world = new WorkflowWorld();
+  const foreign = { kind: "start", time: 5, restart: { restarts: 9, started: 1, version: 1 } };
+  world.memory.commit([{ key: "muon.flow/log/shop/order/1/000099", value: encode([foreign]) }]);
+  const key = "muon.flow/run/shop/order/1";
+  moments[restarted].set(key, encodeHead({ ...decodeHead(moments[restarted].get(key)), version: 2 }));
+  await restore(world, moments, (key) => key.includes("/log/") ? restarted - 1 : restarted);
+  const { version, restarts, firstEntry } = world.head();
+  assert.deepEqual({ version, restarts, firstEntry }, { version: 1, restarts: undefined, firstEntry: 0 });
+});
+
+test("a run that has ended after restarts stays so, although its journal is older", async () => {
+  const moments = await record(
+    (run, pass) => sendsSix(run, pass).then(() => send(run(), 0)).then(() => pass()),
+    collects,
+  );
+  await using world = new WorkflowWorld();
+  const { losses } = await restore(world, moments, (key) => key.includes("/log/") ? 1 : -1);
+  assert.deepEqual([world.head().state, losses.get("1")], [
+    "done",
+    "It has ended, but the backup lacks its result",
+  ]);
 });
 
 test("parents and children end after a mixed backup, and each step keeps its key", async () => {
