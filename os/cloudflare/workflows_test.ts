@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { edge } from "../../edge.ts";
+import { eventually } from "../../tests/support/command.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
 import { shopWith } from "../../tests/support/workflow_world.ts";
 import { Keys } from "../workflow/store/keys.ts";
@@ -92,6 +93,32 @@ test("an operator with the token sees, exports, cancels and deletes the runs of 
   assert.equal((await ask(`${trial}&id=ada`)).tasks.at(-1).type, "undo");
   await ask(`${trial}&id=ada&action=delete`, "POST");
   assert.equal((await ask(`${trial}&id=ada`)).code, "not_found");
+});
+
+test("an operator counts the failed runs of a Worker, reads their values, and retries them", async () => {
+  const token = "the token of the operator";
+  const main = "tests/fixtures/cloudflare/failing_orders.ts";
+  await using worker = await startWorkers([{ ...TRIALS, main, bindings: { MUON_OPERATOR_TOKEN: token } }]);
+  const ask = async (query, body) => {
+    const how = {
+      headers: { authorization: `Bearer ${token}` },
+      ...body && { method: "POST", body: JSON.stringify(body) },
+    };
+    return await (await fetch(`${worker.url}/.muon/workflows${query}`, how)).json();
+  };
+  await call(worker, "POST /orders", 52);
+  const { failures } = await eventually(async () => (await ask("")).find(({ failed }) => failed === 52));
+  const fulfil = "?service=orders&workflow=fulfil";
+  assert.deepEqual((await ask(`${fulfil}&id=0&action=values`))[0].value, [["cents", "900"]]);
+
+  const group = `${fulfil}&group=${failures[0].group}`;
+  assert.match((await ask(`${group}&action=retry`, {})).message, /action=select&for=retry/);
+  assert.match((await ask(`${fulfil}&id=0&action=retry`)).message, /needs POST/);
+  const selected = await ask(`${group}&action=select&for=retry`);
+  const first = await ask(`${group}&action=retry`, selected);
+  const second = await ask(`${group}&action=retry`, first);
+  assert.deepEqual([selected.count, first.done, first.count, second.done, second.count], [52, 50, 2, 2, 0]);
+  await eventually(async () => (await ask(`${fulfil}&state=done&limit=99`)).runs.length === 52);
 });
 
 describe("the first request of a service with a workflow fails", () => {

@@ -5,27 +5,73 @@
  */
 
 import { isOnEdge } from "../../os/nodes/places.ts";
+import type { FailureGroup } from "../../os/workflow/inspect/messages.ts";
 import type { Asking } from "../inspect/dead_letters.ts";
 import { WorkflowNodes, type WorkflowOverview } from "../inspect/workflows.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Finding } from "./check_events.ts";
 import { ago } from "./view/duration.ts";
-import { countText } from "./view/workflows.ts";
+import { countText, retryCommand } from "./view/workflows.ts";
 
 /** For how long a run may be due before it is reported, in ms. A node with room takes it within a second. */
 const BEHIND = 60_000;
+/** From so many recent runs, a group of failures is reported if they are most of its runs. */
+const SURGE = 10;
 
-/** Returns the workflows whose runs are blocked, or wait for a node. */
+/** Returns the workflows whose runs are blocked, have failed, or wait for a node. */
 export async function checkWorkflows(
   line: CommandLine,
   { records, signal }: Asking,
 ): Promise<readonly Finding[]> {
   const ofProcesses = records.filter(({ nodes }) => !nodes.every(isOnEdge));
   const workflows = await new WorkflowNodes(line, signal).overview(ofProcesses);
-  return workflows.flatMap((workflow) => [...problemsOf(workflow)]).map((problem) => ({
-    ok: "warn",
-    ...problem,
-  }));
+  return workflows.flatMap((workflow) => [
+    ...Array.from(problemsOf(workflow), (problem): Finding => ({ ok: "warn", ...problem })),
+    ...failuresOf(workflow),
+  ]);
+}
+
+/** A shop has declined cards every day, so only faults and surges are warnings. */
+function* failuresOf(overview: WorkflowOverview): Iterable<Finding> {
+  const { service, workflow, failed = 0, failures = [], hasMoreFailed, uncounted } = overview;
+  const name = `${service} ${workflow}`;
+  if (uncounted !== undefined) {
+    yield {
+      ok: "warn",
+      what: `the failed runs of ${name} are not counted: ${uncounted}`,
+      next: `muon workflows ${name} --state failed`,
+    };
+  }
+  const alarming = failures.filter(({ isFault, recent, count }) =>
+    isFault || (recent >= SURGE && recent > count / 2)
+  );
+  for (const group of alarming) {
+    yield {
+      ok: "warn",
+      what: `${name} has ${runsText(group.count, "failed")}${causeText(group)}`,
+      next: `after the fix: ${retryCommand(overview, group)}`,
+    };
+  }
+  const others = alarming.reduce((rest, { count }) => rest - count, failed);
+  if (others === 0) return;
+  const largest = failures.find((group) => !alarming.includes(group));
+  const counted = runsText(others, alarming.length === 0 ? "failed" : "other failed");
+  yield {
+    ok: true,
+    what: `${name} has ${hasMoreFailed ? "at least " : ""}${counted}${
+      largest === undefined
+        ? ""
+        : `${largest.count < others ? `, ${largest.count} of them` : ""}${causeText(largest)}`
+    }`,
+  };
+}
+
+function runsText(count: number, adjective: string): string {
+  return `${count} ${adjective} ${count === 1 ? "run" : "runs"}`;
+}
+
+function causeText({ step, error }: FailureGroup): string {
+  return `${step === undefined ? "" : ` in the step "${step}"`}: ${error}`;
 }
 
 function* problemsOf(

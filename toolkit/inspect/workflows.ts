@@ -5,14 +5,18 @@
  */
 
 import { streamAsOwner } from "../../os/nodes/owner_call.ts";
-import { isOnEdge, placesOf } from "../../os/nodes/places.ts";
+import { isOnEdge, type Place, placesOf } from "../../os/nodes/places.ts";
+import { countFailures } from "../../os/workflow/inspect/failure_groups.ts";
 import {
   type Action,
+  type FailureCount,
   joined,
   type OperatorRequest,
+  PROTOCOL,
   type Responses,
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
+import { ERROR_ID } from "../../os/workflow/replay/facts.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
 import { CommandError } from "../process/command_error.ts";
@@ -30,19 +34,32 @@ export interface KnownWorkflow {
 }
 
 /** A workflow with its summary, or with the reason why it has none. */
-export interface WorkflowOverview extends Omit<KnownWorkflow, "records">, Partial<WorkflowSummary> {
+export interface WorkflowOverview
+  extends Omit<KnownWorkflow, "records">, Partial<WorkflowSummary>, Partial<FailureCount> {
   readonly error?: string;
+  /** Why it has a summary, but no count of its failed runs. */
+  readonly uncounted?: string;
 }
 
-/** How many nodes are tried for one request. */
+/** How many nodes that cannot be reached are tried for one request. */
 const MOST_TRIED = 3;
 /** How long a node has to begin its response, in ms. It may have to read a whole journal. */
 const TIMEOUT = 5_000;
+/** A count searches up to 200,000 runs for failures of older nodes, and groups up to 20,000 failed runs. */
+const COUNT_LIMITS = { searches: 40, pages: 40 } as const;
+/** What the nodes of preview 4 understand. */
+const PREVIEW_4: Readonly<Record<"actions" | "fields", readonly string[]>> = {
+  actions: ["list", "show", "export", "cancel", "resume", "delete"],
+  fields: ["id", "prefix", "state", "after", "limit"],
+};
 
 /** The workflows of a mesh, as an operator reaches them. */
 export class WorkflowNodes {
   readonly #line: LineWithTimeout;
   readonly #signal: AbortSignal;
+  /** By the id of a node: which setback it has last caused. Such nodes are asked last. */
+  readonly #ranks = new Map<string, number>();
+  #setbacks = 0;
 
   constructor(line: CommandLine, signal: AbortSignal) {
     this.#line = line as LineWithTimeout;
@@ -76,36 +93,69 @@ export class WorkflowNodes {
   }
 
   /**
-   * Sends a request to a node of a workflow, and to further nodes while they or their store cannot be reached.
+   * Sends a request to a node of a workflow, and to further nodes while they or their store cannot be reached. A node of
+   * preview 4 gets it only if there is no newer node, because it does not know who owns a run.
    *
-   * @throws {MuonError} The error of the last node.
+   * @throws {MuonError} The error of the last node, or `unimplemented` if all nodes are too old for the request.
    */
-  async ask<A extends Action>(
+  async ask<A extends Action>(known: KnownWorkflow, request: OperatorRequest<A>): Promise<Responses[A]> {
+    if (request.action === "summary") return await this.#askSome(known, request);
+    try {
+      return await this.#askSome(known, { ...request, protocol: PROTOCOL });
+    } catch (error) {
+      if (!(error instanceof TooOld)) throw error;
+      if (isForAllReleases(request)) return await this.#askSome(known, request);
+      throw error.unreachable ?? error;
+    }
+  }
+
+  async #askSome<A extends Action>(
     { service, workflow, records }: KnownWorkflow,
     request: OperatorRequest<A>,
   ): Promise<Responses[A]> {
     const { system, flags: { timeout = TIMEOUT } } = this.#line;
     const access = { caller: await this.#line.caller(), system, timeout };
-    const call = { endpoint: "Debug.Workflows", input: { ...request, workflow }, signal: this.#signal };
-    let failure = new MuonError(
-      "unimplemented",
-      `${service} runs on the edge: ask its Worker at /.muon/workflows`,
-    );
-    for (const place of placesOf(records).filter(({ node }) => !isOnEdge(node)).slice(0, MOST_TRIED)) {
+    // A node refuses a field that it does not know, even without a value.
+    const fields = Object.entries({ ...request, workflow }).filter(([, value]) => value !== undefined);
+    const call = { endpoint: "Debug.Workflows", input: Object.fromEntries(fields), signal: this.#signal };
+    const places = placesOf(records).filter(({ node }) => !isOnEdge(node));
+    const rankOf = ({ node }: Place): number => this.#ranks.get(node.id) ?? 0;
+    const failures: MuonError[] = [];
+    let hasOldNode = false;
+    for (const place of places.sort((a, b) => rankOf(a) - rankOf(b))) {
       try {
         return await joined<A>(streamAsOwner(access, place, call));
-      } catch (error) {
+      } catch (thrown) {
         this.#signal.throwIfAborted();
-        failure = MuonError.from(error);
-        if (failure.status !== "unavailable" && failure.status !== "deadline_exceeded") break;
+        const error = MuonError.from(thrown);
+        if (request.protocol !== undefined && error.status === "invalid_argument" && error.id !== ERROR_ID) {
+          hasOldNode = true;
+        } else if (isUnreachable(error)) failures.push(error);
+        else throw error;
+        this.#ranks.set(place.node.id, ++this.#setbacks);
+        if (failures.length === MOST_TRIED) break;
       }
     }
-    throw failure;
+    if (hasOldNode) throw new TooOld(service, failures.at(-1));
+    throw failures.at(-1) ??
+      new MuonError("unimplemented", `${service} runs on the edge: ask its Worker at /.muon/workflows`);
   }
 
   /** Returns the summary of each workflow of some services. */
   async overview(records: readonly ServiceRecord[]): Promise<WorkflowOverview[]> {
-    return await Promise.all((await this.#find(records)).map((known) => this.#summarize(known)));
+    return await Promise.all((await this.#find(records)).map(async (known) => {
+      const summary = await this.#summarize(known);
+      return summary.error === undefined ? { ...summary, ...await this.#countFailures(known) } : summary;
+    }));
+  }
+
+  async #countFailures(known: KnownWorkflow): Promise<FailureCount | Pick<WorkflowOverview, "uncounted">> {
+    try {
+      return await countFailures((request) => this.ask(known, request), COUNT_LIMITS);
+    } catch (error) {
+      this.#signal.throwIfAborted();
+      return { uncounted: MuonError.from(error).detail };
+    }
   }
 
   /** Asks each version of the service: only the newest code can say that no node takes a run. */
@@ -129,5 +179,26 @@ export class WorkflowNodes {
     if (!isUnlisted(record)) return record.endpoints.flatMap(({ metadata }) => metadata[WORKFLOW] ?? []);
     const { describe } = await describeRecord(this.#line, record, this.#signal);
     return describe?.workflows?.map(({ name }) => name) ?? [];
+  }
+}
+
+/** Whether another node, or the same node a little later, may serve a request that has failed. */
+export function isUnreachable({ status }: MuonError): boolean {
+  return status === "unavailable" || status === "deadline_exceeded";
+}
+
+function isForAllReleases({ action, ...fields }: OperatorRequest): boolean {
+  return PREVIEW_4.actions.includes(action) &&
+    Object.entries(fields).every(([name, value]) => value === undefined || PREVIEW_4.fields.includes(name));
+}
+
+/** All nodes that have responded are of preview 4. */
+class TooOld extends MuonError {
+  /** The error of a further node, which may be newer. */
+  readonly unreachable: MuonError | undefined;
+
+  constructor(service: string, unreachable: MuonError | undefined) {
+    super("unimplemented", `The nodes of ${service} are too old for this: deploy one with a newer muon`);
+    this.unreachable = unreachable;
   }
 }

@@ -282,7 +282,7 @@ describe("the page of muon web", { skip }, () => {
   });
 });
 
-test("the bundled page has at most 42 kB, compressed", async () => {
+test("the bundled page has at most 44 kB, compressed", async () => {
   const source = await bundlePage();
-  assert.ok(gzipSync(source).length < 42_000, `${gzipSync(source).length} bytes`);
+  assert.ok(gzipSync(source).length < 44_000, `${gzipSync(source).length} bytes`);
 });

@@ -8,11 +8,12 @@ import { BROKER_SERVICE, type CommandLine, readJson } from "../process/command_l
 import { httpStatus, MuonError } from "../../mod.ts";
 import { recordsOf } from "../../os/nodes/places.ts";
 import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
+import { valuesOf } from "../../os/workflow/inspect/values.ts";
 import { looseText, readBody } from "../serving/rest.ts";
 import { CommandError } from "../cli/command.ts";
 import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";
-import { jsonLine } from "../cli/view/json.ts";
+import { jsonLine, jsonText } from "../cli/view/json.ts";
 import { redriveDeadLetters } from "../inspect/dead_letters.ts";
 import { deliverEventNow, readLater } from "../inspect/later_events.ts";
 import { redactedError } from "../serving/outside_error.ts";
@@ -54,7 +55,7 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | `GET /-/later?topic=&id=` | the next events for later |
  * | `POST /-/deliver` | delivers an event for later now: `{"topic","id"}` |
  * | `GET /-/workflows` | the workflows, each with its summary |
- * | `POST /-/runs` | lists, shows or changes runs: `service`, and the input of `Debug.Workflows` |
+ * | `POST /-/runs` | lists, shows or changes runs: `service`, and the input of `Debug.Workflows`. The action `values` decodes an export |
  * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
  */
 export function webServer({ line, monitor }: WebServerOptions): (request: Request) => Promise<Response> {
@@ -170,7 +171,15 @@ async function askAboutRuns(line: CommandLine, body: unknown, signal: AbortSigna
     await findService(await line.registry(), String(service), signal),
     String(workflow),
   );
-  return json(await nodes.ask(known, request as unknown as OperatorRequest));
+  if (request.action !== "values") return json(await nodes.ask(known, request as unknown as OperatorRequest));
+  const values = valuesOf(await nodes.ask(known, { ...request, action: "export" }));
+  // As text, because a browser would round the large integers of JSON.
+  return json(
+    values.map(({ value, ...rest }) => ({
+      ...rest,
+      text: value === undefined ? undefined : jsonText(value),
+    })),
+  );
 }
 
 /** Go Micro's `/registry`: the names of all services, or the records of one. */

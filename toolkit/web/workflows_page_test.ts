@@ -8,6 +8,9 @@ import { createService, SILENT } from "../../mod.ts";
 import { workflows } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
+import { eventually } from "../../tests/support/command.ts";
+import { Clubs, startClubs } from "../../tests/support/clubs.ts";
+import { FailingOrders, startOrders } from "../../tests/support/failing_orders.ts";
 import { Parcels, startParcels } from "../../tests/support/parcels.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { stores } from "../../os/kv/stores.ts";
@@ -32,6 +35,7 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
   const errors = [];
   let page;
   let ship;
+  let serve;
 
   before(async () => {
     const options = { registry: "memory", broker: "memory", settings: { kv: "memory:" } };
@@ -39,6 +43,11 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     await service.start();
     await (await service.use(stores).of("muon.flow").open()).commit(await history());
     ship = workflows(service, "parcels").ship;
+    serve = async (handler) => {
+      const further = opened.use(createService({ ...options, log: SILENT }).handle(handler));
+      await further.start();
+      return further;
+    };
     const web = opened.use(await startWeb(options));
     const browser = opened.adopt(await launchChromium(), (one) => one.close());
     page = await browser.newPage();
@@ -116,6 +125,56 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     assert.equal(await page.$("main img"), null);
     await open("/parcels/ship/nothing");
     await shows('There is no run "nothing"');
+  });
+
+  test("retries one run, and then a group of failures after a question", async () => {
+    const orders = new FailingOrders();
+    await startOrders(await serve(orders), { fails: 111, undoes: 2, declined: 1, waits: 2 });
+    await eventually(() => orders.charged.length === 115);
+    await open("/orders/fulfil/fails-1");
+    await shows("has no adress");
+    await press("Show values");
+    await shows('"receipt"');
+    await open("/orders/fulfil");
+    await shows("113");
+    orders.hasTypo = false;
+    await open("/orders/fulfil/fails-1");
+    await press("Retry");
+    await eventually(() => orders.shipped.length === 1);
+
+    await open("/orders/fulfil");
+    await press("Retry…");
+    await shows("This will retry 112 runs");
+    assert.equal(orders.shipped.length, 1);
+    await press("Retry 112 runs");
+    await shows("Retried 110 of 112 runs");
+    await shows("2 refused");
+    await eventually(() => orders.shipped.length === 111);
+  });
+
+  test("cancels by a filter, and forgets the count when the filter changes", async () => {
+    await page.select(".runs select", "");
+    await page.waitForFunction(() => !document.querySelector(".runs").innerText.includes("all…"));
+    await page.select(".runs select", "waiting");
+    await press("Cancel all…");
+    await shows("This will cancel 2 runs");
+    await page.type(".runs input", "waits-2");
+    await lists("waits-2");
+    assert.equal(await page.$(".question"), null);
+    await press("Cancel all…");
+    await press("Cancel 1 run");
+    await shows("Canceled 1 of 1 run");
+  });
+
+  test("leads from the run of an account to its child, and back", async () => {
+    await startClubs(await serve(Clubs));
+    await open("/clubs/member");
+    await page.locator(".runs a[href$='/chess/bob']").click();
+    await shows("Restarts");
+    await page.locator(".time-line a").click();
+    await shows("Parent");
+    await page.locator(".run dd a[href$='/member/chess/bob']").click();
+    await shows("waits for its child");
   });
 
   test("has a console that reaches all operations, and asks before a change", async () => {

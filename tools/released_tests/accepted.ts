@@ -109,6 +109,8 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
   ...Object.entries({
     api: "muon api also lists its further paths. In JSON, they are a new member.",
     sidecar: "The sidecar lists its paths.",
+    workflows:
+      "muon workflows and doctor also count failed runs. In JSON, they are new members. The help has new flags.",
     new: "The list of a new project's files also has web.ts.",
   }).map(([name, reason]): AcceptedFailure => ({
     file: "toolkit/cli/golden_test.ts",

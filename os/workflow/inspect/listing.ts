@@ -6,9 +6,11 @@
 
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
 import type { EngineParts } from "../parts.ts";
-import { decodeHead, statusOf, type StoredHead, versionIn } from "../store/head.ts";
-import { idOf, timeOf } from "../store/keys.ts";
-import type { RunStore } from "../store/run_store.ts";
+import { statusOf, type StoredHead, versionIn } from "../store/head.ts";
+import { timeOf } from "../store/keys.ts";
+import { accountOf } from "./addressing.ts";
+import type { FailedIndex } from "./failed_index.ts";
+import { findRuns, fits } from "./search.ts";
 import {
   type ListedRun,
   MOST_COUNTED,
@@ -18,43 +20,32 @@ import {
   type WorkflowSummary,
 } from "./messages.ts";
 
-/** The most heads that one request searches, and how many of them it reads at a time. */
-const SEARCH = { most: 2_000, batch: 100 } as const;
+/** The most heads that a request for a list searches. */
+const MOST_SEARCHED = 2_000;
 const LISTED_TASKS = 3;
 
-/** Returns a page of runs. Only blocked runs have an index: for another state, the heads are searched. */
+/** Returns a page of runs. Blocked and failed runs have an index: for another state, the heads are searched. */
 export async function listRuns(
-  runs: RunStore,
-  { prefix, state, after, limit = PAGE_SIZE.usual }: RunFilter,
+  { runs }: EngineParts,
+  { limit = PAGE_SIZE.usual, after, ...criteria }: RunFilter,
+  failed: FailedIndex,
 ): Promise<RunPage> {
-  const area = state === "blocked" ? "blocked" : "run";
-  const found: ListedRun[] = [];
-  let last = after;
-  for (let searched = 0; searched < SEARCH.most; searched += SEARCH.batch) {
-    const range = { after: last && runs.keys.of(area, last), limit: SEARCH.batch };
-    const entries = await runs.list(runs.keys.of(area, prefix), range);
-    const heads = await Promise.all(
-      entries.map(({ key, value, revision }) =>
-        area === "run" ? { id: idOf(key), head: decodeHead(value), revision } : runs.head(idOf(key))
-      ),
-    );
-    for (const [index, stored] of heads.entries()) {
-      if (
-        stored !== undefined && !stored.head.deleting && (state === undefined || stored.head.state === state)
-      ) {
-        if (found.length === limit) return { runs: found, next: last };
-        found.push(listed(stored));
-      }
-      last = idOf(entries[index]!.key);
-    }
-    if (entries.length < SEARCH.batch) return { runs: found };
-  }
-  return { runs: found, next: last };
+  const { state, prefix } = criteria;
+  const area = state === "blocked" || (state === "failed" && await failed.search()) ? state : "run";
+  const { found, ...rest } = await findRuns(runs, {
+    area,
+    prefix,
+    after,
+    limit,
+    most: MOST_SEARCHED,
+    keep: (stored) => fits(stored, criteria),
+  });
+  return { runs: found.map(listed), ...rest };
 }
 
 function listed(stored: StoredHead): ListedRun {
   const { unread: _, ...status } = statusOf(stored);
-  return { ...status, open: status.open.slice(0, LISTED_TASKS) };
+  return { ...status, ...accountOf(stored), open: status.open.slice(0, LISTED_TASKS) };
 }
 
 /** Counts the blocked runs, and finds the oldest due run. */

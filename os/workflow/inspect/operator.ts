@@ -7,74 +7,90 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { traceIdOf, TRACEPARENT } from "../../../runtime/model/trace.ts";
 import type { ExportedJournal, WorkflowInspector } from "../../../runtime/model/workflow.ts";
-import { checked, fields, integer, oneOf, optional } from "../../service/fields.ts";
+import { accountIn } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
-import { RUN_STATES } from "../flow.ts";
 import { exportJournal } from "../replay/exported.ts";
 import { ERROR_ID, type Fact } from "../replay/facts.ts";
-import { RUN_ID } from "../schemas.ts";
 import { statusOf } from "../store/head.ts";
-import { publicId } from "../store/run_id.ts";
+import { isOwned, publicId } from "../store/run_id.ts";
+import { accountOf, storedIdOf } from "./addressing.ts";
+import { changeRuns, selectRuns } from "./bulk.ts";
+import { FailedIndex } from "./failed_index.ts";
 import { backlogOf, listRuns, summaryOf } from "./listing.ts";
-import { CHANGES, type OperatorRequest, PAGE_SIZE, type RunDetails } from "./messages.ts";
+import { BULK_ACTIONS, type BulkAction, type RunDetails } from "./messages.ts";
+import { requestOf, wrongRequest } from "./request.ts";
 import { timeLineOf } from "./time_line.ts";
-
-const REQUEST = fields<OperatorRequest>({
-  action: oneOf(["summary", "list", "show", "export", "retry", ...CHANGES]),
-  id: optional(RUN_ID),
-  prefix: optional(RUN_ID),
-  state: optional(oneOf(RUN_STATES)),
-  after: optional(RUN_ID),
-  limit: optional(integer(1, PAGE_SIZE.most)),
-});
 
 /** The most tasks of a time line, besides those that the head lists as open. */
 const MOST_TASKS = 200;
 /** A message takes no further fact after this many facts or bytes of values. */
 const MESSAGE = { facts: 100, bytes: 128 * 1_024 } as const;
 
+/** The search for failed runs goes on over several requests, and each request gets a new inspector. */
+const indexes = new WeakMap<Engine, FailedIndex>();
+
 /** Returns the inspector of a workflow. */
 export function inspectorOf(engine: Engine): WorkflowInspector {
+  const failed = indexes.get(engine) ?? new FailedIndex(engine.parts);
+  indexes.set(engine, failed);
   return {
     ended: engine.parts.endings.counts,
     backlog: () => backlogOf(engine.parts),
-    respond: (request) => respond(engine, request),
+    respond: (request) => respond(engine, failed, request),
   };
 }
 
 /**
  * Yields the messages of the response to a request.
  *
- * @throws {MuonError} `invalid_argument`, if it is no {@link OperatorRequest}, or the error of the action.
+ * @throws {MuonError} `invalid_argument`, if it is no `OperatorRequest`, or the error of the action.
  */
-async function* respond(engine: Engine, request: unknown): AsyncIterable<unknown> {
-  const { action, id, ...filter } = checked(REQUEST, request, "request");
-  if (action === "summary") yield await summaryOf(engine.parts);
-  else if (action === "list") yield await listRuns(engine.parts.runs, filter);
-  else if (id === undefined) {
-    throw new MuonError("invalid_argument", `The action ${action} needs the id of a run`, { id: ERROR_ID });
-  } else if (action === "show") yield await detailsOf(engine, id);
-  else if (action === "export") yield* journalInParts(engine, id);
-  else yield await change(engine, action, id);
+async function* respond(engine: Engine, failed: FailedIndex, request: unknown): AsyncIterable<unknown> {
+  const { parts } = engine;
+  const { action, id, runs, for: purpose, protocol: _, ...filter } = requestOf(request);
+  if (runs !== undefined) {
+    const bulk = BULK_ACTIONS.find((name) => name === action);
+    if (bulk === undefined || id !== undefined) {
+      throw wrongRequest(`Only ${BULK_ACTIONS.join(", ")} take runs, and then no id`);
+    }
+    yield await changeRuns(engine, bulk, { ...filter, runs });
+  } else if (action === "summary") yield await summaryOf(parts);
+  else if (action === "list") yield await listRuns(parts, filter, failed);
+  else if (action === "index") yield { isComplete: await failed.search() };
+  else if (action === "failures") yield await failed.page(filter);
+  else if (action === "select") {
+    if (purpose === undefined) throw wrongRequest(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
+    yield await selectRuns(parts.runs, purpose, filter);
+  } else if (id === undefined) throw wrongRequest(`The action ${action} needs the id of a run`);
+  else {
+    const stored = await storedIdOf(parts.runs, id, filter.account);
+    if (action === "show") yield await detailsOf(engine, stored);
+    else if (action === "export") yield* journalInParts(engine, stored);
+    else yield await change(engine, action, stored);
+  }
 }
 
 async function change(
   { parts: { runs, log, workflow: { service } }, operations }: Engine,
-  action: "cancel" | "resume" | "retry" | "delete",
+  action: BulkAction | "delete",
   id: string,
 ): Promise<{ readonly id: string }> {
   if (action === "resume") {
     // The operation would do nothing, and a person would think that it has ended a wait.
     const { state } = (await runs.existing(id)).head;
     if (state !== "blocked") {
-      throw new MuonError("failed_precondition", `The run "${id}" is not blocked: its state is ${state}`, {
-        id: ERROR_ID,
-      });
+      throw new MuonError(
+        "failed_precondition",
+        `The run "${publicId(id)}" is not blocked: its state is ${state}`,
+        {
+          id: ERROR_ID,
+        },
+      );
     }
   }
   await operations[action]({ id }, { service, remaining: () => Infinity });
   log.info("an operator has changed a run", { run: id, action });
-  return { id };
+  return { id: publicId(id) };
 }
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {
@@ -88,9 +104,15 @@ async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string
   const tasks = all.filter(({ name }, index) => index >= all.length - MOST_TASKS || openNames.has(name));
   return {
     ...statusOf({ ...stored, head: { ...head, open, reason: head.reason ?? damage } }),
+    ...accountOf({ id, head: { account: await accountIn(runs, stored) } }),
     now: Math.floor(system.clock.wall()),
     canceled: head.canceled === true,
     due: head.owner === undefined ? head.due : undefined,
+    parent: head.parent && {
+      workflow: head.parent.workflow,
+      id: publicId(head.parent.id),
+      ...isOwned(head.parent.id) && { account: head.account },
+    },
     trace: start?.kind === "start" ? traceIdOf(new Map(start.metadata).get(TRACEPARENT)) : undefined,
     tasks,
     omitted: all.length - tasks.length,

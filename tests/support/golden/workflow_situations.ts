@@ -5,11 +5,22 @@
  */
 
 import { SILENT } from "../../../mod.ts";
+import { Clubs, startClubs } from "../clubs.ts";
+import { FailingOrders, startOrders } from "../failing_orders.ts";
 import { Parcels, startParcels } from "../parcels.ts";
 import type { Run } from "./run.ts";
 
 /** Each prepares a run, which has a shop of its own. */
 export const WORKFLOW_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
+  async "a release has a typo"({ shop }) {
+    const service = await shop.start((one) => one.handle(FailingOrders), { id: "orders", log: SILENT });
+    await startOrders(service, { fails: 12, undoes: 6, declined: 2, blocks: 3, waits: 1 });
+    await shop.clock.advance(1_000);
+  },
+  async "accounts have runs"({ shop }) {
+    await startClubs(await shop.start((one) => one.handle(Clubs), { id: "clubs", log: SILENT }));
+    await shop.clock.advance(1_000);
+  },
   async "parcels are shipped"({ shop }) {
     const service = await shop.start((one) => one.handle(Parcels), { id: "parcels", log: SILENT });
     await startParcels(service, async (ms) => {

@@ -1,29 +1,30 @@
 /** `muon workflows` */
-import { RUN_STATES, type RunState } from "../../../os/workflow/flow.ts";
-import {
-  CHANGES,
-  type ListedRun,
-  PAGE_SIZE,
-  type RunFilter,
-  type RunPage,
-} from "../../../os/workflow/inspect/messages.ts";
+import { CHANGES, type ListedRun, PAGE_SIZE, type RunPage } from "../../../os/workflow/inspect/messages.ts";
+import { valuesOf } from "../../../os/workflow/inspect/values.ts";
+import { BulkChange } from "../../inspect/bulk_change.ts";
 import { type KnownWorkflow, WorkflowNodes } from "../../inspect/workflows.ts";
 import { MuonError } from "../../process/command_line.ts";
-import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
-import { OUT_FLAG, writeOutput } from "../output_file.ts";
+import { changeMany, DONE } from "../change_runs.ts";
+import { CommandError, defineCommand, type Io } from "../command.ts";
+import { writeOutput } from "../output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean } from "../view/style.ts";
-import { overviewText, runsText, runText } from "../view/workflows.ts";
+import { overviewText, runsText, runText, valuesText } from "../view/workflows.ts";
+import {
+  checkFlags,
+  checkGuest,
+  criteriaOf,
+  filterOf,
+  FLAGS,
+  type Flags,
+  isBulk,
+  readWords,
+  type Words,
+} from "../workflow_arguments.ts";
 
-const HELP = "muon help workflows";
-const FILTERS = ["state", "prefix", "after", "first"] as const;
 /** The most requests with which the command tries to fill a page. */
 const MOST_REQUESTS = 50;
-const DONE = { cancel: "Canceled", resume: "Resumed", delete: "Deleted" } as const;
-
-type RunAction = keyof typeof DONE | "export";
-
 /** A workflow, and the way to its nodes. */
 interface Target {
   readonly nodes: WorkflowNodes;
@@ -37,32 +38,27 @@ export default defineCommand({
   examples: [
     "workflows",
     "workflows orders fulfil --state blocked",
-    "workflows orders fulfil order-42",
+    "workflows orders fulfil order-42 --values",
     "workflows resume orders fulfil order-42",
+    "workflows retry orders fulfil --step ship",
     "workflows export orders fulfil order-42 --out order-42.json",
   ],
-  flags: {
-    state: { type: "string", help: "Only runs in this state, such as waiting, blocked or failed" },
-    prefix: { type: "string", help: "Only runs whose ids begin with this text" },
-    after: { type: "string", help: "Continue a list after this id" },
-    first: { type: "number", help: `List so many runs (default: ${PAGE_SIZE.usual})` },
-    ...OUT_FLAG,
-  },
+  flags: FLAGS,
   details:
     "RUN is SERVICE WORKFLOW ID. Without ID it lists runs, and without WORKFLOW it lists workflows.\n" +
-    "ACTION is show (the default), cancel, resume, delete or export. cancel undoes the steps of a run.\n" +
-    "resume tries a blocked run now. delete removes a run that has ended or is blocked, and undoes nothing.\n" +
+    "ACTION is show (the default), retry, resume, cancel, delete or export. cancel undoes the steps of a run.\n" +
+    "retry continues a failed run that has undone nothing. resume tries a blocked run now.\n" +
+    "With a filter in the place of ID, these three count the runs that fit, ask, and change them all.\n" +
+    "delete removes a run that has ended or is blocked, and undoes nothing.\n" +
     "export prints the journal for replay() of @muon/muon/testing. Runs are listed in the order of their ids.",
   needs: "mesh",
   changes: (_, [action = ""]) => CHANGES.includes(action),
   async run(io, line) {
     const { flags } = line;
-    const { action, service, workflow, id } = readWords(line.words);
-    const filter = FILTERS.find((name) => flags[name] !== undefined);
-    if (filter !== undefined && (workflow === undefined || id !== undefined)) {
-      throw wrongUse(`--${filter} is for a list of runs: name a service and a workflow, and no id`, HELP);
-    }
-    if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP);
+    const words = readWords(line.words, flags);
+    const { action, service, workflow, id } = words;
+    checkFlags(words, flags);
+    if (io.guest !== undefined) checkGuest(words, flags);
     const registry = await line.registry();
     const records = service === undefined
       ? (await allServices(registry, io.signal)).flatMap(({ records }) => records)
@@ -75,8 +71,16 @@ export default defineCommand({
     }
     const known = await nodes.named(records, workflow);
     try {
-      if (id !== undefined) await actOnRun(io, { nodes, known }, { action, id, out: flags.out });
-      else {
+      if (id !== undefined) await actOnRun(io, { nodes, known }, { ...flags, action, id });
+      else if (isBulk(action)) {
+        const change = new BulkChange(line, {
+          known,
+          action,
+          criteria: criteriaOf(flags),
+          signal: io.signal,
+        });
+        return await changeMany(io, change, { isConfirmed: flags.yes, clock: line.system.clock });
+      } else {
         const page = await fillPage({ nodes, known }, filterOf(flags));
         io.out(io.json ? `${jsonLine(page)}\n` : runsText(page, io));
       }
@@ -84,45 +88,18 @@ export default defineCommand({
     } catch (cause) {
       if (
         !(cause instanceof MuonError) ||
-        !["not_found", "failed_precondition", "invalid_argument"].includes(cause.status)
+        !["not_found", "failed_precondition", "invalid_argument", "unimplemented"].includes(cause.status)
       ) throw cause;
       throw new CommandError(cause.detail, {
-        next: `muon workflows ${service} ${workflow}`,
+        next: cause.status === "unimplemented"
+          ? `muon get ${service}`
+          : `muon workflows ${service} ${workflow}`,
         status: cause.status,
         cause,
       });
     }
   },
 });
-
-function readWords(
-  words: readonly string[],
-): Partial<Record<"service" | "workflow" | "id", string>> & { readonly action: RunAction | undefined } {
-  const action = [...CHANGES, "export"].find((name) => name === words[0]) as RunAction | undefined;
-  // `show` lets a service have the name of an action.
-  const [service, workflow, id, extra] = words.slice(action !== undefined || words[0] === "show" ? 1 : 0);
-  if (extra !== undefined || (action !== undefined && id === undefined)) {
-    throw wrongUse("Write cancel, resume, delete or export, and then SERVICE WORKFLOW ID", HELP);
-  }
-  return { action, service, workflow, id };
-}
-
-function filterOf(
-  { state, prefix, after, first = PAGE_SIZE.usual }:
-    & Partial<Record<"state" | "prefix" | "after", string>>
-    & { readonly first?: number },
-): RunFilter & { readonly limit: number } {
-  if (state !== undefined && !RUN_STATES.includes(state as RunState)) {
-    throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP);
-  }
-  if (!Number.isInteger(first) || first < 1) throw wrongUse("--first must be a whole number from 1", HELP);
-  return {
-    state: state as RunState | undefined,
-    prefix: prefix || undefined,
-    after: after || undefined,
-    limit: first,
-  };
-}
 
 /** A node searches only a part of the runs for each request. */
 async function fillPage({ nodes, known }: Target, filter: ReturnType<typeof filterOf>): Promise<RunPage> {
@@ -141,25 +118,21 @@ async function fillPage({ nodes, known }: Target, filter: ReturnType<typeof filt
 async function actOnRun(
   io: Io,
   { nodes, known }: Target,
-  { action, id, out }: {
-    readonly action: RunAction | undefined;
-    readonly id: string;
-    readonly out: string | undefined;
-  },
+  { action, id, account, values: showsValues, out }: Flags & Pick<Words, "action"> & { readonly id: string },
 ): Promise<void> {
   if (action === undefined) {
-    const run = await nodes.ask(known, { action: "show", id });
-    io.out(io.json ? `${jsonLine(run)}\n` : runText(run, io));
+    const run = await nodes.ask(known, { action: "show", id, account });
+    const values = showsValues
+      ? valuesOf(await nodes.ask(known, { action: "export", id, account }))
+      : undefined;
+    if (io.json) io.out(`${jsonLine({ ...run, values })}\n`);
+    else {io.out(
+        runText(run, known.service, io) + (values === undefined ? "" : `\n${valuesText(values, io)}`),
+      );}
   } else if (action === "export") {
-    if (io.guest !== undefined) {
-      throw wrongUse(
-        "A journal has all values of its run, so it cannot be exported here",
-        "run muon itself, as the user who runs the service",
-      );
-    }
-    await writeOutput(io, `${jsonLine(await nodes.ask(known, { action, id }))}\n`, out);
+    await writeOutput(io, `${jsonLine(await nodes.ask(known, { action, id, account }))}\n`, out);
   } else {
-    await nodes.ask(known, { action, id });
+    await nodes.ask(known, { action, id, account });
     io.out(`${io.json ? jsonLine({ action, id }) : `${DONE[action]} the run ${clean(id)}`}\n`);
   }
 }

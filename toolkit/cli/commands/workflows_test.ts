@@ -107,6 +107,10 @@ for (const [flags, isTrusted] of [["", true], [" --sidecar_token 0123456789abcde
     };
     try {
       assert.match(await command("workflows shop order 1"), /step charge/);
+      assert.match(
+        await command("workflows retry shop order 1"),
+        isTrusted ? /retried here/ : /not allowed here/,
+      );
       assert.match(await command("call shop orderStatus id=1"), isTrusted ? /started/ : /not exposed/);
       assert.match(
         await command("workflows --timeout 9s cancel shop order 1"),

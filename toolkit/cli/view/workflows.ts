@@ -4,16 +4,19 @@
  * @module
  */
 
-import type { OpenTask, RunState } from "../../../os/workflow/flow.ts";
+import type { ChildRun, OpenTask, RunState } from "../../../os/workflow/flow.ts";
 import {
+  type FailureGroup,
   MOST_COUNTED,
   type RunDetails,
   type RunPage,
   type TimedTask,
 } from "../../../os/workflow/inspect/messages.ts";
+import type { RunValue } from "../../../os/workflow/inspect/values.ts";
 import type { WorkflowOverview } from "../../inspect/workflows.ts";
 import type { Io } from "../command.ts";
 import { ago } from "./duration.ts";
+import { jsonText } from "./json.ts";
 import { clean, styleOf } from "./style.ts";
 import { type Cell, table } from "./table.ts";
 
@@ -25,47 +28,103 @@ export function countText(count: number): string {
   return count < MOST_COUNTED ? String(count) : `${MOST_COUNTED}+`;
 }
 
-/** Returns the table of workflows. */
+/** Returns the table of workflows, and the groups of their failed runs. */
 export function overviewText(workflows: readonly WorkflowOverview[], io: Io): string {
   if (workflows.length === 0) return "No workflow is found.\n";
-  const numbers = ["VERSION", "BLOCKED", "OLDEST DUE"].map((title) => ({ title, right: true }));
-  const rows = workflows.map(({ service, workflow, version, blocked = 0, overdue, newer, error }): Cell[] =>
-    error !== undefined ? [service, workflow, "?", "?", "?", { text: error, colour: "red" }] : [
+  const numbers = ["VERSION", "BLOCKED", "OLDEST DUE", "FAILED"].map((title) => ({ title, right: true }));
+  const rows = workflows.map((overview): Cell[] => {
+    const { service, workflow, version, blocked = 0, overdue, newer, error } = overview;
+    const { failed, hasMoreFailed, uncounted = "" } = overview;
+    return error !== undefined ? [service, workflow, "?", "?", "?", "?", { text: error, colour: "red" }] : [
       service,
       workflow,
       String(version),
       blocked === 0 ? "0" : { text: countText(blocked), colour: "red" },
       overdue ? lengthText(overdue) : "–",
-      newer ? { text: `${countText(newer)} of a higher version`, colour: "yellow" } : "",
-    ]
-  );
-  return table([{ title: "SERVICE" }, { title: "WORKFLOW" }, ...numbers, { title: "" }], rows, { io });
+      `${failed ?? "?"}${hasMoreFailed ? "+" : ""}`,
+      newer ? { text: `${countText(newer)} of a higher version`, colour: "yellow" } : uncounted,
+    ];
+  });
+  return table([{ title: "SERVICE" }, { title: "WORKFLOW" }, ...numbers, { title: "" }], rows, { io }) +
+    workflows.map((overview) => failuresText(overview, io)).join("");
+}
+
+function failuresText(overview: WorkflowOverview, io: Io): string {
+  const { service, workflow, failed = 0, failures = [] } = overview;
+  if (failures.length === 0) return "";
+  const { bold, dim } = styleOf(io);
+  const width = String(failures[0]!.count).length;
+  const margin = " ".repeat(width + 4);
+  const lines = failures.map((group) => {
+    const { count, step, error, latest } = group;
+    const where = step === undefined ? "in the method" : `in the step "${step}"`;
+    return `  ${String(count).padStart(width)}  ${clean(where)}, last at ${dateText(latest)}\n` +
+      `${margin}${clean(error)}\n${margin}${dim(`→ ${clean(retryCommand(overview, group))}`)}\n`;
+  });
+  const rest = failures.reduce((sum, { count }) => sum - count, failed);
+  return `\n${bold(clean(`Failed runs of ${service} ${workflow}`))}\n${lines.join("")}${
+    rest === 0 ? "" : `  and ${rest} in further groups\n`
+  }`;
+}
+
+/** Returns the command that retries a group of failed runs. For various errors, it also takes the step's other groups. */
+export function retryCommand({ service, workflow }: WorkflowOverview, { group, step }: FailureGroup): string {
+  const ofStep = step === undefined ? "--state failed" : `--step=${shellWord(step)}`;
+  return `muon workflows retry ${service} ${workflow} ${group === undefined ? ofStep : `--group ${group}`}`;
+}
+
+/** Returns the command that shows a run. */
+function showCommand(service: string, { workflow, id, account }: ChildRun): string {
+  const words = id.startsWith("-") ? `-- ${shellWord(id)}` : shellWord(id);
+  const owner = account === undefined ? "" : `--account=${shellWord(account)} `;
+  return `muon workflows show ${service} ${workflow} ${owner}${words}`;
+}
+
+/** Returns the values of a run. */
+export function valuesText(values: readonly RunValue[], io: Io): string {
+  const { bold } = styleOf(io);
+  return values.map(({ kind, type, name, signal, value }) => {
+    const title = [kind, signal, name !== undefined && `of ${type} ${name}`].filter(Boolean).join(" ");
+    const text = value === undefined ? "(none)" : jsonText(value, Math.min(io.width, 100) - 2);
+    return `${bold(clean(title))}\n${text.replaceAll(/^/gm, "  ")}\n`;
+  }).join("");
 }
 
 /** Returns the table of some runs. */
 export function runsText({ runs, next }: RunPage, io: Io): string {
   const more = next === undefined ? "" : `To go on, add:  --after=${shellWord(clean(next))}\n`;
   if (runs.length === 0) return `No run is found${next === undefined ? "" : " so far"}.\n${more}`;
-  const columns = [{ title: "ID" }, { title: "STATE" }, { title: "STARTED" }, {
-    title: "DETAILS",
-    flexible: true,
-  }];
-  const rows = runs.map(({ id, state, started, reason, open }) => [
+  const hasAccounts = runs.some(({ account }) => account !== undefined);
+  const columns = [
+    { title: "ID" },
+    { title: "STATE" },
+    { title: "STARTED" },
+    ...hasAccounts ? [{ title: "ACCOUNT" }] : [],
+    {
+      title: "DETAILS",
+      flexible: true,
+    },
+  ];
+  const rows = runs.map(({ id, state, started, account = "–", reason, open }) => [
     id,
     stateCell(state),
     dateText(started),
+    ...hasAccounts ? [account] : [],
     reason ?? open.map((task) => `${task.type} ${task.name} ${awaitedText(task)}`.trim()).join("; "),
   ]);
   return table(columns, rows, { io }) + more;
 }
 
 /** Returns one run with its time line. */
-export function runText(run: RunDetails, io: Io): string {
+export function runText(run: RunDetails, service: string, io: Io): string {
   const { bold, dim } = styleOf(io);
   const { id, state, version, started, ended, reason, unread, trace, tasks, omitted, canceled, due } = run;
   const facts = Object.entries({
     reason,
+    account: run.account,
+    parent: run.parent && showCommand(service, run.parent),
     started: `${dateText(started)}, with version ${version}`,
+    restarts: run.restarts && `${run.restarts}; the time line begins at the last one`,
     ended: ended && `${dateText(ended)}, after ${lengthText(ended - started)}`,
     kept: ended && due && `until ${dateText(due)}`,
     "next try": state === "blocked" && (due === undefined ? "when it is resumed" : dateText(due)),
@@ -90,7 +149,14 @@ export function runText(run: RunDetails, io: Io): string {
   const note = omitted === 0
     ? ""
     : `The latest ${tasks.length} of ${tasks.length + omitted}; muon workflows export has all.\n`;
-  return `${head}\n${table(columns, rows, { io })}${note}`;
+  const children = tasks.flatMap(({ type, name, child }) =>
+    type === "call" && child !== undefined
+      ? `${dim(clean(`child of ${name}`))}  ${clean(showCommand(service, child))}\n`
+      : []
+  );
+  return `${head}\n${table(columns, rows, { io })}${note}${
+    children.length === 0 ? "" : `\n${children.join("")}`
+  }`;
 }
 
 /** The time that has passed is solid, and the time that a task may still wait is shaded. */
@@ -110,8 +176,9 @@ function resultText(task: TimedTask): string {
   return failures === 0 ? result : `${result}; error in attempt ${failures}: ${reason}`;
 }
 
-function awaitedText({ signals, until }: OpenTask): string {
-  return [signals && `for ${signals.join(" or ")}`, until && `until ${dateText(until)}`].filter(Boolean).join(
+function awaitedText({ signals, child, until }: OpenTask): string {
+  const awaited = child === undefined ? signals?.join(" or ") : `its child in ${child.workflow}`;
+  return [awaited && `for ${awaited}`, until && `until ${dateText(until)}`].filter(Boolean).join(
     " ",
   );
 }

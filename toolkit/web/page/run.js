@@ -7,9 +7,23 @@
 import { ask, useAsked } from "./asked.js";
 import { date, period } from "./format.js";
 import { html, useState } from "./preact.js";
+import { RunValues } from "./run_values.js";
 
-/** @import { OpenTask } from "../../../os/workflow/flow.ts" */
+/** @import { ChildRun, OpenTask } from "../../../os/workflow/flow.ts" */
 /** @import { RunDetails, TimedTask } from "../../../os/workflow/inspect/messages.ts" */
+
+/** Returns the address of a workflow or a run. @param {(string | undefined)[]} words */
+export function linkTo(...words) {
+  return `#/workflows/${words.filter((word) => word !== undefined).map(encodeURIComponent).join("/")}`;
+}
+
+/**
+ * @param {string} service
+ * @param {ChildRun} run
+ */
+function runLink(service, { workflow, id, account }) {
+  return html`<a href=${linkTo(service, workflow, id, account)}>${workflow} ${id}</a>`;
+}
 
 /** @param {string} state */
 export function stateTag(state) {
@@ -17,12 +31,13 @@ export function stateTag(state) {
 }
 
 /** Says what an open task waits for. @param {OpenTask} task */
-export function awaited({ signals, until }) {
+export function awaited({ signals, until, child }) {
+  if (child) return "waits for its child";
   if (!signals && !until) return "open";
   return `waits${signals ? ` for ${signals.join(" or ")}` : ""}${until ? ` until ${date(until)}` : ""}`;
 }
 
-/** @param {{ names: { service: string, workflow: string, id: string } }} props */
+/** @param {{ names: { service: string, workflow: string, id: string, account?: string } }} props */
 export function Run({ names }) {
   /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
   const { value: run, error, refresh } = useAsked("/-/runs", { ...names, action: "show" });
@@ -44,6 +59,8 @@ export function Run({ names }) {
         <div class="actions">
           ${run?.state === "blocked" &&
             html`<button type="button" class="main" onClick=${act("resume")}>Resume</button>`}
+          ${run?.state === "failed" &&
+            html`<button type="button" class="main" onClick=${act("retry")}>Retry</button>`}
           ${canCancel && html`<button type="button" onClick=${() => setAsking(true)}>Cancel run</button>`}
         </div>
       </header>
@@ -57,17 +74,25 @@ export function Run({ names }) {
         </div>
       `}
       ${problem && html`<p class="empty broken" role="alert">${problem}</p>`}
-      ${run && factsOf(run)}
+      ${run && factsOf(run, names.service)}
     </section>
-    ${run && run.tasks.length > 0 && timeLineOf(run)}
+    ${run && run.tasks.length > 0 && timeLineOf(run, names.service)}
+    ${run && html`<${RunValues} names=${names} />`}
   `;
 }
 
-/** @param {RunDetails} run */
-function factsOf({ state, reason, started, version, ended, canceled, due, tasks, unread, trace }) {
+/**
+ * @param {RunDetails} run
+ * @param {string} service
+ */
+function factsOf(run, service) {
+  const { state, reason, started, version, ended, canceled, due, tasks, unread, trace } = run;
   const facts = Object.entries({
     Reason: reason,
+    Account: run.account,
+    Parent: run.parent && runLink(service, run.parent),
     Started: date(started),
+    Restarts: run.restarts && `${run.restarts}. The time line begins at the last one`,
     Version: version,
     Ended: ended && `${date(ended)}, after ${period(ended - started)}`,
     Canceled: canceled && !ended && "It ends when its steps are undone",
@@ -85,8 +110,11 @@ function factsOf({ state, reason, started, version, ended, canceled, due, tasks,
   return html`<dl>${facts}</dl>`;
 }
 
-/** @param {RunDetails} run */
-function timeLineOf({ tasks, omitted, ended, now }) {
+/**
+ * @param {RunDetails} run
+ * @param {string} service
+ */
+function timeLineOf({ tasks, omitted, ended, now }, service) {
   const first = Math.min(...tasks.map(({ began }) => began));
   const last = Math.max(first + 1, ended ?? now, ...tasks.map((task) => task.ended ?? task.until ?? 0));
   const share = (/** @type {number} */ ms) => `${100 * Math.max(0, ms) / (last - first)}%`;
@@ -96,12 +124,13 @@ function timeLineOf({ tasks, omitted, ended, now }) {
   };
   const rows = tasks.map((task) => {
     const { type, name, outcome, began, ended: end = now, until = 0, failedAt, failures, reason } = task;
-    const isPause = type === "sleep" || type === "wait";
+    const isPause = type === "sleep" || type === "wait" || type === "call";
     return html`
       <li>
         <p>
           <span>${type}</span> <b>${name}</b>
           <small>${resultOf(task)}</small>
+          ${task.child && html`<small>${runLink(service, task.child)}</small>`}
           ${failures > 0 && html`<small class="broken">attempt ${failures}: ${reason}</small>`}
         </p>
         <div class="track" title=${`From ${date(began)}`}>

@@ -5,33 +5,32 @@
  */
 
 import { useAsked } from "./asked.js";
+import { Bulk, VERBS } from "./bulk.js";
 import { date, period } from "./format.js";
 import { html, useState } from "./preact.js";
-import { awaited, Run, stateTag } from "./run.js";
+import { awaited, linkTo, Run, stateTag } from "./run.js";
 
-/** @import { RunPage } from "../../../os/workflow/inspect/messages.ts" */
+/** @import { BulkAction, FailureGroup, RunCriteria, RunPage } from "../../../os/workflow/inspect/messages.ts" */
 /** @import { WorkflowOverview } from "../../inspect/workflows.ts" */
 
 const STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"];
 
-/** @param {string[]} words */
-const linkTo = (...words) => `#/workflows/${words.map(encodeURIComponent).join("/")}`;
 /** A node stops counting at 1000. */
 const counted = (/** @type {number | undefined} */ runs) => runs === 1_000 ? "1000+" : runs;
 
-/** @param {{ route: string[] }} props `route`: service, workflow and id, as far as they are chosen. */
-export function Workflows({ route: [service, workflow, id] }) {
+/** @param {{ route: string[] }} props `route`: service, workflow, id and account, as far as they are chosen. */
+export function Workflows({ route: [service, workflow, id, account] }) {
   if (!service || !workflow || !id) return html`<${Overview} service=${service} workflow=${workflow} />`;
   return html`
     <p><a href=${linkTo(service, workflow)}>← Runs of ${service} ${workflow}</a></p>
-    <${Run} key=${linkTo(service, workflow, id)} names=${{ service, workflow, id }} />
+    <${Run} key=${linkTo(service, workflow, id, account)} names=${{ service, workflow, id, account }} />
   `;
 }
 
 /** @param {{ service?: string, workflow?: string }} wanted */
 function Overview(wanted) {
-  /** @type {{ value?: WorkflowOverview[], error?: string }} */
-  const { value: all, error } = useAsked("/-/workflows");
+  /** @type {{ value?: WorkflowOverview[], error?: string, refresh: () => void }} */
+  const { value: all, error, refresh } = useAsked("/-/workflows");
   if (!all?.length) {
     const text = error ?? (all ? "No service has a method with @Workflow." : "Looking for workflows…");
     return html`
@@ -53,13 +52,15 @@ function Overview(wanted) {
             <th>Workflow</th>
             <th class="number">Version</th>
             <th class="number">Blocked</th>
+            <th class="number">Failed</th>
             <th class="number">Oldest due</th>
           </tr>
         </thead>
         <tbody>${all.map((one) => workflowRow(one, one === chosen))}</tbody>
       </table>
     </section>
-    ${chosen && html`<${Runs} key=${linkTo(chosen.service, chosen.workflow)} ...${chosen} />`}
+    ${chosen &&
+      html`<${Runs} key=${linkTo(chosen.service, chosen.workflow)} overview=${chosen} recount=${refresh} />`}
   `;
 }
 
@@ -67,8 +68,10 @@ function Overview(wanted) {
  * @param {WorkflowOverview} overview
  * @param {boolean} isChosen
  */
-function workflowRow({ service, workflow, version, blocked, overdue, newer, error }, isChosen) {
-  const problem = error ?? (newer ? `Runs that wait for a higher version: ${counted(newer)}` : "");
+function workflowRow(overview, isChosen) {
+  const { service, workflow, version, blocked, failed, hasMoreFailed, overdue, newer, error } = overview;
+  const problem = error ??
+    (newer ? `Runs that wait for a higher version: ${counted(newer)}` : overview.uncounted);
   return html`
     <tr class=${isChosen ? "chosen" : ""}>
       <td>
@@ -77,17 +80,67 @@ function workflowRow({ service, workflow, version, blocked, overdue, newer, erro
       </td>
       <td class="number">${version}</td>
       <td class=${`number ${blocked ? "broken" : ""}`}>${counted(blocked)}</td>
+      <td class="number">${failed}${hasMoreFailed && "+"}</td>
       <td class="number">${overdue ? period(overdue) : "–"}</td>
     </tr>
   `;
 }
 
-/** @param {{ service: string, workflow: string }} props */
-function Runs({ service, workflow }) {
-  const [filter, setFilter] = useState({});
+/**
+ * @param {WorkflowOverview} overview
+ * @param {(filter: RunCriteria, action?: BulkAction) => void} choose
+ */
+function failuresOf({ failed = 0, failures = [] }, choose) {
+  const rest = failures.reduce((sum, { count }) => sum - count, failed);
+  const row = (/** @type {FailureGroup} */ { group, step, error, count, latest, isFault }) => {
+    /** @type {RunCriteria} */
+    const filter = group === undefined ? { state: "failed", step } : { state: "failed", group };
+    return html`
+      <li>
+        <b class=${`number ${isFault ? "broken" : ""}`}>${count}</b>
+        <p>${error}<small>In ${step === undefined ? "the method" : `the step ${step}`}, last at ${date(
+          latest,
+        )}</small></p>
+        <div class="actions">
+          <button type="button" onClick=${() => choose(filter)}>List</button>
+          <button type="button" onClick=${() => choose(filter, "retry")}>Retry…</button>
+        </div>
+      </li>
+    `;
+  };
+  return failures.length > 0 && html`
+    <section class="panel failures">
+      <header>
+        <h2>Failed runs</h2>
+        <small>${rest > 0 && `${rest} more are in further groups`}</small>
+      </header>
+      <ul>${failures.map(row)}</ul>
+    </section>
+  `;
+}
+
+/**
+ * Returns the actions that a filter allows. Without a state or a prefix, a click could reach all runs.
+ *
+ * @param {RunCriteria} filter
+ * @returns {BulkAction[]}
+ */
+function actionsFor({ state, prefix }) {
+  if (state === "failed") return ["retry"];
+  if (state === "blocked") return ["resume", "cancel"];
+  return state === "done" || state === "canceled" || !(state || prefix) ? [] : ["cancel"];
+}
+
+/** @param {{ overview: WorkflowOverview, recount: () => void }} props */
+function Runs({ overview, recount }) {
+  const { service, workflow } = overview;
+  const [filter, setFilter] = useState(/** @type {RunCriteria} */ ({}));
   const [cursors, setCursors] = useState(/** @type {string[]} */ ([]));
-  /** @type {{ value?: RunPage, error?: string }} */
-  const { value: page, error } = useAsked("/-/runs", {
+  const [bulk, setBulk] = useState(
+    /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
+  );
+  /** @type {{ value?: RunPage, error?: string, refresh: () => void }} */
+  const { value: page, error, refresh } = useAsked("/-/runs", {
     service,
     workflow,
     action: "list",
@@ -95,15 +148,24 @@ function Runs({ service, workflow }) {
     after: cursors.at(-1),
   });
   const { runs = [], next } = page ?? {};
-  const onInput = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
-    setFilter({ ...filter, [target.name]: target.value || undefined });
+  // A count belongs to its filter, so each choice begins anew.
+  const choose = (/** @type {RunCriteria} */ chosen, /** @type {BulkAction | undefined} */ action) => {
+    setFilter(chosen);
     setCursors([]);
+    setBulk(action && { action, key: {} });
   };
-  const rows = runs.map(({ id, state, started, reason, open }) => {
+  const onInput = (/** @type {{ target: HTMLInputElement }} */ { target: { name, value } }) =>
+    choose({ ...filter, ...name === "state" && { group: undefined }, [name]: value || undefined }, undefined);
+  const changed = () => {
+    refresh();
+    recount();
+  };
+  const rows = runs.map(({ id, account, isOwned, state, started, reason, open }) => {
     const details = reason ?? open.map((task) => `${task.name}: ${awaited(task)}`).join("; ");
+    const link = linkTo(service, workflow, id, isOwned && account);
     return html`
-      <tr key=${id}>
-        <td><a class="row" href=${linkTo(service, workflow, id)}>${id}</a></td>
+      <tr key=${link}>
+        <td><a class="row" href=${link}>${id}</a><small>${account}</small></td>
         <td>${stateTag(state)}</td>
         <td class="time">${date(started)}</td>
         <td class="wide">${details}</td>
@@ -113,15 +175,37 @@ function Runs({ service, workflow }) {
   const none = error ?? (page ? `No run is found${next ? " so far" : ""}.` : "Looking for runs…");
   const back = () => setCursors(cursors.slice(0, -1));
   const forward = () => next && next !== cursors.at(-1) && setCursors([...cursors, next]);
+  const field = (
+    /** @type {"prefix" | "step" | "account"} */ name,
+    /** @type {string} */ label,
+    hint = label,
+  ) =>
+    html`<input type="search" name=${name} value=${
+      filter[name] ?? ""
+    } aria-label=${label} placeholder=${hint} />`;
+  const withoutGroup = () => choose({ ...filter, group: undefined }, undefined);
+  const buttons = actionsFor(filter).map((action) =>
+    html`<button type="button" onClick=${() => choose(filter, action)}>${VERBS[action][0]} all…</button>`
+  );
   return html`
+    ${failuresOf(overview, choose)}
     <section class="panel runs">
       <header class="filters" onInput=${onInput}>
-        <input type="search" name="prefix" aria-label="Beginning of the id" placeholder="Id, or its beginning" />
-        <select name="state" aria-label="State">
+        ${field("prefix", "Beginning of the id", "Id, or its beginning")}
+        ${field("step", "Step with the error")}
+        ${field("account", "Account")}
+        <select name="state" aria-label="State" value=${filter.state ?? ""}>
           <option value="">all states</option>
           ${STATES.map((state) => html`<option>${state}</option>`)}
         </select>
+        ${filter.group &&
+          html`<button type="button" title="Remove this filter" onClick=${withoutGroup}>Group ${filter.group} ×</button>`}
+        ${buttons}
       </header>
+      ${bulk && html`
+        <${Bulk} ...${bulk} filter=${{ service, workflow, ...filter }} changed=${changed}
+          close=${() => setBulk(undefined)} />
+      `}
       ${rows.length === 0 ? html`<p class="empty">${none}</p>` : html`
         <table>
           <thead>

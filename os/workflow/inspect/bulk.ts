@@ -1,0 +1,123 @@
+/**
+ * Changes many runs in two steps: `select` finds them, so that a person can confirm their number, and an action then changes
+ * those that still fit. A node keeps nothing between the requests, so any node can serve each of them.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { isUnavailable } from "../../store/kv.ts";
+import type { Engine } from "../engine.ts";
+import { Operations } from "../operations.ts";
+import { ERROR_ID } from "../replay/facts.ts";
+import type { Head, StoredHead } from "../store/head.ts";
+import { publicId } from "../store/run_id.ts";
+import { type Patience, RunStore } from "../store/run_store.ts";
+import { withoutId } from "./causes.ts";
+import type { BulkAction, BulkOutcome, RunCriteria, RunFilter, SelectedRun, Selection } from "./messages.ts";
+import { NO_OUTCOME, sumOfOutcomes } from "./outcomes.ts";
+import { findRuns, fits } from "./search.ts";
+
+/** The most entries that one request searches: heads, or keys of the index of blocked runs. */
+const MOST_SEARCHED = { run: 10_000, blocked: 1_000 } as const;
+/** The most runs that one request selects, unless it has a `limit`. */
+const MOST_SELECTED = 1_000;
+/** How many runs are changed at a time. */
+const AT_ONCE = 16;
+
+/** Whether it makes sense to try an action. The action itself may still refuse. */
+const APPLIES: Readonly<Record<BulkAction, (head: Head) => boolean>> = {
+  retry: ({ state }) => state === "failed",
+  resume: ({ state }) => state === "blocked",
+  cancel: ({ ended, canceled }) => ended === undefined && !canceled,
+};
+
+/**
+ * Returns the runs that fit a filter, and to which an action applies. It does not use the index of failed runs, which may
+ * lack those that an older node has just ended.
+ */
+export async function selectRuns(
+  runs: RunStore,
+  action: BulkAction,
+  { after, limit = MOST_SELECTED, ...criteria }: RunFilter,
+): Promise<Selection> {
+  const area = action === "resume" || criteria.state === "blocked" ? "blocked" : "run";
+  const { found, ...rest } = await findRuns(runs, {
+    area,
+    prefix: criteria.prefix,
+    after,
+    limit,
+    most: MOST_SEARCHED[area],
+    keep: (stored) => APPLIES[action](stored.head) && fits(stored, criteria),
+  });
+  return { runs: found.map(({ id, head }) => ({ id, mark: markOf(head) })), ...rest };
+}
+
+/**
+ * Changes the runs that are still what was selected. To repeat the request is safe.
+ *
+ * @throws {MuonError} If the store cannot be reached. Some runs may have changed.
+ */
+export async function changeRuns(
+  engine: Engine,
+  action: BulkAction,
+  { runs, ...criteria }: RunCriteria & { readonly runs: readonly SelectedRun[] },
+): Promise<BulkOutcome> {
+  const outcomes: BulkOutcome[] = [];
+  for (let at = 0; at < runs.length; at += AT_ONCE) {
+    const some = runs.slice(at, at + AT_ONCE);
+    outcomes.push(...await Promise.all(some.map((run) => changeOne(engine, action, { ...run, criteria }))));
+  }
+  return sumOfOutcomes(outcomes);
+}
+
+async function changeOne(
+  { parts, worker }: Engine,
+  action: BulkAction,
+  { id, mark, criteria }: SelectedRun & { readonly criteria: RunCriteria },
+): Promise<BulkOutcome> {
+  const runs = new SelectedStore(
+    parts.runs,
+    id,
+    (stored) => markOf(stored.head) === mark && APPLIES[action](stored.head) && fits(stored, criteria),
+  );
+  try {
+    const call = { service: parts.workflow.service, remaining: () => Infinity };
+    await new Operations({ ...parts, runs }, worker)[action]({ id }, call);
+    parts.log.info("an operator has changed a run", { run: id, action });
+    return { ...NO_OUTCOME, done: 1 };
+  } catch (error) {
+    if (isUnavailable(error)) throw error;
+    if (runs.hasChanged) return { ...NO_OUTCOME, skipped: 1 };
+    const reason = withoutId(MuonError.from(error).detail.replaceAll(id, publicId(id)), publicId(id));
+    return { ...NO_OUTCOME, refused: [{ reason, count: 1, ids: [publicId(id)] }] };
+  }
+}
+
+function markOf({ ended, started }: Head): number {
+  return ended ?? started;
+}
+
+/**
+ * Hides a run that is no longer what was selected. An operation commits on the revision of the head that it has read from
+ * here, so the run cannot change between the check and the commit.
+ */
+class SelectedStore extends RunStore {
+  hasChanged = false;
+  readonly #id: string;
+  readonly #isSelected: (stored: StoredHead) => boolean;
+
+  constructor({ store, keys }: RunStore, id: string, isSelected: (stored: StoredHead) => boolean) {
+    super(store, keys);
+    this.#id = id;
+    this.#isSelected = isSelected;
+  }
+
+  override async existing(id: string, call?: Patience): Promise<StoredHead> {
+    if (id !== this.#id) return await super.existing(id, call);
+    const stored = await this.head(id, call);
+    if (stored !== undefined && !stored.head.deleting && this.#isSelected(stored)) return stored;
+    this.hasChanged = true;
+    throw new MuonError("not_found", "The run has changed since it was selected", { id: ERROR_ID });
+  }
+}

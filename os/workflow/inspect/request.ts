@@ -1,0 +1,75 @@
+/**
+ * Checks the request of an operator.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { isObject } from "../../../runtime/model/record.ts";
+import { utf8 } from "../../../runtime/util/bytes.ts";
+import {
+  checked,
+  type Field,
+  fields,
+  integer,
+  listOf,
+  matching,
+  oneOf,
+  optional,
+  TEXT,
+} from "../../service/fields.ts";
+import { isKey } from "../../store/names.ts";
+import { RUN_STATES } from "../flow.ts";
+import { ERROR_ID } from "../replay/facts.ts";
+import { RUN_ID } from "../schemas.ts";
+import {
+  BULK_ACTIONS,
+  CHANGES,
+  MOST_CHANGED,
+  type OperatorRequest,
+  PAGE_SIZE,
+  PROTOCOL,
+} from "./messages.ts";
+
+/** The id of a run in the store. It is longer if an account owns the run. */
+const STORED_ID: Field = { ...RUN_ID, accepts: (id) => isKey(id) && utf8(id).length <= 161 };
+
+const SELECTED_RUN: Field = {
+  expected: "a run that the action select has returned",
+  json: { type: "object" },
+  accepts: (run) => isObject(run) && STORED_ID.accepts(run.id) && typeof run.mark === "number",
+};
+
+const REQUEST = fields<OperatorRequest>({
+  action: oneOf(["summary", "list", "show", "export", "select", "index", "failures", ...CHANGES]),
+  id: optional(STORED_ID),
+  prefix: optional(RUN_ID),
+  state: optional(oneOf(RUN_STATES)),
+  step: optional(TEXT),
+  group: optional(matching(/^[\da-f]{8}$/, "the 8 characters that name a group of failures")),
+  account: optional(TEXT),
+  after: optional(STORED_ID),
+  limit: optional(integer(1, PAGE_SIZE.most)),
+  for: optional(oneOf(BULK_ACTIONS)),
+  runs: optional(listOf(SELECTED_RUN, MOST_CHANGED)),
+  protocol: optional(integer(PROTOCOL, PROTOCOL)),
+});
+
+/**
+ * Returns a request if its fields are valid.
+ *
+ * @throws {MuonError} As {@link wrongRequest}.
+ */
+export function requestOf(input: unknown): OperatorRequest {
+  try {
+    return checked(REQUEST, input, "request");
+  } catch (error) {
+    const { detail, details } = MuonError.from(error);
+    throw wrongRequest(detail, details);
+  }
+}
+
+/** Returns the error for a wrong request. Tools tell it by its `id` from the error of a node that is too old. */
+export function wrongRequest(detail: string, details: MuonError["details"] = []): MuonError {
+  return new MuonError("invalid_argument", detail, { id: ERROR_ID, details });
+}

@@ -1,0 +1,92 @@
+/**
+ * The dialogue of `muon workflows` about many runs: their count, a question, progress and a summary.
+ *
+ * @module
+ */
+
+import type { BulkAction, BulkOutcome } from "../../os/workflow/inspect/messages.ts";
+import { NO_OUTCOME } from "../../os/workflow/inspect/outcomes.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
+import type { BulkChange } from "../inspect/bulk_change.ts";
+import { CommandError, interrupted, type Io, wrongUse } from "./command.ts";
+import { writeNote } from "./errors.ts";
+import { linesOf } from "./input.ts";
+import { jsonLine } from "./view/json.ts";
+import { clean } from "./view/style.ts";
+
+/** Says that an action is done. */
+export const DONE = { retry: "Retried", resume: "Resumed", cancel: "Canceled", delete: "Deleted" } as const;
+
+/** The shortest time between two lines of progress, in ms. */
+const PROGRESS = 1_000;
+
+/** What the command has done. It prints this with `--json`. */
+interface Summary extends BulkOutcome {
+  readonly action: BulkAction;
+  /** Number of runs that were confirmed. */
+  readonly selected: number;
+  /** Number of runs that it has not reached, or whose outcome it does not know. */
+  readonly left: number;
+}
+
+/**
+ * Changes the runs that fit a filter. Returns the exit code: 1 if a run has refused.
+ *
+ * @throws {CommandError} If their number is not confirmed.
+ */
+export async function changeMany(
+  io: Io,
+  change: BulkChange,
+  { isConfirmed, clock }: { readonly isConfirmed: boolean; readonly clock: Clock },
+): Promise<number> {
+  const { action } = change;
+  let noted = clock.now();
+  const progress = (text: string): void => {
+    if (clock.now() - noted < PROGRESS) return;
+    noted = clock.now();
+    writeNote(io, text);
+  };
+  const runs = await change.select((count) => progress(`Searching: ${runsText(count)} so far`));
+  if (runs.length > 0 && !isConfirmed) await confirm(io, action, runs.length);
+  let summary: Summary = { action, selected: runs.length, ...NO_OUTCOME, left: runs.length };
+  try {
+    for await (const outcome of change.apply(runs)) {
+      summary = { ...summary, ...outcome };
+      if (outcome.left > 0) progress(`${runs.length - outcome.left} of ${runsText(runs.length)}`);
+    }
+  } finally {
+    io.out(io.json ? `${jsonLine(summary)}\n` : summaryText(summary));
+  }
+  return summary.refused.length === 0 ? 0 : 1;
+}
+
+async function confirm(io: Io, action: BulkAction, count: number): Promise<void> {
+  const what = `${action} ${runsText(count)}${action === "cancel" ? " and undo their steps" : ""}`;
+  if (!io.terminal || io.json) {
+    throw wrongUse(`This would ${what}. Nothing is changed`, "add --yes to confirm");
+  }
+  io.err(`This will ${what}. Go on? [y/N] `);
+  const lines = linesOf(io.input());
+  const { value: answer = "" } = await Promise.race([lines.next(), interrupted(io)]);
+  await lines.return(undefined);
+  if (!/^y(?:es)?$/i.test(answer.trim())) {
+    throw new CommandError("Nothing is changed", { next: "answer y, or add --yes", status: "canceled" });
+  }
+}
+
+function summaryText({ action, selected, done, skipped, refused, left }: Summary): string {
+  if (selected === 0) return `There is no run to ${action} that fits the filter.\n`;
+  return [
+    `${DONE[action]} ${done} of ${runsText(selected)}`,
+    ...skipped === 0 ? [] : [`${skipped} skipped: no longer what was counted`],
+    ...refused.flatMap(({ reason, count, ids }) => [
+      `${count} refused: ${reason}`,
+      `  ${ids.join(", ")}${count > ids.length ? ", …" : ""}`,
+    ]),
+    ...left === 0 ? [] : [`${left} left: repeat the command to go on`],
+  ].map((line) => `${clean(line)}\n`).join("");
+}
+
+function runsText(count: number): string {
+  return `${count} ${count === 1 ? "run" : "runs"}`;
+}

@@ -1,0 +1,125 @@
+/**
+ * Reads and checks the words and flags of `muon workflows`.
+ *
+ * @module
+ */
+
+import { RUN_STATES, type RunState } from "../../os/workflow/flow.ts";
+import {
+  BULK_ACTIONS,
+  type BulkAction,
+  CHANGES,
+  PAGE_SIZE,
+  type RunCriteria,
+  type RunFilter,
+} from "../../os/workflow/inspect/messages.ts";
+import type { OwnFlagValues } from "../../plugin.ts";
+import { wrongUse } from "./command.ts";
+import { OUT_FLAG } from "./output_file.ts";
+
+const HELP = "muon help workflows";
+const CRITERIA = ["state", "prefix", "step", "group"] as const;
+const PAGING = ["after", "first"] as const;
+/** The state that all runs have which an action changes. */
+const STATES: Readonly<Partial<Record<BulkAction, RunState>>> = { retry: "failed", resume: "blocked" };
+
+type RunAction = BulkAction | "delete" | "export";
+
+/** What the words of the command say. */
+export interface Words extends Readonly<Partial<Record<"service" | "workflow" | "id", string>>> {
+  readonly action: RunAction | undefined;
+}
+
+/** The flags of the command. */
+export const FLAGS = {
+  state: { type: "string", help: "Only runs in this state, such as waiting, blocked or failed" },
+  prefix: { type: "string", help: "Only runs whose ids begin with this text" },
+  step: { type: "string", help: "Only runs that have failed or are blocked in this step" },
+  group: { type: "string", help: "Only runs of this group of failures, as the overview names it" },
+  account: { type: "string", help: "Only runs of this account; with ID, whose run is meant" },
+  after: { type: "string", help: "Continue a list after this id" },
+  first: { type: "number", help: `List so many runs (default: ${PAGE_SIZE.usual})` as string },
+  yes: { type: "boolean", help: "Change all runs that fit the filter without a question" },
+  values: { type: "boolean", help: "Also show the input, outputs, signals, errors and result of a run" },
+  ...OUT_FLAG,
+} as const;
+
+/** Their values. */
+export type Flags = OwnFlagValues<typeof FLAGS>;
+
+/** Whether an action can change many runs. */
+export function isBulk(action: RunAction | undefined): action is BulkAction {
+  return BULK_ACTIONS.includes(action as BulkAction);
+}
+
+/** @throws {CommandError} If an action has neither an id nor a filter. */
+export function readWords(words: readonly string[], flags: Flags): Words {
+  const action = [...CHANGES, "export"].find((name) => name === words[0]) as RunAction | undefined;
+  // `show` lets a service have the name of an action.
+  const [service, workflow, id, extra] = words.slice(action !== undefined || words[0] === "show" ? 1 : 0);
+  // An empty variable of a script must not choose all runs.
+  const hasFilter = CRITERIA.some((name) => flags[name]);
+  const isComplete = id !== undefined || (isBulk(action) && workflow !== undefined && hasFilter);
+  if (extra !== undefined || (action !== undefined && !isComplete)) {
+    throw wrongUse(
+      "Write an action, and then SERVICE WORKFLOW ID. For retry, resume and cancel, a filter such as --state can replace ID",
+      HELP,
+    );
+  }
+  return { action, service, workflow, id };
+}
+
+/** @throws {CommandError} If a flag does not fit the words. */
+export function checkFlags({ action, workflow, id }: Words, flags: Flags): void {
+  const filter = [...CRITERIA, ...PAGING].find((name) => flags[name] !== undefined);
+  if (filter !== undefined && (workflow === undefined || id !== undefined)) {
+    throw wrongUse(`--${filter} is for a list of runs: name a service and a workflow, and no id`, HELP);
+  }
+  if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP);
+  if (flags.values && (action !== undefined || id === undefined)) {
+    throw wrongUse("--values is for showing one run: write SERVICE WORKFLOW ID", HELP);
+  }
+  if (flags.account !== undefined && workflow === undefined) {
+    throw wrongUse("--account needs a service and a workflow", HELP);
+  }
+  const changesMany = isBulk(action) && id === undefined;
+  const empty = (["step", "group", "account", ...changesMany ? CRITERIA : []] as const)
+    .find((name) => flags[name] === "");
+  if (empty !== undefined) throw wrongUse(`--${empty} is empty`, "give it a value, or leave it out");
+  if (!changesMany) return;
+  const paging = PAGING.find((name) => flags[name] !== undefined);
+  if (paging !== undefined) {
+    throw wrongUse(`--${paging} is only for lists: an action takes all runs that fit`, HELP);
+  }
+  const state = STATES[action];
+  if (state !== undefined && (flags.state ?? state) !== state) {
+    throw wrongUse(`${action} is only for runs in the state ${state}`, HELP);
+  }
+}
+
+/** @throws {CommandError} If only an operator may do this, even where guests may change things. */
+export function checkGuest({ action, id }: Words, { values }: Flags): void {
+  const next = "run muon itself, as the user who runs the service";
+  if (action === "export" || values) {
+    throw wrongUse("A journal has all values of its run, so it cannot be exported here", next);
+  }
+  if (action === "retry" || (action !== undefined && id === undefined)) {
+    throw wrongUse("Runs cannot be retried here, or changed by a filter", next);
+  }
+}
+
+/** Returns what the flags ask of a run. */
+export function criteriaOf({ state, prefix, step, group, account }: Flags): RunCriteria {
+  if (state !== undefined && !RUN_STATES.includes(state as RunState)) {
+    throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP);
+  }
+  return { state: state as RunState | undefined, prefix: prefix || undefined, step, group, account };
+}
+
+/** Returns the filter of a list. */
+export function filterOf(flags: Flags): RunFilter & { readonly limit: number } {
+  const { after, first = PAGE_SIZE.usual } = flags;
+  const criteria = criteriaOf(flags);
+  if (!Number.isInteger(first) || first < 1) throw wrongUse("--first must be a whole number from 1", HELP);
+  return { ...criteria, after: after || undefined, limit: first };
+}
