@@ -160,6 +160,22 @@ describe("with perAccount", () => {
     ]);
   });
 
+  test("retry() reaches the run of an account only if it names that account", async () => {
+    await using world = new WorkflowWorld();
+    let attempts = 0;
+    const { run } = await world.node(() => ++attempts > 1 || assert.fail(new MuonError("aborted", "a bug")), {
+      perAccount: true,
+    });
+    await run("1", { account: "ada" }).start();
+    await world.clock.advance(0);
+    for (const other of [run("1"), run("1", { account: "bob" })]) {
+      await assert.rejects(other.retry(), { status: "not_found" });
+    }
+    await assert.rejects(run(storedId("1", "ada")).retry(), { status: "invalid_argument" });
+    await run("1", { account: "ada" }).retry();
+    assert.equal(await world.until(run("1", { account: "ada" }).result()), true);
+  });
+
   test("must be true or false", async () => {
     await using world = new WorkflowWorld();
     await assert.rejects(world.node(report, { perAccount: "yes" }), /perAccount must be true or false/);

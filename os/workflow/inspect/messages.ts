@@ -76,6 +76,8 @@ export interface OperatorRequest<A extends Action = Action> extends RunFilter {
   readonly action: A;
   /** Id of the run. */
   readonly id?: string | undefined;
+  /** Without `account`, only a run that nobody owns is meant. @default {or else the only run with the id} */
+  readonly exact?: boolean | undefined;
   /** With `select`: the action for which the runs are chosen. */
   readonly for?: BulkAction | undefined;
   /** In the place of `id`: runs that `select` has returned. Those that no longer fit the filter are skipped. */

@@ -47,7 +47,7 @@ export function inspectorOf(engine: Engine): WorkflowInspector {
  */
 async function* respond(engine: Engine, failed: FailedIndex, request: unknown): AsyncIterable<unknown> {
   const { parts } = engine;
-  const { action, id, runs, for: purpose, protocol: _, ...filter } = requestOf(request);
+  const { action, id, exact, runs, for: purpose, protocol: _, ...filter } = requestOf(request);
   if (runs !== undefined) {
     const bulk = BULK_ACTIONS.find((name) => name === action);
     if (bulk === undefined || id !== undefined) {
@@ -63,7 +63,9 @@ async function* respond(engine: Engine, failed: FailedIndex, request: unknown): 
     yield await selectRuns(parts.runs, purpose, filter);
   } else if (id === undefined) throw wrongRequest(`The action ${action} needs the id of a run`);
   else {
-    const stored = await storedIdOf(parts.runs, id, filter.account);
+    const stored = exact && filter.account === undefined
+      ? id
+      : await storedIdOf(parts.runs, id, filter.account);
     if (action === "show") yield await detailsOf(engine, stored);
     else if (action === "export") yield* journalInParts(engine, stored);
     else yield await change(engine, action, stored);

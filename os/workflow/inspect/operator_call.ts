@@ -11,6 +11,8 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { callAsOwner } from "../../nodes/owner_call.ts";
 import { placesOf, recordsOf } from "../../nodes/places.ts";
 import { isUnavailable } from "../../store/kv.ts";
+import { ERROR_ID } from "../replay/facts.ts";
+import { RUN_ID } from "../schemas.ts";
 
 /** A run of some service. */
 export interface NamedRun extends Readonly<Record<"service" | "workflow" | "id", string>> {
@@ -29,20 +31,24 @@ export async function retryAsOperator(
   { service, account, ...run }: NamedRun,
   { signal = new AbortController().signal, timeout = 5_000 }: Pick<CallOptions, "signal" | "timeout"> = {},
 ): Promise<void> {
+  // Operators may give the stored id of a run of any account, but a program may have got its id from a user.
+  if (!RUN_ID.accepts(run.id)) {
+    throw new MuonError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
+  }
   const { caller, registry, system } = process.use(access);
   const call = {
     endpoint: "Debug.Workflows",
-    input: { action: "retry", ...run, ...account !== undefined && { account } },
+    input: { action: "retry", exact: true, ...run, ...account !== undefined && { account } },
     signal,
   };
-  let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: "muon.workflow" });
+  let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: ERROR_ID });
   for (const place of placesOf(await recordsOf(registry, { service, signal }))) {
     try {
       return void await callAsOwner({ caller, system, timeout }, place, call);
     } catch (error) {
-      if (signal.aborted || !(isUnavailable(error) || MuonError.from(error).status === "invalid_argument")) {
-        throw error;
-      }
+      const { status, id } = MuonError.from(error);
+      const isTooOld = status === "invalid_argument" && id !== ERROR_ID;
+      if (signal.aborted || !(isUnavailable(error) || isTooOld)) throw error;
       failure = error;
     }
   }

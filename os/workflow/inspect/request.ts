@@ -8,6 +8,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { isObject } from "../../../runtime/model/record.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import {
+  BOOLEAN,
   checked,
   type Field,
   fields,
@@ -50,6 +51,7 @@ const REQUEST = fields<OperatorRequest>({
   account: optional(TEXT),
   after: optional(STORED_ID),
   limit: optional(integer(1, PAGE_SIZE.most)),
+  exact: optional(BOOLEAN),
   for: optional(oneOf(BULK_ACTIONS)),
   runs: optional(listOf(SELECTED_RUN, MOST_CHANGED)),
   protocol: optional(integer(PROTOCOL, PROTOCOL)),

@@ -125,10 +125,8 @@ async function actOnRun(
     const values = showsValues
       ? valuesOf(await nodes.ask(known, { action: "export", id, account }))
       : undefined;
-    if (io.json) io.out(`${jsonLine({ ...run, values })}\n`);
-    else {io.out(
-        runText(run, known.service, io) + (values === undefined ? "" : `\n${valuesText(values, io)}`),
-      );}
+    const details = values === undefined ? "" : `\n${valuesText(values, io)}`;
+    io.out(io.json ? `${jsonLine({ ...run, values })}\n` : runText(run, known.service, io) + details);
   } else if (action === "export") {
     await writeOutput(io, `${jsonLine(await nodes.ask(known, { action, id, account }))}\n`, out);
   } else {
