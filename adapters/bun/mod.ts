@@ -75,6 +75,8 @@ export function createSystem(options: SystemOptions = {}): System {
       if (Object.keys(extra).length === 0) return (input, init) => fetch(input, init);
       return (input, init) => fetch(input, { ...init, ...extra });
     },
+    // The limit of Bun's `fetch` is for the whole process, and does not apply to `node:http`.
+    separateFetchWith: (tls, sockets) => lazyFetch(tls, { sockets }),
   }, options);
 }
 

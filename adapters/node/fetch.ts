@@ -53,7 +53,8 @@ const made = new Map<string, Fetch>();
  *
  * @param tls `ca`: authorities to trust instead of the system's. `cert` and `key`: identify this client.
  * @param how `background`: once a response has begun, its connection does not keep the process alive. `socket`: the
- * path of a Unix socket that gets all requests.
+ * path of a Unix socket that gets all requests. `sockets`: the limit of connections, for a `fetch` that shares them with
+ * no other.
  *
  * @example
  * ```ts
@@ -63,14 +64,18 @@ const made = new Map<string, Fetch>();
  */
 export function fetchWithNode(
   { ca, cert, key, serverNames = [] }: PeerTlsOptions,
-  { background = false, socket }: { readonly background?: boolean; readonly socket?: string } = {},
+  { background = false, socket, sockets }: {
+    readonly background?: boolean;
+    readonly socket?: string;
+    readonly sockets?: number;
+  } = {},
 ): Fetch {
   const name = JSON.stringify([ca, cert, key, serverNames, background, socket]);
-  let fetch = made.get(name);
+  let fetch = sockets === undefined ? made.get(name) : undefined;
   if (fetch === undefined) {
     const options: AgentOptions = {
       keepAlive: true,
-      maxSockets: MAX_CONNECTIONS,
+      maxSockets: sockets ?? MAX_CONNECTIONS,
       maxFreeSockets: MAX_CONNECTIONS,
       timeout: KEEP_ALIVE,
     };
@@ -85,7 +90,7 @@ export function fetchWithNode(
       return { ...agents, background, socket };
     };
     fetch = (input, init) => fetchBy(agents ??= create(), input, init);
-    made.set(name, fetch);
+    if (sockets === undefined) made.set(name, fetch);
   }
   return fetch;
 }

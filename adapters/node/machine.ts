@@ -42,6 +42,7 @@ export type Own =
     | "serve"
     | "dialWebSocket"
     | "fetchWith"
+    | "separateFetchWith"
     | "openDenoKv"
   >
   & {
@@ -210,7 +211,7 @@ function machinePlatform(
 /** Returns a `fetch` over `node:http`, which is loaded with its first request. */
 export function lazyFetch(
   tls: PeerTlsOptions,
-  how: { readonly background?: boolean; readonly socket?: string },
+  how: { readonly background?: boolean; readonly socket?: string; readonly sockets?: number },
 ): typeof globalThis.fetch {
   let fetch: typeof globalThis.fetch | undefined;
   return async (input, init) => {

@@ -40,5 +40,6 @@ export function createSystem(options: SystemOptions = {}): System {
     // The package `ws` is loaded with the first WebSocket, to keep startup fast.
     dialWebSocket: async (url, dial) => (await import("./dial.ts")).dialWs(url, dial),
     fetchWith: fetchWithNode,
+    separateFetchWith: (tls, sockets) => fetchWithNode(tls, { sockets }),
   }, options);
 }

@@ -23,6 +23,7 @@ import { decodeAnswers, unreadable } from "./answers.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
 import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
+import { type CalledMethod, isCrowded } from "./extra_connections.ts";
 import { encodeInput, pump } from "./inputs.ts";
 import type { Answers } from "./pending_call.ts";
 import { knowsAnother } from "./pick_node.ts";
@@ -54,7 +55,7 @@ export interface AttemptedCall {
 }
 
 /** An attempt at a node that was picked for it. */
-export class Attempt implements ReplySink {
+export class Attempt implements ReplySink, CalledMethod {
   /** The node. */
   readonly node: Node;
   /** What the node's record says about the endpoint. */
@@ -104,20 +105,39 @@ export class Attempt implements ReplySink {
     return this.#call.metadata.trace;
   }
 
-  /** The open connection to the node, if there is one. */
+  get service(): string {
+    return this.#plan.target.service;
+  }
+
+  get endpoint(): string {
+    return this.route.endpoint;
+  }
+
+  get streams(): boolean {
+    return (this.route.kind ?? "unary") !== "unary" || isStream(this.#call.input);
+  }
+
+  /** The connection for the call, unless one has to be opened. */
   get connection(): Connection | undefined {
     if (isNear(this.#pick)) return undefined;
-    return this.#plan.client.connections.open(this.#peer, this.#transport);
+    return this.#plan.client.connections.open(this.#peer, this.#transport, this);
   }
 
   /** Sends the input and returns the response. Connects to the node first, if necessary. */
   async run(): Promise<unknown> {
     const call = this.#call;
-    const connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
+    let connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
     const { options, target: { service } } = this.#plan;
     if (options?.credentials !== undefined) {
       const asked = Promise.resolve(options.credentials({ service, address: this.#peer.address }));
       this.#credentials = Metadata.from(await untilAborted(asked, call.signal));
+    }
+    // Other calls may have filled the connection while this one waited. So the last choice is made without an `await`
+    // between it and the sending.
+    while (call.ended === undefined && isCrowded(connection) && !isNear(this.#pick)) {
+      const chosen = this.connection;
+      connection = chosen ?? await this.#connect();
+      if (chosen !== undefined) break;
     }
     if (call.ended !== undefined) throw call.ended;
     const timeout = call.deadline === undefined ? Infinity : Math.ceil(call.deadline - this.#now());
@@ -206,6 +226,7 @@ export class Attempt implements ReplySink {
     if (isNear(this.#pick)) return this.#pick.connection();
     return connections.connect(this.#peer, {
       name: this.#transport,
+      method: this,
       signal,
       elsewhere: options?.address === undefined
         ? () => knowsAnother(this.#plan, [...tried, this.node.id])

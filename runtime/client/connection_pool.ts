@@ -1,6 +1,6 @@
 /**
- * The connections of a client: one for each transport and address. A connection is opened when it is first needed and
- * closed when it is idle. All services at an address share it.
+ * The connections of a client: one for each transport and address, and extra ones while that is full. A connection is
+ * opened when it is first needed and closed when it is idle. All services at an address share the first one.
  *
  * @module
  */
@@ -12,13 +12,16 @@ import { UNKNOWN_PROTOCOL } from "../model/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { RunInContext } from "../system/platform.ts";
 import type { Node } from "../model/record.ts";
-import type { CallHandler, Connection, Transport } from "../transport/transport.ts";
+import type { CallHandler, Connection, DialOptions, Transport } from "../transport/transport.ts";
 import type { HeadersFor } from "./edge_proofs.ts";
+import { type CalledMethod, chooseConnection, isCrowded, type OwnedConnection } from "./extra_connections.ts";
 
 /** Time in ms after which a call stops waiting for a connection, if there is another node. */
 export const PATIENCE = 1_000;
 /** An idle connection is closed after this time at the earliest, and after twice this time at the latest, in ms. */
 export const CONNECTION_IDLE = 300_000;
+/** Time in ms for which no extra connection to a node is opened after one has failed. */
+export const EXTRA_PAUSE = 1_000;
 
 interface Dialling {
   readonly connection: Promise<Connection>;
@@ -26,9 +29,10 @@ interface Dialling {
   waiting: number;
 }
 
-interface Pooled {
+interface Pooled extends OwnedConnection {
   readonly key: string;
-  readonly connection: Connection;
+  /** Until when no extra connection is opened beside it, in ms on the steady clock. */
+  aloneUntil: number;
   /** Whether a call used it since the last check for idle connections. */
   used: boolean;
   /** Whether it is being closed because it was idle. */
@@ -55,6 +59,8 @@ export class ConnectionPool implements AsyncDisposable {
   readonly #transports: readonly Transport[];
   readonly #options: ConnectionPoolOptions;
   readonly #open = new Map<string, Pooled>();
+  /** The extra connections, by the key of the first one, the oldest first. */
+  readonly #extras = new Map<string, readonly Pooled[]>();
   /**
    * The last connection that `open` found for a node. It saves most calls the choice of a transport and the look-up by
    * key.
@@ -106,12 +112,25 @@ export class ConnectionPool implements AsyncDisposable {
   }
 
   /**
-   * Returns the open connection to a node, or `undefined` if there is none.
+   * Returns an open connection to a node, or `undefined` if one has to be opened.
    *
    * @param name Name of the transport. @default {the first that supports one of the node's protocols}
+   * @param method The method that is called. @default {the first connection is returned, even if it is full}
    * @throws {MuonError} As {@link ConnectionPool.transport}.
    */
-  open(node: Node, name?: string): Connection | undefined {
+  open(node: Node, name?: string, method?: CalledMethod): Connection | undefined {
+    const first = this.#first(node, name);
+    if (first === undefined || method === undefined || !isCrowded(first.connection)) return first?.connection;
+    const chosen = chooseConnection(method, {
+      first,
+      extras: this.#extras.get(first.key) ?? [],
+      mayOpen: this.#options.clock.now() >= first.aloneUntil,
+    });
+    if (chosen !== undefined) chosen.used = true;
+    return chosen?.connection;
+  }
+
+  #first(node: Node, name: string | undefined): Pooled | undefined {
     let pooled = name === undefined ? this.#byNode.get(node) : undefined;
     if (pooled === undefined || pooled.closing || !pooled.connection.accepting) {
       pooled = this.#open.get(keyOf(node, this.transport(node, name)));
@@ -119,25 +138,36 @@ export class ConnectionPool implements AsyncDisposable {
       if (name === undefined) this.#byNode.set(node, pooled);
     }
     pooled.used = true;
-    return pooled.connection;
+    return pooled;
   }
 
   /**
-   * Returns the open connection to a node, or opens one. Concurrent calls share one attempt. After a failure, the next
-   * call tries again.
+   * Returns an open connection to a node, or opens one. Concurrent calls share one attempt, and may fill the connection:
+   * if it {@link isCrowded}, ask {@link ConnectionPool.open} again. After a failure, the next call tries again.
    *
-   * @param options `name`: as for {@link ConnectionPool.open}. `signal`: stops waiting. `elsewhere`: whether the call
+   * @param options `name` and `method`: as for {@link ConnectionPool.open}. `signal`: stops waiting. `elsewhere`: whether the call
    * could use another node; if so, this rejects when connecting takes too long.
    */
   async connect(
     node: Node,
     options: {
       readonly name?: string | undefined;
+      readonly method?: CalledMethod;
       readonly signal?: AbortSignal;
       readonly elsewhere?: (() => boolean) | undefined;
     },
   ): Promise<Connection> {
-    const { elsewhere } = options;
+    const { elsewhere, name, method, signal } = options;
+    const existing = this.open(node, name, method);
+    if (existing !== undefined) return existing;
+    const first = this.#first(node, name);
+    if (first !== undefined && method !== undefined) {
+      // One at a time, so that the limits of extra connections hold.
+      return await this.#share(`extra ${first.key}`, {
+        signal,
+        dial: (signal) => this.#dialExtra(node, { first, name, method, signal }),
+      });
+    }
     if (elsewhere === undefined) return await this.#connect(node, options);
     const slow = Promise.withResolvers<never>();
     const timer = this.#options.clock.after(PATIENCE, () => {
@@ -157,17 +187,25 @@ export class ConnectionPool implements AsyncDisposable {
     node: Node,
     { name, signal }: { readonly name?: string | undefined; readonly signal?: AbortSignal },
   ): Promise<Connection> {
-    const existing = this.open(node, name);
-    if (existing !== undefined) return existing;
-    if (this.#closed) {
-      throw new MuonError("unavailable", "The client is closed", { id: "muon.client", notProcessed: true });
-    }
     const transport = this.transport(node, name);
     const key = keyOf(node, transport);
+    return await this.#share(key, { signal, dial: (signal) => this.#dial(key, { node, transport, signal }) });
+  }
+
+  /** Waits for the attempt to connect that has this key. Starts it with `dial` if there is none. */
+  async #share(
+    key: string,
+    { signal, dial }: {
+      readonly signal: AbortSignal | undefined;
+      readonly dial: (signal: AbortSignal) => Promise<Connection>;
+    },
+  ): Promise<Connection> {
+    if (this.#closed) throw clientClosed();
     let dialling = this.#dialling.get(key);
     if (dialling === undefined) {
       const controller = new AbortController();
-      dialling = { connection: this.#dial(key, { node, transport, controller }), controller, waiting: 0 };
+      const connection = dial(controller.signal).finally(() => this.#forget(key, controller));
+      dialling = { connection, controller, waiting: 0 };
       // The waiting calls report a failure. If none is left, the failure must not count as an unhandled rejection.
       dialling.connection.catch(() => {});
       this.#dialling.set(key, dialling);
@@ -187,27 +225,15 @@ export class ConnectionPool implements AsyncDisposable {
 
   async #dial(
     key: string,
-    { node, transport, controller }: {
+    { node, transport, signal }: {
       readonly node: Node;
       readonly transport: Transport;
-      readonly controller: AbortController;
+      readonly signal: AbortSignal;
     },
   ): Promise<Connection> {
     try {
-      const { run, accept, headersFor } = this.#options;
-      const headers = headersFor?.(node);
-      const connection = await run(() =>
-        transport.dial(node, { signal: controller.signal, accept, headers })
-      );
-      if (this.#closed) {
-        await connection[Symbol.asyncDispose]();
-        throw new MuonError("unavailable", "The client is closed", { id: "muon.client", notProcessed: true });
-      }
-      const pooled = { key, connection, used: true, closing: false };
-      this.#open.set(key, pooled);
-      this.#all.add(pooled);
-      if (this.#idleTimer === undefined) this.#closeIdleLater();
-      void connection.closed.then(() => this.#remove(pooled));
+      const connection = await this.#dialNode(node, transport, { signal });
+      await this.#add(key, connection, undefined);
       return connection;
     } catch (error) {
       const where = { node: node.id, address: node.address };
@@ -216,7 +242,7 @@ export class ConnectionPool implements AsyncDisposable {
         // whether the node expects TLS.
         if (
           node.metadata.secure !== undefined || !mayWantTls(error) ||
-          !await wantsTls(transport, { node, signal: controller.signal })
+          !await wantsTls(transport, { node, signal })
         ) throw error.at(where);
         const scheme = transport.name === "http" ? "https" : "wss";
         throw new MuonError(
@@ -235,9 +261,58 @@ export class ConnectionPool implements AsyncDisposable {
           cause: error,
         },
       );
-    } finally {
-      this.#forget(key, controller);
     }
+  }
+
+  /**
+   * Opens an extra connection for a method, and returns the first connection. A failure fails no call: the node responds
+   * on the connections that it has, so calls can wait there.
+   */
+  async #dialExtra(
+    node: Node,
+    { first, name, method, signal }: {
+      readonly first: Pooled;
+      readonly name: string | undefined;
+      readonly method: CalledMethod;
+      readonly signal: AbortSignal;
+    },
+  ): Promise<Connection> {
+    const beside = first.connection;
+    // The node may turn out to want only one connection.
+    await beside.greeting;
+    if (!isCrowded(beside)) return beside;
+    const { service, endpoint, streams } = method;
+    try {
+      const transport = this.transport(node, name);
+      const connection = await this.#dialNode(node, transport, { signal, extra: { beside, streams } });
+      // A node that has too many connections says so with its greeting.
+      await connection.greeting;
+      await this.#add(first.key, connection, { service, endpoint, streams });
+      if (connection.accepting) return beside;
+    } catch {
+      if (signal.aborted) return beside;
+    }
+    first.aloneUntil = this.#options.clock.now() + EXTRA_PAUSE;
+    return beside;
+  }
+
+  #dialNode(node: Node, transport: Transport, options: DialOptions): Promise<Connection> {
+    const { run, accept, headersFor } = this.#options;
+    const headers = headersFor?.(node);
+    return run(() => transport.dial(node, { ...options, accept, headers }));
+  }
+
+  async #add(key: string, connection: Connection, owner: CalledMethod | undefined): Promise<void> {
+    if (this.#closed) {
+      await connection[Symbol.asyncDispose]();
+      throw clientClosed();
+    }
+    const pooled = { key, connection, owner, aloneUntil: -Infinity, used: true, closing: false };
+    if (owner === undefined) this.#open.set(key, pooled);
+    else this.#extras.set(key, [...this.#extras.get(key) ?? [], pooled]);
+    this.#all.add(pooled);
+    if (this.#idleTimer === undefined) this.#closeIdleLater();
+    void connection.closed.then(() => this.#remove(pooled));
   }
 
   #forget(key: string, controller: AbortController): void {
@@ -246,7 +321,16 @@ export class ConnectionPool implements AsyncDisposable {
 
   #remove(pooled: Pooled): void {
     this.#all.delete(pooled);
-    if (this.#open.get(pooled.key) === pooled) this.#open.delete(pooled.key);
+    this.#withdraw(pooled);
+  }
+
+  /** Gives the connection no more calls. */
+  #withdraw(pooled: Pooled): void {
+    const { key } = pooled;
+    if (this.#open.get(key) === pooled) this.#open.delete(key);
+    const extras = this.#extras.get(key)?.filter((extra) => extra !== pooled) ?? [];
+    if (extras.length > 0) this.#extras.set(key, extras);
+    else this.#extras.delete(key);
   }
 
   #closeIdleLater(): void {
@@ -267,9 +351,9 @@ export class ConnectionPool implements AsyncDisposable {
 
   /** Closes an idle connection, after the calls that the node itself made over it have finished. */
   async #close(pooled: Pooled): Promise<void> {
-    const { key, connection } = pooled;
+    const { connection } = pooled;
     pooled.closing = true;
-    if (this.#open.get(key) === pooled) this.#open.delete(key);
+    this.#withdraw(pooled);
     try {
       await connection.drain();
       await connection[Symbol.asyncDispose]();
@@ -295,6 +379,10 @@ export class ConnectionPool implements AsyncDisposable {
     for (const { controller } of this.#dialling.values()) controller.abort();
     await Promise.all([...this.#all].map(({ connection }) => connection[Symbol.asyncDispose]()));
   }
+}
+
+function clientClosed(): MuonError {
+  return new MuonError("unavailable", "The client is closed", { id: "muon.client", notProcessed: true });
 }
 
 /**

@@ -40,6 +40,11 @@ export class ClientConnection extends Http2Connection {
     return this.accepting && this.streams.size < this.#maxStreams;
   }
 
+  /** Number of streams that the server allows at a time. */
+  get maxStreams(): number {
+    return this.#maxStreams;
+  }
+
   /** Sends the headers of a request. Check {@link ClientConnection.hasRoom} first. */
   open(headers: readonly HeaderField[]): HttpStream {
     const id = this.lastId = (this.lastId + 1) | 1;

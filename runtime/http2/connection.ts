@@ -9,6 +9,7 @@
 import type { Clock, Timer } from "../system/clock.ts";
 import type { ByteSocket } from "../system/host.ts";
 import type { Platform } from "../system/platform.ts";
+import type { Backlog, Holder } from "../util/backlog.ts";
 import { ConnectionError, ErrorCode, nameOfCode, protocolError } from "./errors.ts";
 import { type DecodedField, kindOfList } from "./fields.ts";
 import { FlowControl } from "./flow_control.ts";
@@ -45,6 +46,8 @@ export interface Http2Options {
   readonly platform: Pick<Platform, "endOfTurn">;
   /** What the connection may cost. */
   readonly limits: Http2Limits;
+  /** Counts the unread bytes of other connections, with which this one shares `maxHeld`. @default {it shares none} */
+  readonly backlog?: Backlog | undefined;
   /** Called if a stream's listener throws. The connection then ends with INTERNAL_ERROR. */
   readonly report: (error: unknown) => void;
 }
@@ -71,6 +74,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   readonly #socket: ByteSocket;
   readonly #options: Http2Options;
   readonly #reader: FrameReader;
+  readonly #unreadHolders = (): Holder[] => Array.from(this.streams.values(), (one) => one.unreadHolder());
   #state: "open" | "draining" | "closed" = "open";
   #timer: Timer;
   #removed = 0;
@@ -94,7 +98,9 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
       [Setting.MAX_HEADER_LIST_SIZE, limits.maxHeaders],
       [Setting.MUON, 2],
     ]);
-    this.flow = new FlowControl(this.writer, limits);
+    this.flow = new FlowControl(this.writer, limits, options.backlog);
+    this.flow.inbound.sources.add(this.#unreadHolders);
+    this.flow.outbound.sources.add(() => Array.from(this.streams.values(), (one) => one.unsentHolder()));
     this.#timer = clock.after(TICK, () => this.tick());
     socket.listen({
       data: (chunk) => this.receive(chunk),
@@ -120,6 +126,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     if (this.#state === "closed") return;
     this.#silence = 0;
     this.#pingedAt = undefined;
+    this.flow.now = this.#options.clock.now();
     try {
       this.#reader.read(chunk);
       this.#lastIdWhenHeard = this.lastId;
@@ -152,7 +159,9 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     if (length + padding > stream.receiveWindow) {
       return this.reject(id, ErrorCode.FLOW_CONTROL_ERROR, "DATA exceeds the window");
     }
-    if (this.flow.unread + length > this.limits.maxHeld) {
+    const fits = this.flow.inbound.makeRoom(length, this.flow.now);
+    if (stream.closed) return;
+    if (!fits) {
       const reason = `more than ${this.limits.maxHeld} bytes on the connection are not read`;
       return this.reject(id, ErrorCode.ENHANCE_YOUR_CALM, reason);
     }
@@ -295,6 +304,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
 
   #end(reason: string | undefined): void {
     this.#state = "closed";
+    this.flow.inbound.sources.delete(this.#unreadHolders);
     for (const stream of this.streams.values()) stream.abort(undefined, reason ?? "the connection is closed");
     this.onClose(reason);
   }

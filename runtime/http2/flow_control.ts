@@ -5,6 +5,7 @@
  * @module
  */
 
+import { Backlog } from "../util/backlog.ts";
 import type { FrameWriter } from "./frame_writer.ts";
 import { DEFAULT_WINDOW } from "./frames.ts";
 import type { Http2Limits } from "./limits.ts";
@@ -26,10 +27,12 @@ export class FlowControl {
   sendWindow: number = DEFAULT_WINDOW;
   /** Bytes that the peer accepts on a new stream. */
   initialWindow: number = DEFAULT_WINDOW;
-  /** Bytes that open streams have received, and that were not read. */
-  unread = 0;
-  /** Bytes that streams have queued. */
-  unsent = 0;
+  /** Counts the bytes that open streams have received, and that were not read. */
+  readonly inbound: Backlog;
+  /** Counts the bytes that streams have queued. */
+  readonly outbound: Backlog;
+  /** When the last bytes arrived, in ms on the steady clock. */
+  now = 0;
   /** Streams that wait for the connection's window or for the socket. They take turns. */
   readonly senders: Set<WaitingStream> = new Set();
   readonly #writer: FrameWriter;
@@ -39,11 +42,27 @@ export class FlowControl {
   #partial = 0;
   #received = 0;
 
-  /** Opens the connection's receive window. */
-  constructor(writer: FrameWriter, limits: Http2Limits) {
+  /**
+   * Opens the connection's receive window.
+   *
+   * @param inbound That of other connections, if this one shares their limit of unread bytes.
+   */
+  constructor(writer: FrameWriter, limits: Http2Limits, inbound: Backlog = new Backlog(limits.maxHeld)) {
+    this.inbound = inbound;
+    this.outbound = new Backlog(limits.maxHeld);
     this.#writer = writer;
     this.#maxPartial = limits.maxPartial;
     writer.windowUpdate(0, CONNECTION_WINDOW - DEFAULT_WINDOW);
+  }
+
+  /** Bytes that open streams have received, and that were not read. */
+  get unread(): number {
+    return this.inbound.bytes;
+  }
+
+  /** Bytes that streams have queued. */
+  get unsent(): number {
+    return this.outbound.bytes;
   }
 
   /** Counts received data. The window opens again without waiting for readers, so a slow one blocks no other stream. */

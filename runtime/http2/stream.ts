@@ -5,6 +5,7 @@
  */
 
 import type { HeaderField, HttpStream, HttpStreamEvents } from "../system/host.ts";
+import type { Holder } from "../util/backlog.ts";
 import { EMPTY } from "../util/bytes.ts";
 import { ErrorCode } from "./errors.ts";
 import type { FlowControl, WaitingStream } from "./flow_control.ts";
@@ -63,6 +64,10 @@ export class Http2Stream implements HttpStream, WaitingStream {
   /** Unread bytes that the reader needs to go on; 0 if it does not wait. */
   #wanted = 0;
   #admitted = false;
+  /** When data was last read, or arrived in an empty buffer. */
+  #readAt = 0;
+  /** When queued data was last sent, or began an empty queue. */
+  #sentAt = 0;
   #first: Queued | undefined = undefined;
   #last: Queued | undefined = undefined;
   /** Whether the end was written. It may still be queued. */
@@ -80,6 +85,34 @@ export class Http2Stream implements HttpStream, WaitingStream {
     return this.#to - this.#from;
   }
 
+  /** Returns the stream as the holder of its unread data. */
+  unreadHolder(): Holder {
+    // A reader that waits for the rest of a message has not stalled. A complete response can no longer be aborted.
+    const spared = this.#wanted > 0 || (this.ended && !this.#owner.isServer);
+    return {
+      stalledSince: this.available === 0 || spared ? Infinity : this.#readAt,
+      shed: () => this.#shed("the stream is not read"),
+    };
+  }
+
+  /** Returns the stream as the holder of its queued data. */
+  unsentHolder(): Holder {
+    return {
+      stalledSince: this.#first !== undefined && this.sendWindow <= 0 ? this.#sentAt : Infinity,
+      shed: () => this.#shed("the client does not read the stream"),
+    };
+  }
+
+  #shed(why: string): void {
+    if (this.closed) return;
+    const reason = `${why}, and other streams need its room within ${this.#owner.limits.maxHeld} bytes`;
+    this.#close(ErrorCode.ENHANCE_YOUR_CALM);
+    // A closed stream can still be read, so it would keep its data.
+    this.#buffer = EMPTY;
+    this.#from = this.#to = 0;
+    this.events?.aborted(ErrorCode.ENHANCE_YOUR_CALM, reason);
+  }
+
   peek(offset: number): number {
     return this.#buffer[this.#from + offset]!;
   }
@@ -90,7 +123,8 @@ export class Http2Stream implements HttpStream, WaitingStream {
       this.#buffer = EMPTY;
       this.#from = this.#to = 0;
     }
-    if (!this.closed) this.#owner.flow.unread -= skip + count;
+    if (!this.closed) this.#owner.flow.inbound.bytes -= skip + count;
+    this.#readAt = this.#owner.flow.now;
     this.#openWindow();
     return bytes;
   }
@@ -128,7 +162,8 @@ export class Http2Stream implements HttpStream, WaitingStream {
   /** Adds the content of a DATA frame. */
   receive(bytes: Uint8Array, padding: number): void {
     this.receiveWindow -= bytes.length + padding;
-    this.#owner.flow.unread += bytes.length;
+    this.#owner.flow.inbound.bytes += bytes.length;
+    if (this.#to === 0 || this.#wanted > 0) this.#readAt = this.#owner.flow.now;
     // Most messages arrive in one frame, and are not copied. Further frames are: each view would keep a whole chunk.
     if (this.#to === 0) this.#buffer = bytes;
     else {
@@ -180,7 +215,9 @@ export class Http2Stream implements HttpStream, WaitingStream {
       if (end) this.#endSent();
       return true;
     }
-    if (isServer && flow.unsent > limits.maxHeld) {
+    const fits = !isServer || flow.outbound.makeRoom(0, flow.now);
+    if (this.closed) return true;
+    if (!fits) {
       this.fail(
         ErrorCode.ENHANCE_YOUR_CALM,
         `more than ${limits.maxHeld} bytes of responses wait for the client`,
@@ -205,14 +242,17 @@ export class Http2Stream implements HttpStream, WaitingStream {
     const size = prefix.length + bytes.length;
     this.sendWindow -= size;
     flow.sendWindow -= size;
+    this.#sentAt = flow.now;
     floods.earn();
     writer.data(this.id, prefix, bytes, end);
   }
 
   #enqueue(item: Queued): void {
-    this.#owner.flow.unsent += item.bytes.length;
-    if (this.#last === undefined) this.#first = item;
-    else this.#last.next = item;
+    this.#owner.flow.outbound.bytes += item.bytes.length;
+    if (this.#last === undefined) {
+      this.#first = item;
+      this.#sentAt = this.#owner.flow.now;
+    } else this.#last.next = item;
     this.#last = item;
   }
 
@@ -229,7 +269,7 @@ export class Http2Stream implements HttpStream, WaitingStream {
       const { fields, bytes, end } = item;
       const size = Math.min(bytes.length, room);
       room -= size;
-      flow.unsent -= size;
+      flow.outbound.bytes -= size;
       item.bytes = bytes.subarray(size);
       if (size < bytes.length) {
         if (size > 0) this.#sendData(EMPTY, bytes.subarray(0, size), false);
@@ -273,10 +313,12 @@ export class Http2Stream implements HttpStream, WaitingStream {
     if (this.closed) return;
     this.closed = true;
     const { flow } = this.#owner;
-    flow.unread -= this.available;
+    flow.inbound.bytes -= this.available;
     this.#stopWanting();
     if (this.#first !== undefined) flow.senders.delete(this);
-    for (let item = this.#first; item !== undefined; item = item.next) flow.unsent -= item.bytes.length;
+    for (let item = this.#first; item !== undefined; item = item.next) {
+      flow.outbound.bytes -= item.bytes.length;
+    }
     this.#first = this.#last = undefined;
     this.#owner.remove(this.id, code);
   }

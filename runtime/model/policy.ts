@@ -35,7 +35,12 @@ export interface Limits {
   readonly maxMessage: number;
   /** Maximum size of the metadata of a call in bytes, keys and values. @default {16_384} */
   readonly maxMetadata: number;
-  /** Maximum number of open calls on one connection. @default {4_096} */
+  /**
+   * Maximum number of open calls on one connection. If it is below the default, further calls wait. Otherwise callers open
+   * extra connections for them.
+   *
+   * @default {4_096}
+   */
   readonly maxStreams: number;
   /** Bytes that may be sent in one direction of a stream before the receiver reads some of them. @default {262_144} */
   readonly window: number;
@@ -93,6 +98,14 @@ export const LIMITS: Required<Limits> = {
   headersTimeout: 60_000,
   bodyTimeout: 300_000,
 };
+
+/**
+ * Whether a node's `maxStreams` limits all that one caller runs there, and not only one connection. Whoever lowers the
+ * limit wants further calls to wait.
+ */
+export function limitsCaller(maxStreams: number): boolean {
+  return maxStreams < LIMITS.maxStreams;
+}
 
 /** Rule for the valid values of a number. */
 export interface NumberRule {

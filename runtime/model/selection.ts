@@ -19,7 +19,10 @@ export interface Candidate {
    * that a node that was slow once gets another chance.
    */
   readonly latency: number;
-  /** Time on the steady clock, in ms, until which the node is ejected because calls to it failed; 0 if it is not. */
+  /**
+   * Time on the steady clock, in ms, until which the node is ejected because calls to it failed; 0 if it is not. After
+   * timeouts alone, that applies only to the endpoints that timed out.
+   */
   readonly ejectedUntil: number;
   /** Why the node is not ready: the names of its failing checks. @default {it is ready} */
   readonly unready?: string | undefined;

@@ -8,6 +8,7 @@ import { hasEndpoint } from "../model/node_endpoints.ts";
 import { MuonError } from "../model/errors.ts";
 import { didYouMean } from "../util/suggest.ts";
 import type { ExpiredRecords } from "../registry/registry.ts";
+import { NodeState } from "./node_state.ts";
 import type { Candidate, Decision, Filter, PickContext } from "./selector.ts";
 
 /** Type of the error's detail that carries a {@link Decision}. */
@@ -173,7 +174,7 @@ export function decided(
       address: candidate.node.address,
       version: candidate.service.version,
       leftOutBy: excludedBy(candidate),
-      ...(candidate.ejectedUntil > now ? { ejectedFor: Math.ceil(candidate.ejectedUntil - now) } : {}),
+      ...(isEjected(candidate, call, now) ? { ejectedFor: Math.ceil(candidate.ejectedUntil - now) } : {}),
       ...(candidate.unready === undefined ? {} : { unready: candidate.unready }),
       ...(weight === undefined ? {} : { weight: weight(candidate) }),
       ...(zeroBy?.(candidate) === undefined ? {} : { zeroBy: zeroBy(candidate)! }),
@@ -181,6 +182,10 @@ export function decided(
     services: [],
     registryAway: registry.away,
   };
+}
+
+function isEjected(candidate: Candidate, { endpoint }: PickContext, now: number): boolean {
+  return candidate.ejectedUntil > now && (!(candidate instanceof NodeState) || candidate.ejectsFor(endpoint));
 }
 
 /** Why a strategy could not choose a node: a filter's name, or why others were preferred; empty: it could. */
@@ -202,7 +207,7 @@ export function excludedBy(
   const [preferred = candidate] = how.from;
   if (!hasEndpoint(candidate, call.endpoint) && hasEndpoint(preferred, call.endpoint)) return "endpoint";
   if (call.fits !== undefined && call.fits(candidate.service) !== true) return "schema";
-  if (call.ejection !== false && candidate.ejectedUntil > how.now) return "ejected";
+  if (call.ejection !== false && isEjected(candidate, call, how.now)) return "ejected";
   if (candidate.unready !== undefined && preferred.unready === undefined) return "unready";
   if (call.tried.includes(candidate.node.id)) return "tried";
   return how.weight(candidate) === 0 ? "weight" : "subset";

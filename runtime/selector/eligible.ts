@@ -75,7 +75,10 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
     if (node.node.metadata[LACKS] !== undefined && !hasEndpoint(node, call.endpoint)) {
       score &= ~LISTS_ENDPOINT;
     }
-    if (node.ejectedUntil > 0 && ejection !== false && node.ejectedUntil > (time ??= now())) {
+    if (
+      node.ejectedUntil > 0 && ejection !== false && node.ejectsFor(call.endpoint) &&
+      node.ejectedUntil > (time ??= now())
+    ) {
       score &= ~NOT_EJECTED;
       if (!node.wasOnlySlow) score &= ~REACHABLE_AND_READY;
       until = Math.min(until, node.ejectedUntil);

@@ -17,6 +17,8 @@ export const LATENCY_WINDOW = 10_000;
 const AT_ONCE = 1 - Math.exp(-1 / LATENCY_WINDOW);
 /** Latency, in ms, of a node whose first calls fail in its handler. */
 const FAILING = 1_000;
+/** Most endpoints for which a node is ejected one by one. If more time out, it is ejected for all. */
+const MAX_SLOW = 64;
 
 /** One version of a service. */
 export interface Version {
@@ -59,6 +61,9 @@ export interface NodeGroup {
  * response came in time; at the first failure, if it refuses calls and there is another node. When the time is over, one
  * call probes it. While that call is in flight no other follows, and if it fails, the node is ejected for twice as long.
  * Any other response, a handler's error included, shows that the node is alive.
+ *
+ * A timeout may be the fault of one method, or of a caller who waits too briefly. So while all failures are timeouts, the
+ * node is ejected only for the endpoints that have had one.
  */
 export class NodeState implements Candidate {
   node: Node;
@@ -75,6 +80,8 @@ export class NodeState implements Candidate {
   readonly #group: NodeGroup;
   #failures = 0;
   #ejections = 0;
+  /** The endpoints of the failures in a row, if these were all timeouts. */
+  #slow: Set<string> | undefined = undefined;
   #latency = 0;
   #responses = 0;
   #respondedAt = -Infinity;
@@ -113,11 +120,16 @@ export class NodeState implements Candidate {
     return since <= 0 ? this.#latency : this.#latency * Math.exp(-since / LATENCY_WINDOW);
   }
 
+  /** Whether {@link NodeState.ejectedUntil} applies to calls of an endpoint. */
+  ejectsFor(endpoint: string): boolean {
+    return this.#slow?.has(endpoint) ?? true;
+  }
+
   /** Counts a call to the node. Returns whether that call probes an ejected node. */
-  begin(): boolean {
+  begin(endpoint: string): boolean {
     this.inflight++;
     this.#group.callBegan();
-    if (this.#ejections === 0) return false;
+    if (this.#ejections === 0 || !this.ejectsFor(endpoint)) return false;
     const now = this.#group.clock.now();
     if (now < this.ejectedUntil) return false;
     this.ejectedUntil = now + this.#ejectionTime();
@@ -126,7 +138,7 @@ export class NodeState implements Candidate {
   }
 
   /** Takes the outcome of a call. `probe` is what {@link NodeState.begin} returned. */
-  end({ error, duration, at }: Outcome, probe: boolean): void {
+  end({ error, duration, at }: Outcome, probe: boolean, endpoint: string): void {
     this.inflight--;
     this.#group.callEnded(this.#latency);
     if (error === undefined) {
@@ -143,7 +155,10 @@ export class NodeState implements Candidate {
       // A node that fails fast must not look fast, or it would attract calls.
       const atLeast = this.#latency || (CALLER_ERRORS.has(error.status) ? 0 : FAILING);
       this.#observe(Math.max(duration, atLeast), at);
-    } else if (this.#ejections > 0) {
+      return;
+    }
+    this.#blame(endpoint, error);
+    if (this.#ejections > 0) {
       // Calls that were in flight when the node was ejected say nothing new, unless a slow node is gone now.
       if (probe) this.#eject(error);
       else if (this.wasOnlySlow && error.status !== "deadline_exceeded") {
@@ -153,6 +168,17 @@ export class NodeState implements Candidate {
     } else if (++this.#failures >= this.#group.ejection.consecutiveFailures || this.#isGone(error)) {
       this.#eject(error);
     }
+  }
+
+  /** Notes which endpoints a failure concerns. */
+  #blame(endpoint: string, { status }: MuonError): void {
+    if (this.#failures === 0) this.#slow = new Set();
+    const slow = this.#slow;
+    const isTimeout = status === "deadline_exceeded";
+    if (slow === undefined || (isTimeout && slow.has(endpoint))) return;
+    if (isTimeout && slow.size < MAX_SLOW) slow.add(endpoint);
+    else this.#slow = undefined;
+    if (this.#ejections > 0) this.#group.healthChanged();
   }
 
   /** One refusal is enough where there is another node: each further call would lose time here. */

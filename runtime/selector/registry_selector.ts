@@ -194,7 +194,7 @@ class RegistrySelector implements Selector {
       );
     }
     call.explain?.(this.#decision(call, candidate, { watch, eligible, strategy }));
-    return new NodePick(candidate);
+    return new NodePick(candidate, call.endpoint);
   }
 
   explain(call: PickContext): Decision {
@@ -430,18 +430,20 @@ class RegistrySelector implements Selector {
 
 class NodePick implements Picked {
   readonly candidate: NodeState;
+  readonly #endpoint: string;
   readonly #probe: boolean;
   #open = true;
 
-  constructor(candidate: NodeState) {
+  constructor(candidate: NodeState, endpoint: string) {
     this.candidate = candidate;
-    this.#probe = candidate.begin();
+    this.#endpoint = endpoint;
+    this.#probe = candidate.begin(endpoint);
   }
 
   done(outcome: Outcome): void {
     if (!this.#open) return;
     this.#open = false;
-    this.candidate.end(outcome, this.#probe);
+    this.candidate.end(outcome, this.#probe, this.#endpoint);
   }
 }
 

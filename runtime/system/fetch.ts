@@ -44,6 +44,19 @@ export function fetchOf(
   };
 }
 
+/**
+ * As {@link fetchOf}, but its requests wait for those of no other `fetch`. The platform must have `separateFetchWith`.
+ *
+ * @param sockets Most connections to an address.
+ */
+export function separateFetchOf(
+  platform: Pick<Platform, "separateFetchWith">,
+  tls: PeerTlsOptions | undefined,
+  sockets: number,
+): typeof globalThis.fetch {
+  return fetchOf({ fetchWith: (current) => platform.separateFetchWith!(current, sockets) }, tls);
+}
+
 /** Adds `serverNames` to TLS options. Certificates are renewed in place, so the result inherits them and has no copy. */
 export function withServerNames(
   tls: PeerTlsOptions | undefined,

@@ -388,6 +388,11 @@ export interface Platform {
   socketFetchWith?(socket: string, tls: PeerTlsOptions): typeof globalThis.fetch;
   /** As {@link fetchWith}, for watches: a response that stays open does not keep the process alive. @default {none} */
   backgroundFetchWith?(tls: PeerTlsOptions): typeof globalThis.fetch;
+  /**
+   * As {@link fetchWith}, but the result shares its connections with no other, and has up to `sockets` to an address. Only a
+   * runtime whose `fetch` lets requests wait for each other needs it. @default {none}
+   */
+  separateFetchWith?(tls: PeerTlsOptions, sockets: number): typeof globalThis.fetch;
 }
 
 /** The external dependencies of muon. They are passed in, so that tests can replace them. */

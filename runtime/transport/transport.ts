@@ -217,6 +217,15 @@ export interface Connection extends AsyncDisposable {
   readonly derivesTrace?: boolean;
   /** How many calls of this side are not over. */
   readonly inflight: number;
+  /**
+   * The share of its room for calls that is taken. From 1 on, further calls would wait, so the client opens extra
+   * connections to the node.
+   *
+   * @default {0: all calls use this connection}
+   */
+  readonly load?: number;
+  /** Resolves when the other side has told its limits, or the connection is closed. @default {`dial` waits for that} */
+  readonly greeting?: Promise<void>;
   /** Whether new calls can be made. False after the other side began to shut down, or the connection was closed. */
   readonly accepting: boolean;
   /** Resolves when the connection is closed; with an error if it broke. */
@@ -246,6 +255,16 @@ export interface DialOptions {
   readonly accept?: CallHandler | undefined;
   /** Returns headers for each HTTP request to the node. Transports that make none ignore it. @default {none} */
   readonly headers?: (() => Promise<Readonly<Record<string, string>>>) | undefined;
+  /** Set if the connection is opened because of the {@link Connection.load | load} of another. @default {it is the first} */
+  readonly extra?: ExtraDial | undefined;
+}
+
+/** Why an extra connection to a node is opened. */
+export interface ExtraDial {
+  /** The first connection to the node. Both may share a limit of memory. */
+  readonly beside: Connection;
+  /** Whether it is for a method that is known to stream. */
+  readonly streams: boolean;
 }
 
 /** Options of {@link Transport.listen}. */

@@ -9,6 +9,7 @@ import { ErrorCode } from "../../http2/errors.ts";
 import { indexedField, sizeOfList } from "../../http2/fields.ts";
 import { http2Limits } from "../../http2/limits.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
+import { limitsCaller } from "../../model/policy.ts";
 import type { Node } from "../../model/record.ts";
 import { renewalError } from "../../model/renewal.ts";
 import type { Timer } from "../../system/clock.ts";
@@ -48,7 +49,14 @@ export class GrpcConnection implements Connection, CallCarrier {
   #idle: LazyPromise<void> | undefined;
   #scheduled = false;
 
-  constructor(socket: ByteSocket, { node, context }: { readonly node: Node; readonly context: GrpcContext }) {
+  constructor(
+    socket: ByteSocket,
+    { node, context, beside }: {
+      readonly node: Node;
+      readonly context: GrpcContext;
+      readonly beside?: Connection | undefined;
+    },
+  ) {
     const { clock, platform, limits } = this.context = context;
     this.peer = { address: node.address };
     this.reader = new MessageReader("output", limits.maxMessage);
@@ -63,6 +71,7 @@ export class GrpcConnection implements Connection, CallCarrier {
       clock,
       platform,
       limits: http2Limits(limits),
+      backlog: beside instanceof GrpcConnection ? beside.#http2.flow.inbound : undefined,
       report: (error) =>
         platform.writeError(`muon: the gRPC connection to ${node.address} failed: ${messageOf(error)}\n`),
       changed: () => this.#changed(),
@@ -77,6 +86,11 @@ export class GrpcConnection implements Connection, CallCarrier {
 
   get closed(): Promise<MuonError | undefined> {
     return this.#closed.promise;
+  }
+
+  get load(): number {
+    const { maxStreams } = this.#http2;
+    return limitsCaller(maxStreams) ? 0 : this.inflight / maxStreams;
   }
 
   get derivesTrace(): boolean {

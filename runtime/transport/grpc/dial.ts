@@ -10,7 +10,7 @@ import { authorityOf } from "../../system/host_port.ts";
 import { untilAborted } from "../../util/async.ts";
 import { createMucpTransport } from "../mucp/mucp.ts";
 import { tlsFor } from "../node_tls.ts";
-import type { Connection } from "../transport.ts";
+import type { Connection, DialOptions } from "../transport.ts";
 import { GrpcConnection } from "./connection.ts";
 import { type GrpcContext, ID } from "./context.ts";
 
@@ -23,7 +23,7 @@ import { type GrpcContext, ID } from "./context.ts";
 export async function dialGrpc(
   node: Node,
   context: GrpcContext,
-  signal: AbortSignal | undefined,
+  { signal, extra }: DialOptions,
 ): Promise<Connection> {
   signal?.throwIfAborted();
   const { platform, tls = {} } = context;
@@ -37,7 +37,7 @@ export async function dialGrpc(
     alpn: "h2",
     tls: secure === "true" ? tlsFor(node, tls) : undefined,
   });
-  const connection = new GrpcConnection(socket, { node, context });
+  const connection = new GrpcConnection(socket, { node, context, beside: extra?.beside });
   try {
     await untilAborted(connection.ready, signal);
     return muon === undefined && protocol === "mucp" ? await tunnel(connection, node) : connection;

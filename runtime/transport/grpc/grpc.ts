@@ -57,7 +57,7 @@ export function createGrpcTransport({ system, limits: given, tls }: GrpcOptions)
   return {
     name: NAME,
     speaks,
-    dial: async (node, { signal } = {}) => (await loadClient()).dialGrpc(node, context(), signal),
+    dial: async (node, options = {}) => (await loadClient()).dialGrpc(node, context(), options),
     protocol: (accept) =>
       new GrpcProtocol(async () => new (await loadServer()).GrpcServer(context(), accept)),
   };

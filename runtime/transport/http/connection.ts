@@ -12,6 +12,7 @@ import type { Peer } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
+import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
 import { writeMetadata } from "./headers.ts";
@@ -28,6 +29,8 @@ import { MAX_MESSAGE, MAX_METADATA } from "./server.ts";
 export interface HttpConnectionContext {
   /** Makes the requests. */
   readonly fetch: typeof globalThis.fetch;
+  /** Counts the open requests of `fetch`. @default {they are not counted} */
+  readonly room?: RequestRoom;
   /** Clock for timeouts. */
   readonly clock: Clock;
   /** Limits of this process. */
@@ -128,6 +131,10 @@ export class HttpConnection implements Connection, OutboundHost {
     return this.#calls.size;
   }
 
+  get load(): number {
+    return this.#context.room?.load ?? 0;
+  }
+
   /**
    * False after a long time without calls. The client then dials again, so that no call is lost on a broken connection.
    */
@@ -156,7 +163,7 @@ export class HttpConnection implements Connection, OutboundHost {
 
   unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
     const call = new UnaryCall(this, { head, sink });
-    this.#calls.add(call);
+    this.#add(call);
     const refusal = this.#refusal(head, this.protocol === GRPC_WEB) ?? this.refusedSize(body.length);
     if (refusal === undefined) call.start(body);
     else void Promise.resolve().then(() => call.stop(refusal.at(this.where(head))));
@@ -165,7 +172,7 @@ export class HttpConnection implements Connection, OutboundHost {
 
   open(head: RequestHeader, signal?: AbortSignal): ClientStream {
     const call = new HttpStream(this, head);
-    this.#calls.add(call);
+    this.#add(call);
     const refusal = this.#refusal(head, true);
     if (refusal !== undefined) call.stop(refusal.at(this.where(head)));
     else call.start(signal);
@@ -209,14 +216,25 @@ export class HttpConnection implements Connection, OutboundHost {
   }
 
   leave(call: Outbound): void {
-    this.#calls.delete(call);
+    this.#delete(call);
     this.#used = this.#context.clock.wall();
     this.#settle();
   }
 
   replace(call: Outbound, by: Outbound): void {
-    this.#calls.delete(call);
-    this.#calls.add(by);
+    this.#delete(call);
+    this.#add(by);
+  }
+
+  #add(call: Outbound): void {
+    const { room } = this.#context;
+    this.#calls.add(call);
+    if (room !== undefined) room.open++;
+  }
+
+  #delete(call: Outbound): void {
+    const { room } = this.#context;
+    if (this.#calls.delete(call) && room !== undefined) room.open--;
   }
 
   async drain(signal?: AbortSignal): Promise<void> {

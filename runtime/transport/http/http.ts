@@ -6,11 +6,12 @@
  * @module
  */
 
-import { fetchOf } from "../../system/fetch.ts";
+import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
 import { tlsFor } from "../node_tls.ts";
+import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
 import type { DialOptions, Transport } from "../transport.ts";
 import { HttpConnection } from "./connection.ts";
 import { HttpServer } from "./server.ts";
@@ -78,13 +79,20 @@ export function createHttpTransport(options: HttpOptions): Transport {
   // If the connection is lost before the response, Deno's fetch sends the request again, whatever its method. It cannot
   // do so if the body is a stream.
   const resends = options.fetch === undefined && platform.runtime === "deno";
+  const separates = options.fetch === undefined && platform.separateFetchWith !== undefined;
+  const shared = new RequestRoom(separates ? SHARED_REQUESTS : Infinity);
   return {
     name: "http",
     speaks: (node) => (node.metadata.muon ?? "").split(",").some((name) => name.trim() === NAME),
-    async dial(node, { signal, headers } = {}) {
+    async dial(node, { signal, headers, extra } = {}) {
       const scheme = node.metadata.secure === "true" ? "https" : "http";
-      const fetch = options.fetch ?? fetchOf(platform, tlsFor(node, options.tls));
+      const tls = tlsFor(node, options.tls);
+      const own = separates && extra !== undefined ? extraRoom(extra) : undefined;
+      const fetch = own === undefined
+        ? options.fetch ?? fetchOf(platform, tls)
+        : separateFetchOf(platform, tls, own.sockets);
       const context = {
+        room: own?.room ?? shared,
         fetch: headers === undefined ? fetch : withHeaders(fetch, headers),
         clock,
         limits,

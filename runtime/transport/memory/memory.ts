@@ -81,7 +81,7 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
   return {
     name: "memory",
     speaks: (node) => node.address.startsWith(SCHEME),
-    dial(node, { signal, accept } = {}) {
+    dial(node, { signal, accept, extra } = {}) {
       if (signal?.aborted) return Promise.reject(signal.reason);
       const answer = network.at(node.address);
       if (answer === undefined) {
@@ -101,7 +101,7 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
       // A virtual timer keeps no process alive, and a socket with `hold` is checked 20 times a second during a call.
       if (!system.clock.virtual) near.hold = holdBy(system.clock);
       near.hold?.(true);
-      return Promise.resolve(maker.dialled(near, { peer: { address: node.address }, accept }));
+      return Promise.resolve(maker.dialled(near, { peer: { address: node.address }, accept, extra }));
     },
     // deno-lint-ignore require-await -- a refused address is a rejection
     async listen(accept, { address } = {}) {

@@ -9,6 +9,7 @@ import type { Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
 import type { Clock } from "../../system/clock.ts";
+import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { unimplementedStream } from "./inbound.ts";
 import { OutboundCall, type OutboundHost } from "./outbound.ts";
@@ -21,6 +22,8 @@ export interface MucpConnectionOptions {
   readonly url: string;
   /** Makes the requests. */
   readonly fetch: typeof globalThis.fetch;
+  /** Counts the open requests of `fetch`. */
+  readonly room: RequestRoom;
   /** Largest response that is accepted, in bytes. */
   readonly maxMessage: number;
   /** Most metadata that is sent with a call, in bytes. Nodes do not tell their own limit. */
@@ -71,6 +74,10 @@ export class MucpConnection implements Connection, OutboundHost {
     return this.#calls.size;
   }
 
+  get load(): number {
+    return this.#options.room.load;
+  }
+
   get accepting(): boolean {
     return this.#accepting;
   }
@@ -79,6 +86,7 @@ export class MucpConnection implements Connection, OutboundHost {
     const { clock, wheel, ids } = this.#options;
     const call = new OutboundCall(this, head, sink);
     this.#calls.add(call);
+    this.#options.room.open++;
     if (!this.#accepting) {
       void Promise.resolve().then(() => call.fail(this.#closedError()));
       return call;
@@ -98,7 +106,7 @@ export class MucpConnection implements Connection, OutboundHost {
 
   leave(call: OutboundCall, unreachable: MuonError | undefined): void {
     this.#options.wheel.cancel(call);
-    this.#calls.delete(call);
+    if (this.#calls.delete(call)) this.#options.room.open--;
     if (unreachable !== undefined) {
       this.#accepting = false;
       this.#unreachable = unreachable;

@@ -7,7 +7,7 @@
 
 import { clockInContext } from "../../system/async_context.ts";
 import { uuid } from "../../system/entropy.ts";
-import { fetchOf } from "../../system/fetch.ts";
+import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
@@ -15,6 +15,7 @@ import type { Node } from "../../model/record.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import type { Transport } from "../transport.ts";
 import { tlsFor } from "../node_tls.ts";
+import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
 import { LazyProtocol } from "../lazy_protocol.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { isPlainJsonPost, isServedByMucp } from "./request_match.ts";
@@ -32,6 +33,13 @@ export interface MucpOptions {
   readonly fetch?: typeof globalThis.fetch;
   /** Returns the `fetch` for one node, whose certificate may have other names. @default {`fetch` for all nodes} */
   readonly fetchFor?: (node: Node) => typeof globalThis.fetch;
+  /**
+   * Returns a `fetch` that shares no connections with others, and has up to `sockets` of its own. A method gets one while
+   * many calls are open.
+   *
+   * @default {all methods use the same}
+   */
+  readonly separateFetchFor?: ((node: Node, sockets: number) => typeof globalThis.fetch) | undefined;
 }
 
 /**
@@ -50,6 +58,8 @@ export function createMucpTransport(options: MucpOptions): Transport {
   const limits: Limits = limitsOf(options.limits);
   const wheel = new TimerWheel(clockInContext(options.system));
   const fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
+  const { separateFetchFor } = options;
+  const shared = new RequestRoom(separateFetchFor === undefined ? Infinity : SHARED_REQUESTS);
   let process: string | undefined;
   let count = 0;
   const ids = () => {
@@ -60,18 +70,20 @@ export function createMucpTransport(options: MucpOptions): Transport {
   return {
     name: NAME,
     speaks,
-    async dial(node, { signal } = {}) {
+    async dial(node, { signal, extra } = {}) {
       signal?.throwIfAborted();
       const { address, metadata } = node;
       const url = `${metadata.secure === "true" ? "https" : "http"}://${authorityOf(node)}/`;
       const peer = { address };
       const { maxMessage, maxMetadata } = limits;
       const { MucpConnection } = await import("./connection.ts");
+      const own = separateFetchFor !== undefined && extra !== undefined ? extraRoom(extra) : undefined;
       // Do not connect yet: Go Micro closes connections that are silent for 5 s. The first call connects.
       return new MucpConnection({
         peer,
         url,
-        fetch: options.fetchFor?.(node) ?? fetch,
+        fetch: own === undefined ? options.fetchFor?.(node) ?? fetch : separateFetchFor!(node, own.sockets),
+        room: own?.room ?? shared,
         maxMessage,
         maxMetadata,
         clock,
@@ -112,5 +124,11 @@ export default definePlugin({
   name: "mucp",
   takesAddress: false,
   create: ({ system, limits, tls }) =>
-    createMucpTransport({ system, limits, fetchFor: (node) => fetchOf(system.platform, tlsFor(node, tls)) }),
+    createMucpTransport({
+      system,
+      limits,
+      fetchFor: (node) => fetchOf(system.platform, tlsFor(node, tls)),
+      separateFetchFor: system.platform.separateFetchWith &&
+        ((node, sockets) => separateFetchOf(system.platform, tlsFor(node, tls), sockets)),
+    }),
 });

@@ -61,6 +61,11 @@ export class Outgoing {
     return this.#calls.size;
   }
 
+  /** The open calls. */
+  get calls(): readonly Outbound[] {
+    return this.#calls.values();
+  }
+
   /** Number of calls that are not sent yet. They count as open, too. */
   get waiting(): number {
     return this.#waiting?.size ?? 0;

@@ -6,9 +6,10 @@
 
 import { MuonError, type Where, withMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
+import type { Holder } from "../../util/backlog.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
-import { abortError, late, tooLarge, unrun } from "./errors.ts";
+import { abortError, late, notRead, tooLarge, unrun } from "./errors.ts";
 import { Inbox, type InboxContext } from "./receive_stream.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import { Outbox } from "./send_stream.ts";
@@ -35,7 +36,7 @@ export interface CallingSession extends InboxContext {
 }
 
 /** A call that this side made. The session calls its `on…` methods when frames arrive. */
-export abstract class Outbound extends WheelTimer {
+export abstract class Outbound extends WheelTimer implements Holder {
   /** Stream id. */
   readonly id: number;
   /** Whether the call is over. */
@@ -72,6 +73,14 @@ export abstract class Outbound extends WheelTimer {
       ? `the peer takes ${sender.peer.maxStreams} calls at a time (its limit maxStreams)`
       : "the peer has not said HELLO";
     return unrun(late(`not sent within ${this.head.timeout} ms: ${why}`), this.where);
+  }
+
+  get stalledSince(): number {
+    return Infinity;
+  }
+
+  shed(): void {
+    this.refuse(notRead(this.session.options.held));
   }
 
   /** Sends the call. If the call has to wait, this happens later. */
@@ -238,6 +247,10 @@ export class OpenCall extends Outbound implements ClientStream {
 
   get messages(): AsyncIterable<Uint8Array> {
     return this.#inbox;
+  }
+
+  override get stalledSince(): number {
+    return this.#inbox.stalledSince;
   }
 
   /** Prepares the input stream. Messages wait until the call is sent. The signal cancels the call. */

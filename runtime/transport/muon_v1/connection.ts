@@ -7,6 +7,7 @@
 import type { MuonError } from "../../model/errors.ts";
 import type { MessageSocket, MessageSocketEvents, Peer } from "../../system/host.ts";
 import type { System } from "../../system/platform.ts";
+import type { Backlog } from "../../util/backlog.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { statusNumber } from "./frames.ts";
@@ -22,7 +23,8 @@ export interface ConnectionContext extends Pick<SessionOptions, "wheel" | "optio
 }
 
 /** Options of one {@link MuonConnection}. */
-export interface MuonConnectionOptions extends Pick<SessionOptions, "dialler" | "peer" | "accept"> {
+export interface MuonConnectionOptions
+  extends Pick<SessionOptions, "dialler" | "peer" | "accept" | "backlog"> {
   /** Called when the socket is closed. @default {none} */
   readonly gone?: ((connection: MuonConnection) => void) | undefined;
   /**
@@ -64,6 +66,19 @@ export class MuonConnection implements Connection {
 
   get inflight(): number {
     return this.#session.inflight;
+  }
+
+  get load(): number {
+    return this.#session.load;
+  }
+
+  get greeting(): Promise<void> {
+    return this.#session.greeting;
+  }
+
+  /** Counts the received bytes that wait for their readers. */
+  get backlog(): Backlog {
+    return this.#session.holdings.backlog;
   }
 
   /** Number of open calls that the peer made. */

@@ -10,7 +10,7 @@ import type { Limits } from "../../model/policy.ts";
 import { clockInContext } from "../../system/async_context.ts";
 import type { System } from "../../system/platform.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
-import type { CallHandler, Connection, IncomingCall } from "../transport.ts";
+import type { CallHandler, Connection, DialOptions, IncomingCall } from "../transport.ts";
 import type { IdleContext } from "./idle.ts";
 import { HELD_FOR_STRANGERS, type WireOptions, wireOptions } from "./limits.ts";
 import { type ConnectionContext, MuonConnection } from "./connection.ts";
@@ -65,13 +65,14 @@ export class ConnectionFactory {
   /** Creates a connection over a socket that this side opened. */
   dialled(
     socket: MessageSocket,
-    options: { readonly peer: Peer; readonly accept?: CallHandler | undefined },
+    options: { readonly peer: Peer } & Pick<DialOptions, "accept" | "extra">,
   ): MuonConnection {
-    const { peer, accept } = options;
+    const { peer, accept, extra } = options;
     return new MuonConnection(socket, this.#context, {
       peer,
       accept: accept ?? unimplemented,
       dialler: true,
+      backlog: extra?.beside instanceof MuonConnection ? extra.beside.backlog : undefined,
       // A connection that accepts calls keeps the process alive, because calls may arrive at any time.
       idling: accept === undefined ? this.#idling : undefined,
     });

@@ -41,6 +41,11 @@ export function tooMuchUnsent(bytes: number, limit: number): MuonError {
   );
 }
 
+/** A stream is ended to make room for the messages of others. */
+export function notRead(limit: number): MuonError {
+  return exhausted(`the stream is not read, and other streams need its room (limit held ${limit})`);
+}
+
 /** Returns the error for the abort reason of a caller's signal. */
 export function abortError(reason: unknown): MuonError {
   return MuonError.from(reason, {

@@ -47,7 +47,8 @@ export interface WireOptions extends Pick<Limits, "maxMessage" | "maxMetadata" |
    */
   readonly reassembly: number;
   /**
-   * Most bytes of received messages that wait for their readers, for all calls of the connection together.
+   * Most bytes of received messages that wait for their readers, for all calls of the connection together. Extra
+   * connections that this process opens to the same node count, too.
    *
    * @default {16 times `maxMessage`, but at least 268_435_456, or 1_073_741_824 if this process opened the connection}
    */

@@ -6,6 +6,7 @@
  */
 
 import type { MuonError } from "../../model/errors.ts";
+import { Backlog, type Holder } from "../../util/backlog.ts";
 import { NOTHING, TAKE, type Takeable } from "../../util/map_stream.ts";
 import { exhausted } from "./errors.ts";
 import { OVERHEAD, type WireOptions } from "./limits.ts";
@@ -18,24 +19,49 @@ import type { Sender } from "./sender.ts";
  */
 const KEPT = 1_048_576;
 
+/** What {@link Holdings} need of their connection. */
+export interface HoldingConnection {
+  /** When the last message arrived, in ms on the steady clock. */
+  readonly now: number;
+  /** Returns the calls that may keep messages for their readers. */
+  holders(): Iterable<Holder>;
+}
+
 /**
  * Counts the received bytes that a connection keeps in memory: incomplete messages, and messages that wait for their
  * readers.
  */
 export class Holdings {
+  /** Counts the messages that wait for their readers. */
+  readonly backlog: Backlog;
   #partial = 0;
-  #waiting = 0;
   #kept = 0;
   readonly #limits: Pick<WireOptions, "reassembly" | "held">;
+  readonly #connection: HoldingConnection | undefined;
+  readonly #holders = (): Iterable<Holder> => this.#connection?.holders() ?? [];
 
-  /** @param limits Most bytes of each kind. */
-  constructor(limits: Pick<WireOptions, "reassembly" | "held">) {
+  /**
+   * @param limits Most bytes of each kind.
+   * @param options `backlog`: that of other connections, if this one shares their limit `held`.
+   */
+  constructor(
+    limits: Pick<WireOptions, "reassembly" | "held">,
+    options: { readonly connection?: HoldingConnection; readonly backlog?: Backlog | undefined } = {},
+  ) {
     this.#limits = limits;
+    this.#connection = options.connection;
+    this.backlog = options.backlog ?? new Backlog(limits.held);
+    this.backlog.sources.add(this.#holders);
+  }
+
+  /** Called when the connection is over. */
+  close(): void {
+    this.backlog.sources.delete(this.#holders);
   }
 
   /** Bytes of both kinds together. */
   get bytes(): number {
-    return this.#partial + this.#waiting;
+    return this.#partial + this.backlog.bytes;
   }
 
   /** Adds a part of an incomplete message. Returns an error if the limit is exceeded. */
@@ -56,21 +82,22 @@ export class Holdings {
     this.#partial -= bytes;
   }
 
-  /** Adds a message that waits for its reader. Returns an error if the limit is exceeded. */
+  /** Adds a message that waits for its reader. That may end stalled streams. Returns an error if it still does not fit. */
   hold(bytes: number): MuonError | undefined {
-    const { held } = this.#limits;
-    if (this.#waiting + bytes > held) {
+    const { backlog } = this;
+    if (!backlog.makeRoom(bytes, this.#connection?.now ?? 0)) {
       return exhausted(
-        `the connection holds ${this.#waiting} bytes that are not read, and may not hold ${bytes} more (limit held ${held})`,
+        `the connection holds ${backlog.bytes} bytes that are not read, and may not hold ${bytes} more ` +
+          `(limit held ${backlog.limit})`,
       );
     }
-    this.#waiting += bytes;
+    backlog.bytes += bytes;
     return undefined;
   }
 
   /** Removes messages that no longer wait. */
   release(bytes: number): void {
-    this.#waiting -= bytes;
+    this.backlog.bytes -= bytes;
   }
 
   /** Adds a socket message that is kept for the short messages in it. Returns `false` if the limit is exceeded. */
@@ -96,6 +123,8 @@ export interface InboxContext {
   readonly holdings: Holdings;
   /** Number of socket messages received so far. */
   readonly received: number;
+  /** When the last one arrived, in ms on the steady clock. */
+  readonly now: number;
 }
 
 /** Number of read messages after which they are removed from the queue's array. */
@@ -121,6 +150,8 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   #closed = false;
   #error: MuonError | undefined;
   #held = 0;
+  /** When a message was last read or began an empty queue. The time of the last arrival is exact enough, and costs less. */
+  #movedAt = 0;
   /** The last socket message that is kept for the messages in it, and the bytes of all that are kept. */
   #message = -1;
   #kept = 0;
@@ -142,6 +173,11 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   /** Whether the stream has ended. */
   get closed(): boolean {
     return this.#closed;
+  }
+
+  /** As {@link Holder.stalledSince}. */
+  get stalledSince(): number {
+    return this.#held > 0 ? this.#movedAt : Infinity;
   }
 
   /**
@@ -172,7 +208,10 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     }
     const refusal = this.#context.holdings.hold(whole.length);
     if (refusal !== undefined) return refusal;
+    if (this.#held === 0) this.#movedAt = this.#context.now;
     this.#held += whole.length;
+    // This stream was among those that were ended to make room.
+    if (this.#closed) return void this.#release(whole.length);
     this.#queue.push(this.#lasting(whole));
     this.#costs.push(cost);
     return undefined;
@@ -239,6 +278,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     const cost = this.#costs[head]!;
     this.#queue[head] = undefined;
     this.#head = head + 1;
+    this.#movedAt = this.#context.now;
     if (this.#head === this.#queue.length) this.#clear();
     else if (this.#head === COMPACT) this.#forget();
     this.#release(value.length);

@@ -6,6 +6,7 @@
 
 import { MuonError } from "../../model/errors.ts";
 import type { CallHandler, RefusedCall } from "../transport.ts";
+import { Abandoned } from "./abandoned.ts";
 import { unrun } from "./errors.ts";
 import type { InboundCall } from "./server_stream.ts";
 import type { Holdings } from "./receive_stream.ts";
@@ -21,31 +22,40 @@ export interface ServingContext {
 }
 
 /**
- * The calls of the peer. The limit of open calls also limits the running handlers. This includes handlers whose call
- * has ended early: otherwise a peer could start any number of handlers by making and canceling calls in a loop
- * (CVE-2023-44487, "rapid reset"). Above the limit, a new call waits until a handler has finished, as in Go's HTTP/2
- * server. A new call also waits while the caller has not read enough of earlier responses.
+ * The calls of the peer. A new call waits while too many handlers still run whose calls have ended early, as in Go's
+ * HTTP/2 server. It also waits while the caller has not read enough of earlier responses.
  */
 export class Serving {
   readonly #calls = new StreamTable<InboundCall>();
-  /** Number of handlers that still run although their call has ended early. */
-  abandoned = 0;
+  readonly #abandoned: Abandoned;
   readonly #accept: CallHandler;
   readonly #limit: number;
   readonly #connection: ServingContext;
-  /** Waiting calls, in order, with the bytes of their inputs. */
-  #waiting: Map<InboundCall, number> | undefined;
+  /** Waiting calls, in order, with the bytes of their inputs. They are grouped by {@link Abandoned.groupOf}. */
+  #waiting: Map<string, Map<InboundCall, number>> | undefined;
+  #waitingCalls = 0;
 
-  /** @param limit How many handlers may run at the same time. */
+  /** @param limit How many calls may be open at the same time. */
   constructor(accept: CallHandler, limit: number, connection: ServingContext) {
     this.#accept = accept;
     this.#limit = limit;
+    this.#abandoned = new Abandoned(limit);
     this.#connection = connection;
   }
 
   /** Number of open calls. */
   get size(): number {
     return this.#calls.size;
+  }
+
+  /** The open calls. */
+  get calls(): readonly InboundCall[] {
+    return this.#calls.values();
+  }
+
+  /** Number of handlers that still run although their call has ended early. */
+  get abandoned(): number {
+    return this.#abandoned.size;
   }
 
   /** Whether the peer has reached its limit of open calls. */
@@ -55,12 +65,14 @@ export class Serving {
 
   /** Passes a call to its handler, now or when another handler may run. The input is complete, or a stream. */
   hand(call: InboundCall): void {
-    const running = this.size - (this.#waiting?.size ?? 0) + this.abandoned;
-    if (running <= this.#limit && !this.#connection.sender.full) return this.#run(call);
+    if (!this.#mustWait(call, this.size - this.#waitingCalls - 1)) return this.#run(call);
     const bytes = call.body?.length ?? 0;
     const refusal = this.#connection.holdings.hold(bytes);
     if (refusal !== undefined) return call.refuse(unrun(refusal));
-    (this.#waiting ??= new Map()).set(call, bytes);
+    const group = this.#abandoned.groupOf(call.head);
+    const waiting = this.#waiting ??= new Map<string, Map<InboundCall, number>>();
+    waiting.set(group, (waiting.get(group) ?? new Map<InboundCall, number>()).set(call, bytes));
+    this.#waitingCalls++;
   }
 
   /** Reports a call that ended before its handler got it. */
@@ -81,15 +93,20 @@ export class Serving {
   /** Removes a call that is over. A waiting call may then run. */
   remove(call: InboundCall): void {
     this.#calls.delete(call.id);
-    if (this.#waiting !== undefined && this.#waiting.size > 0) {
+    if (this.#waitingCalls > 0) {
       this.#take(call);
       this.advance();
     }
   }
 
+  /** Called when a call has ended early and its handler still runs. */
+  abandon(call: InboundCall): void {
+    this.#abandoned.add(call.head);
+  }
+
   /** Called when the handler of a call that ended early has finished. */
-  settled(): void {
-    this.abandoned--;
+  settled(call: InboundCall): void {
+    this.#abandoned.remove(call.head);
     this.advance();
   }
 
@@ -111,24 +128,34 @@ export class Serving {
 
   /** Runs waiting calls, up to the limit. */
   advance(): void {
-    const waiting = this.#waiting;
-    if (waiting === undefined) return;
-    for (const call of waiting.keys()) {
-      if (this.size - waiting.size + this.abandoned >= this.#limit || this.#connection.sender.full) return;
-      this.#take(call);
-      this.#run(call);
+    if (this.#waitingCalls === 0) return;
+    for (const calls of this.#waiting!.values()) {
+      for (const call of calls.keys()) {
+        if (this.#mustWait(call, this.size - this.#waitingCalls)) break;
+        this.#take(call);
+        this.#run(call);
+      }
     }
   }
 
+  /** @param running Number of other open calls that do not wait. */
+  #mustWait(call: InboundCall, running: number): boolean {
+    return this.#connection.sender.full || this.#abandoned.blocks(call.head, running);
+  }
+
   #take(call: InboundCall): void {
-    const bytes = this.#waiting!.get(call);
-    if (bytes === undefined) return;
-    this.#waiting!.delete(call);
+    const group = this.#abandoned.groupOf(call.head);
+    const calls = this.#waiting!.get(group);
+    const bytes = calls?.get(call);
+    if (calls === undefined || bytes === undefined) return;
+    calls.delete(call);
+    if (calls.size === 0) this.#waiting!.delete(group);
+    this.#waitingCalls--;
     this.#connection.holdings.release(bytes);
   }
 
   #takeAll(): readonly InboundCall[] {
-    const calls = [...this.#waiting?.keys() ?? []];
+    const calls = [...this.#waiting?.values() ?? []].flatMap((group) => [...group.keys()]);
     for (const call of calls) this.#take(call);
     return calls;
   }

@@ -8,9 +8,10 @@ import { MuonError } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { copyTrace, readTrace, TRACE_BYTES, TRACEPARENT, writeCallTrace } from "../../model/trace.ts";
+import type { Holder } from "../../util/backlog.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallWatcher, IncomingCall, RefusedCall, RequestHeader } from "../transport.ts";
-import { tooLarge, unrun } from "./errors.ts";
+import { notRead, tooLarge, unrun } from "./errors.ts";
 import { Inbox, type InboxContext } from "./receive_stream.ts";
 import { rejected } from "../../util/lazy_promise.ts";
 import { Outbox } from "./send_stream.ts";
@@ -33,15 +34,15 @@ export interface ServingSession extends InboxContext {
   /** Reports a call that ended before its handler got it. */
   refused(call: Omit<RefusedCall, "peer" | "error">, error: MuonError): void;
   /** Called when a call has ended early and its handler still runs. */
-  abandon(): void;
+  abandon(call: InboundCall): void;
   /** Called when such a handler has finished. */
-  settled(): void;
+  settled(call: InboundCall): void;
   /** Called when a call is over. */
   leave(call: InboundCall): void;
 }
 
 /** A call that the peer made. */
-export class InboundCall extends WheelTimer implements IncomingCall {
+export class InboundCall extends WheelTimer implements IncomingCall, Holder {
   /** Stream id. */
   readonly id: number;
   readonly head: RequestHeader;
@@ -129,6 +130,14 @@ export class InboundCall extends WheelTimer implements IncomingCall {
     this.#controller ??= new AbortController();
     if (this.#aborted !== undefined) this.#controller.abort(this.#aborted);
     return this.#controller.signal;
+  }
+
+  get stalledSince(): number {
+    return this.#inbox?.stalledSince ?? Infinity;
+  }
+
+  shed(): void {
+    if (!this.#over) this.refuse(notRead(this.#session.options.held));
   }
 
   /** Sends metadata before the response. Does nothing after the response has begun. */
@@ -259,7 +268,7 @@ export class InboundCall extends WheelTimer implements IncomingCall {
     }
     if (!this.#over && this.#handled === "by its handler") {
       this.#handled = "for nobody";
-      this.#session.abandon();
+      this.#session.abandon(this);
     }
     this.#over = true;
     this.#outbox?.close(error);
@@ -296,7 +305,7 @@ export class InboundCall extends WheelTimer implements IncomingCall {
   #settled(): void {
     if (this.#handled !== "for nobody") return;
     this.#handled = "by its handler";
-    this.#session.settled();
+    this.#session.settled(this);
   }
 
   #refused(metadata: Metadata): boolean {

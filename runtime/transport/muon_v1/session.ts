@@ -9,6 +9,8 @@ import { toHex } from "../../util/bytes.ts";
 import { MuonError, type Where } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
+import { LIMITS, limitsCaller } from "../../model/policy.ts";
+import type { Backlog, Holder } from "../../util/backlog.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
 import { callTraceparent, MIXED, readTrace, TRACE_BYTES, TRACEPARENT } from "../../model/trace.ts";
@@ -76,6 +78,8 @@ export interface SessionOptions {
    * sets them.
    */
   readonly trace?: Uint8Array | undefined;
+  /** Counts the unread bytes of other connections to the peer, with which this one shares the limit `held`. */
+  readonly backlog?: Backlog | undefined;
 }
 
 /** The muon.v1 protocol on one connection. */
@@ -101,11 +105,13 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   readonly #wire: Wire;
   readonly #keepalive: Keepalive;
   readonly #served: Serving;
+  readonly #backlog: Backlog | undefined;
   // The following fields are created on first use, because a process may have thousands of idle connections.
   #outgoing: Outgoing | undefined;
   #routes: RoutesIn | undefined;
   #keys: KeysIn | undefined;
   #holdings: Holdings | undefined;
+  #greeting: LazyPromise<void> | undefined;
   #closed: LazyPromise<MuonError | undefined> | undefined;
   #drained: LazyPromise<void> | undefined;
   /** Id of the last CALL received. */
@@ -137,6 +143,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.prompt = from.prompt;
     this.sender = new Sender(wire, options, this);
     this.#wire = wire;
+    this.#backlog = from.backlog;
     this.#served = new Serving(from.accept, options.maxStreams, this);
     this.#keepalive = new Keepalive(this);
     this.trace = from.trace === undefined ? "" : toHex(from.trace) + MIXED;
@@ -156,7 +163,25 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
 
   /** Counts the received bytes that are kept in memory. */
   get holdings(): Holdings {
-    return this.#holdings ??= new Holdings(this.options);
+    return this.#holdings ??= new Holdings(this.options, { connection: this, backlog: this.#backlog });
+  }
+
+  /** Returns the calls that may keep messages for their readers. */
+  holders(): readonly Holder[] {
+    return [...this.#outgoing?.calls ?? [], ...this.#served.calls];
+  }
+
+  /** Resolves when the peer's HELLO has arrived, or the connection is over. */
+  get greeting(): Promise<void> {
+    this.#greeting ??= new LazyPromise();
+    if (this.greeted || this.over) this.#greeting.resolve();
+    return this.#greeting.promise;
+  }
+
+  /** The share of the peer's `maxStreams` that is taken; 0 if the peer wants further calls to wait. */
+  get load(): number {
+    const { maxStreams } = this.greeted ? this.sender.peer : LIMITS;
+    return limitsCaller(maxStreams) ? 0 : this.inflight / maxStreams;
   }
 
   /** Resolves when the connection is over: with the error, or with `undefined` if it was closed on purpose. */
@@ -350,13 +375,13 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   }
 
   /** Called when a call has ended early and its handler still runs. */
-  abandon(): void {
-    this.#served.abandoned++;
+  abandon(call: InboundCall): void {
+    this.#served.abandon(call);
   }
 
   /** Called when such a handler has finished. */
-  settled(): void {
-    this.#served.settled();
+  settled(call: InboundCall): void {
+    this.#served.settled(call);
   }
 
   /** Called when a call is over. */
@@ -473,6 +498,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.greeted = true;
     this.#outgoing?.greet(this.sender.peer.window - before);
     this.#keepalive.greet();
+    this.#greeting?.resolve();
   }
 
   #onCall(id: number, kind: number, reader: Reader): void {
@@ -587,6 +613,8 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#keepalive.stop();
     this.#outgoing?.end(error);
     this.#served.end(error);
+    this.#holdings?.close();
+    this.#greeting?.resolve();
     this.#drained?.resolve();
     this.#closed?.resolve(asked ? undefined : error);
   }

@@ -56,12 +56,12 @@ export function transportOverSockets(
   return {
     name,
     speaks: (node) => transport.speaks?.(node) ?? speaksOf(node, name),
-    async dial(node, { signal, accept } = {}) {
+    async dial(node, { signal, accept, extra } = {}) {
       signal?.throwIfAborted();
       const { address } = node;
       try {
         const socket = new SocketAdapter(await transport.dial(node, { signal }));
-        return connections.dialled(socket, { peer: { address }, accept });
+        return connections.dialled(socket, { peer: { address }, accept, extra });
       } catch (cause) {
         if (signal?.aborted) throw signal.reason;
         if (cause instanceof MuonError) throw cause;

@@ -60,7 +60,7 @@ export function createWsTransport(options: WsOptions): Transport {
   return {
     name: "ws",
     speaks: (node) => (node.metadata.muon ?? "").split(",").some((name) => name.trim() === NAME),
-    async dial(node, { signal, accept, headers: more } = {}) {
+    async dial(node, { signal, accept, extra, headers: more } = {}) {
       const headers = more === undefined ? options.headers : { ...options.headers, ...await more() };
       const scheme = node.metadata.secure === "true" ? "wss" : "ws";
       const socket = await system.platform.dialWebSocket(`${scheme}://${authorityOf(node)}/`, {
@@ -70,7 +70,7 @@ export function createWsTransport(options: WsOptions): Transport {
         tls: tlsFor(node, tls),
         ...(headers === undefined ? {} : { headers }),
       });
-      return maker.dialled(socket, { peer: { address: node.address }, accept });
+      return maker.dialled(socket, { peer: { address: node.address }, accept, extra });
     },
     protocol: (accept) =>
       serve(new ServerConnections(maker, { accept, onConnection: options.onConnection ?? options.onLink }), {
