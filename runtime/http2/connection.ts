@@ -55,6 +55,7 @@ export interface Http2Options {
 /** The side of a connection that is the same for clients and servers. */
 export abstract class Http2Connection implements FrameHandler, StreamOwner {
   readonly isServer: boolean;
+  readonly clock: Clock;
   readonly limits: Http2Limits;
   readonly writer: FrameWriter;
   readonly flow: FlowControl;
@@ -87,6 +88,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     const { clock, platform, limits } = this.#options = options;
     const server = this.isServer = role === "server";
     this.#socket = socket;
+    this.clock = clock;
     this.limits = limits;
     this.floods = new FloodGuard(clock, limits);
     this.#reader = new FrameReader(this, { server, maxHeaders: limits.maxHeaders });
@@ -126,7 +128,7 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     if (this.#state === "closed") return;
     this.#silence = 0;
     this.#pingedAt = undefined;
-    this.flow.now = this.#options.clock.now();
+    this.flow.now = this.clock.now();
     try {
       this.#reader.read(chunk);
       this.#lastIdWhenHeard = this.lastId;

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { frame, headers, REQUEST, ScriptedPeer, setting, uint32s } from "../../tests/support/http2.ts";
 import type { HttpStream } from "../system/host.ts";
+import { STALLED } from "../util/backlog.ts";
 import { concat, text, utf8 } from "../util/bytes.ts";
 import { ClientConnection } from "./client_connection.ts";
 import { ErrorCode } from "./errors.ts";
@@ -126,6 +127,28 @@ test("too many unread bytes, unsent bytes or headers reset only the stream that 
   );
   for (const stream of streams) stream.write(new Uint8Array(70_000), false);
   assert.deepEqual([peer.resets, peer.goAways], [[3, 7, 5].map((id) => [id, ENHANCE_YOUR_CALM]), []]);
+});
+
+test("a stream whose data is not read is reset and emptied when another needs the room", async () => {
+  const { peer, streams } = server({ maxHeld: 250 });
+  peer.write(headers(1), headers(3), headers(5), data(1, 100), data(3, 100));
+  const aborts = abortsOf(streams[1]!);
+  await peer.clock.advance(STALLED);
+  streams[0]!.read(1);
+  peer.write(data(5, 100));
+  assert.deepEqual([peer.resets, aborts], [[[3, ENHANCE_YOUR_CALM]], [ENHANCE_YOUR_CALM]]);
+  assert.deepEqual(streams.map(({ available }) => available), [99, 0, 100]);
+});
+
+test("a response that the client does not read is reset when another needs the room", async () => {
+  const { peer, streams } = server({ maxHeld: 150 });
+  peer.write(headers(1), headers(3), update(0, 1e9));
+  streams[0]!.write(new Uint8Array(70_000), false);
+  await peer.clock.advance(STALLED);
+  peer.write(PING);
+  streams[1]!.write(new Uint8Array(70_000), false);
+  peer.write();
+  assert.deepEqual(peer.resets, [[1, ENHANCE_YOUR_CALM]]);
 });
 
 test("a client that opens its windows but does not read pauses the response, and trailers stay last", () => {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Clock } from "../system/clock.ts";
 import type { HeaderField, HttpStream, HttpStreamEvents } from "../system/host.ts";
 import type { Holder } from "../util/backlog.ts";
 import { EMPTY } from "../util/bytes.ts";
@@ -20,6 +21,8 @@ const NO_FIELDS: readonly HeaderField[] = [];
 export interface StreamOwner {
   /** Whether this side responds. */
   readonly isServer: boolean;
+  /** The clock. */
+  readonly clock: Clock;
   /** What the connection may cost. */
   readonly limits: Http2Limits;
   /** Writes the frames. */
@@ -123,8 +126,9 @@ export class Http2Stream implements HttpStream, WaitingStream {
       this.#buffer = EMPTY;
       this.#from = this.#to = 0;
     }
-    if (!this.closed) this.#owner.flow.inbound.bytes -= skip + count;
-    this.#readAt = this.#owner.flow.now;
+    const { flow, clock } = this.#owner;
+    this.#readAt = flow.inbound.tight ? clock.now() : flow.now;
+    if (!this.closed) flow.inbound.bytes -= skip + count;
     this.#openWindow();
     return bytes;
   }

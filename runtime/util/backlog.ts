@@ -36,6 +36,14 @@ export class Backlog {
   }
 
   /**
+   * Whether streams may soon have to be ended. Only then is the time of a read worth a look at the clock: otherwise, the time
+   * of the connection's last arrival does.
+   */
+  get tight(): boolean {
+    return this.bytes * 2 > this.limit;
+  }
+
+  /**
    * Returns whether further bytes fit. If necessary, it first ends stalled streams, which may include the one that asks.
    *
    * @param now Time in ms on the steady clock.

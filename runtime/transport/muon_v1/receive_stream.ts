@@ -6,6 +6,7 @@
  */
 
 import type { MuonError } from "../../model/errors.ts";
+import type { Clock } from "../../system/clock.ts";
 import { Backlog, type Holder } from "../../util/backlog.ts";
 import { NOTHING, TAKE, type Takeable } from "../../util/map_stream.ts";
 import { exhausted } from "./errors.ts";
@@ -123,6 +124,8 @@ export interface InboxContext {
   readonly holdings: Holdings;
   /** Number of socket messages received so far. */
   readonly received: number;
+  /** The clock. */
+  readonly clock: Clock;
   /** When the last one arrived, in ms on the steady clock. */
   readonly now: number;
 }
@@ -150,7 +153,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   #closed = false;
   #error: MuonError | undefined;
   #held = 0;
-  /** When a message was last read or began an empty queue. The time of the last arrival is exact enough, and costs less. */
+  /** When a message was last read or began an empty queue. */
   #movedAt = 0;
   /** The last socket message that is kept for the messages in it, and the bytes of all that are kept. */
   #message = -1;
@@ -278,7 +281,8 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     const cost = this.#costs[head]!;
     this.#queue[head] = undefined;
     this.#head = head + 1;
-    this.#movedAt = this.#context.now;
+    const context = this.#context;
+    this.#movedAt = context.holdings.backlog.tight ? context.clock.now() : context.now;
     if (this.#head === this.#queue.length) this.#clear();
     else if (this.#head === COMPACT) this.#forget();
     this.#release(value.length);

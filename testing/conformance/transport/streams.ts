@@ -56,6 +56,17 @@ export function testStreams({ create, serve, buffered }: Required<TransportSuite
     assert.equal((await failure(call.send(bytes(1))!)).status, "failed_precondition");
   });
 
+  linked("an extra connection serves calls, and its end leaves the first one open", answer, async (at) => {
+    const { connection, transport, server } = at;
+    const extra = await transport.dial(server.node, { extra: { beside: connection, streams: true } });
+    await extra.greeting;
+    const { stream } = await unary(extra, bytes(2), { endpoint: "Echo.Count" });
+    assert.deepEqual(await all(stream!.messages), [[0], [1]]);
+    await extra[Symbol.asyncDispose]();
+    assert.deepEqual((await unary(connection, bytes(1))).body, bytes(1));
+    assert.equal(connection.load ?? 0, 0, "calls that are over take no room");
+  });
+
   linked(
     "a slow reader pauses the sender of its stream, and no other call",
     answer,

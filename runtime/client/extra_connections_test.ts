@@ -1,0 +1,115 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { VirtualClock } from "../../testing/virtual_clock.ts";
+import type { Connection, Transport } from "../transport/transport.ts";
+import { CONNECTION_IDLE, ConnectionPool, EXTRA_PAUSE } from "./connection_pool.ts";
+import { EXTRA_CONNECTIONS } from "./extra_connections.ts";
+
+const NODE = { id: "a", address: "a:1", metadata: { muon: "muon.v1" } };
+/** Calls that a connection has room for. */
+const ROOM = 4;
+
+class FakeConnection {
+  inflight = 0;
+  accepting = true;
+  readonly #closed = Promise.withResolvers<undefined>();
+  readonly closed = this.#closed.promise;
+
+  get load() {
+    return this.inflight / ROOM;
+  }
+
+  async drain() {}
+
+  [Symbol.asyncDispose]() {
+    this.accepting = false;
+    this.#closed.resolve(undefined);
+  }
+}
+
+function createPool() {
+  const clock = new VirtualClock();
+  const connections: FakeConnection[] = [];
+  const node = { refuses: false, dials: 0 };
+  const transport: Transport = {
+    name: "fake",
+    speaks: () => true,
+    dial() {
+      node.dials++;
+      if (node.refuses) return Promise.reject(new Error("too many open files"));
+      connections.push(new FakeConnection());
+      return Promise.resolve(connections.at(-1) as unknown as Connection);
+    },
+  };
+  const pool = new ConnectionPool([transport], { clock, run: (callback, ...args) => callback(...args) });
+  /** Makes calls that stay open. */
+  const call = async (endpoint: string, { times = 1, streams = false } = {}) => {
+    const method = { service: "feed", endpoint, streams };
+    for (let made = 0; made < times;) {
+      const connection = pool.open(NODE, undefined, method) as unknown as FakeConnection | undefined;
+      if (connection === undefined) await pool.connect(NODE, { method });
+      else {
+        connection.inflight++;
+        made++;
+      }
+    }
+  };
+  const calls = () => connections.map(({ inflight }) => inflight);
+  return { clock, pool, node, connections, call, calls };
+}
+
+test("streams leave half of the first connection to calls, and each method fills only its own extra ones", async () => {
+  const { call, calls } = createPool();
+  await call("Feed", { times: 7, streams: true });
+  assert.deepEqual(calls(), [2, 4, 1]);
+  await call("Ping", { times: 3 });
+  assert.deepEqual(calls(), [4, 4, 1, 1]);
+});
+
+test("a method that has all its extra connections waits on them, and another still gets one", async () => {
+  const { call, calls } = createPool();
+  await call("Hang", { times: 1_000 });
+  assert.equal(calls().length, 1 + EXTRA_CONNECTIONS.ofMethod);
+  assert.equal(calls()[0], ROOM);
+  await call("Ping");
+  assert.equal(calls().at(-1), 1);
+});
+
+test("methods that connect at once keep the limit of a node, and the rest use connections with room", async () => {
+  const { call, calls } = createPool();
+  await call("Hang", { times: ROOM });
+  await Promise.all(Array.from({ length: 100 }, (_, n) => call(`Method${n}`)));
+  assert.equal(calls().length, 1 + EXTRA_CONNECTIONS.inAll);
+  assert.equal(Math.max(...calls()), ROOM);
+});
+
+test("extra connections are closed when they are idle, though calls go on", async () => {
+  const { clock, connections, call } = createPool();
+  await call("Feed", { times: 10, streams: true });
+  connections[0].inflight = connections[2].inflight = 0;
+  for (let i = 0; i < 2; i++) {
+    await call("Feed", { streams: true });
+    await clock.advance(CONNECTION_IDLE);
+  }
+  assert.deepEqual(connections.map(({ accepting }) => accepting), [true, true, false]);
+});
+
+test("if an extra connection cannot be opened, calls wait on the first, and the next attempt is made later", async () => {
+  const { clock, node, call, calls } = createPool();
+  await call("Hang", { times: ROOM });
+  node.refuses = true;
+  await call("Hang", { times: 3 });
+  assert.deepEqual({ calls: calls(), dials: node.dials }, { calls: [ROOM + 3], dials: 2 });
+  node.refuses = false;
+  await clock.advance(EXTRA_PAUSE);
+  await call("Hang");
+  assert.deepEqual(calls(), [ROOM + 3, 1]);
+});
+
+test("a pool that is disposed closes its extra connections", async () => {
+  const { clock, pool, connections, call } = createPool();
+  await call("Hang", { times: 2 * ROOM });
+  await pool[Symbol.asyncDispose]();
+  assert.deepEqual(connections.map(({ accepting }) => accepting), [false, false]);
+  assert.equal(clock.pending, 0);
+});

@@ -1,0 +1,55 @@
+// test: once
+/** The calls of one method fill a connection, and the other methods of the node go on. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { system } from "../mod.ts";
+import { LIMITS } from "../runtime/model/policy.ts";
+import { createMemoryTransport } from "../runtime/transport/memory/memory.ts";
+import { eventually } from "./support/command.ts";
+import { openStreams, startFeed } from "./support/feed.ts";
+
+/** More calls than a connection of muon.v1 or gRPC has room for. */
+const MANY = LIMITS.maxStreams + 10;
+
+for (const transport of ["ws", "grpc"]) {
+  test(`${transport}: more streams than a connection has room for get their items, and calls go on`, async () => {
+    await using feed = await startFeed(transport);
+    const streams = await openStreams(MANY, () => feed.call("Feed"));
+    await feed.call("Publish");
+    for (const stream of streams) assert.equal((await stream.next()).value, "news");
+    assert.equal(feed.state.peers.size, 2);
+  });
+}
+
+test("so do the streams of a method that is not known to stream", async () => {
+  await using feed = await startFeed("memory");
+  await openStreams(MANY, () => feed.call("Undeclared"));
+  assert.equal(await feed.call("Ping"), "pong");
+});
+
+test("calls that hang stop no other method", async () => {
+  await using feed = await startFeed("memory");
+  const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
+  await eventually(() => feed.state.hanging >= LIMITS.maxStreams);
+  assert.equal(await feed.call("Ping"), "pong");
+  feed.state.released.resolve();
+  await calls;
+});
+
+test("a node with a lowered maxStreams runs no more calls of a caller, even of a burst before its HELLO", async () => {
+  await using feed = await startFeed("memory", { service: { limits: { maxStreams: 2 } } });
+  const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
+  await eventually(() => feed.state.hanging >= 2);
+  feed.state.released.resolve();
+  await calls;
+  assert.equal(feed.state.mostHanging, 2);
+});
+
+test("if a node accepts no further connection, calls wait on the one that it has", async () => {
+  const transport = createMemoryTransport({ system: await system(), wire: { maxConnections: 1 } });
+  await using feed = await startFeed(transport);
+  const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
+  await eventually(() => feed.state.hanging === LIMITS.maxStreams);
+  feed.state.released.resolve();
+  await calls;
+});

@@ -1,0 +1,102 @@
+/**
+ * A service whose calls stay open, for tests of the limits that calls share.
+ *
+ * @module
+ */
+
+import * as muon from "../../mod.ts";
+
+/** What the service has seen, and what controls it. */
+export class FeedState {
+  /** The callers' addresses: one for each connection. */
+  readonly peers = new Set<string>();
+  /** Resolve it to let the calls of `hang` return. */
+  readonly released = Promise.withResolvers<void>();
+  /** Resolve it to let each stream send its second item. */
+  readonly news = Promise.withResolvers<void>();
+  /** Number of calls in `hang`, and the most that there ever were. */
+  hanging = 0;
+  mostHanging = 0;
+}
+
+/** Creates the service `feed` with the decorators of any release. */
+export function createFeed({ Method, Service }: Pick<typeof muon, "Method" | "Service">, state: FeedState) {
+  @Service("feed")
+  class Feed {
+    @Method({ http: "GET /feed" })
+    async *feed(_: unknown, { signal, peer }: muon.Context) {
+      state.peers.add(peer.address);
+      const left = new Promise((resolve) => signal.addEventListener("abort", resolve));
+      yield "welcome";
+      await Promise.race([state.news.promise, left]);
+      yield "news";
+      await left;
+    }
+
+    /** It returns a stream, but its record does not say so. */
+    @Method()
+    undeclared(input: unknown, context: muon.Context) {
+      return this.feed(input, context);
+    }
+
+    /** It ignores its signal. */
+    @Method()
+    async hang() {
+      state.mostHanging = Math.max(state.mostHanging, ++state.hanging);
+      await state.released.promise;
+      state.hanging--;
+      return "released";
+    }
+
+    @Method({ http: "POST /publish" })
+    publish() {
+      state.news.resolve();
+    }
+
+    @Method({ http: "GET /ping" })
+    ping() {
+      return "pong";
+    }
+  }
+  return new Feed();
+}
+
+/** Opens streams all at once, and returns when each has had its first item. */
+export async function openStreams(
+  count: number,
+  open: () => AsyncIterable<unknown>,
+): Promise<AsyncIterator<unknown>[]> {
+  const streams = Array.from({ length: count }, () => open()[Symbol.asyncIterator]());
+  await Promise.all(streams.map((stream) => stream.next()));
+  return streams;
+}
+
+/**
+ * Starts the service and a caller in this process.
+ *
+ * @param options `service`: further options of the service. `node` and `caller`: the release of each side.
+ */
+export async function startFeed(
+  transport: muon.MeshOptions["transport"],
+  options: {
+    readonly service?: muon.ServiceOptions;
+    readonly node?: typeof muon;
+    readonly caller?: typeof muon;
+  } = {},
+) {
+  const { node = muon, caller = muon } = options;
+  const shared = { registry: "memory", broker: "memory", log: muon.SILENT, transport } as const;
+  const state = new FeedState();
+  await using stack = new AsyncDisposableStack();
+  const mesh = stack.use(await caller.connect({ ...shared, policy: { retries: 0, timeout: 20_000 } }));
+  const service = stack.use(node.createService({ ...shared, stopTimeout: 1, ...options.service }));
+  await service.handle(createFeed(node, state)).start();
+  stack.defer(() => state.released.resolve());
+  // Different releases share no registry in memory.
+  const scheme = transport === "ws" ? "" : `${transport}://`;
+  const how = node === caller ? {} : { address: scheme + service.address };
+  return Object.assign(stack.move(), {
+    state,
+    call: (method: string) => mesh.call("feed", `Feed.${method}`, undefined, how),
+  });
+}
