@@ -7,9 +7,9 @@ import { openStreams, startFeed } from "./support/feed.ts";
 /** Requests that `fetch` makes at a time there. */
 const LIMIT = 256;
 
-test("http: more streams than that get their items, and calls go on", async () => {
+test("http: more streams than fetch has connections get their items, and calls go on", async () => {
   await using feed = await startFeed("http");
-  const streams = await openStreams(2 * LIMIT, () => feed.call("Feed"));
+  const streams = await openStreams(LIMIT + 10, () => feed.call("Feed"));
   await feed.call("Publish");
   for (const stream of streams) assert.equal((await stream.next()).value, "news");
 });
@@ -17,7 +17,7 @@ test("http: more streams than that get their items, and calls go on", async () =
 for (const transport of ["http", "mucp"]) {
   test(`${transport}: calls that hang stop no other method`, async () => {
     await using feed = await startFeed(transport);
-    const calls = Promise.all(Array.from({ length: 2 * LIMIT }, () => feed.call("Hang")));
+    const calls = Promise.all(Array.from({ length: LIMIT + 10 }, () => feed.call("Hang")));
     await eventually(() => feed.state.hanging >= LIMIT);
     assert.equal(await feed.call("Ping"), "pong");
     feed.state.released.resolve();

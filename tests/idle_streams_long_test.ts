@@ -1,4 +1,4 @@
-/** 20,000 idle streams through one gateway to one node: their items, the calls beside them, and their memory. */
+/** Thousands of streams of one node that are idle or not read: the items of others, the calls beside them, and memory. */
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { type ClientHttp2Session, connect } from "node:http2";
@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { currentRuntime } from "../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "./processes.ts";
 import { eventually } from "./support/command.ts";
+import { FLOOD_ITEM, openStreams, startFeed } from "./support/feed.ts";
 import { NEEDS_LINUX } from "./support/systems.ts";
 
 const STREAMS = 20_000;
@@ -78,3 +79,24 @@ test(
     }
   },
 );
+
+for (const transport of ["ws", "grpc"]) {
+  test(
+    `${transport}: readers that have stopped do not end a stream that is read`,
+    { timeout: 120_000 },
+    async () => {
+      await using feed = await startFeed(transport);
+      const read = feed.call("Flood")[Symbol.asyncIterator]();
+      await read.next();
+      // Each keeps at least a quarter of an item, and together they would keep more than the connection may.
+      const stalled: AsyncIterator<unknown>[] = [];
+      while (stalled.length < 1_200) {
+        stalled.push(...await openStreams(20, () => feed.call("Flood")));
+        assert.equal((await read.next()).value.length, FLOOD_ITEM.length);
+        assert.equal(await feed.call("Ping"), "pong");
+      }
+      await assert.rejects(stalled[0].next(), { status: "resource_exhausted" });
+      assert.equal((await stalled.at(-1).next()).done, false);
+    },
+  );
+}

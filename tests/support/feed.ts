@@ -6,6 +6,9 @@
 
 import * as muon from "../../mod.ts";
 
+/** What `flood` sends, again and again. */
+export const FLOOD_ITEM = new Uint8Array(1_048_576);
+
 /** What the service has seen, and what controls it. */
 export class FeedState {
   /** The callers' addresses: one for each connection. */
@@ -37,6 +40,11 @@ export function createFeed({ Method, Service }: Pick<typeof muon, "Method" | "Se
     @Method()
     undeclared(input: unknown, context: muon.Context) {
       return this.feed(input, context);
+    }
+
+    @Method()
+    async *flood() {
+      for (;;) yield FLOOD_ITEM;
     }
 
     /** It ignores its signal. */
