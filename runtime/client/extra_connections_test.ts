@@ -106,6 +106,19 @@ test("if an extra connection cannot be opened, calls wait on the first, and the 
   assert.deepEqual(calls(), [ROOM + 3, 1]);
 });
 
+test("no extra connection is opened before the node has told its limits", async () => {
+  const { clock, connections, call, calls } = createPool();
+  await call("Hang", { times: ROOM });
+  const greeting = Promise.withResolvers<void>();
+  Object.assign(connections[0], { greeting: greeting.promise });
+  const made = call("Hang");
+  await clock.advance(0);
+  Object.defineProperty(connections[0], "load", { value: 0 });
+  greeting.resolve();
+  await made;
+  assert.deepEqual(calls(), [ROOM + 1]);
+});
+
 test("a pool that is disposed closes its extra connections", async () => {
   const { clock, pool, connections, call } = createPool();
   await call("Hang", { times: 2 * ROOM });
