@@ -4,6 +4,7 @@
  * @module
  */
 
+import * as z from "zod";
 import * as muon from "../../mod.ts";
 
 /** What `flood` sends, again and again. */
@@ -26,8 +27,8 @@ export class FeedState {
 export function createFeed({ Method, Service }: Pick<typeof muon, "Method" | "Service">, state: FeedState) {
   @Service("feed")
   class Feed {
-    @Method({ http: "GET /feed" })
-    async *feed(_: unknown, { signal, peer }: muon.Context) {
+    @Method({ http: "GET /feed", output: z.string() })
+    async *feed(_: void, { signal, peer }: muon.Context) {
       state.peers.add(peer.address);
       const left = new Promise((resolve) => signal.addEventListener("abort", resolve));
       yield "welcome";
@@ -37,18 +38,18 @@ export function createFeed({ Method, Service }: Pick<typeof muon, "Method" | "Se
     }
 
     /** It returns a stream, but its record does not say so. */
-    @Method()
-    undeclared(input: unknown, context: muon.Context) {
+    @Method({ output: z.string() })
+    undeclared(input: void, context: muon.Context) {
       return this.feed(input, context);
     }
 
-    @Method()
+    @Method({ output: z.instanceof(Uint8Array) })
     async *flood() {
       for (;;) yield FLOOD_ITEM;
     }
 
     /** It ignores its signal. */
-    @Method()
+    @Method({ output: z.string() })
     async hang() {
       state.mostHanging = Math.max(state.mostHanging, ++state.hanging);
       await state.released.promise;
@@ -61,7 +62,7 @@ export function createFeed({ Method, Service }: Pick<typeof muon, "Method" | "Se
       state.news.resolve();
     }
 
-    @Method({ http: "GET /ping" })
+    @Method({ http: "GET /ping", output: z.string() })
     ping() {
       return "pong";
     }
