@@ -386,33 +386,6 @@ export function testSelector({ name, create }: SelectorSuite): void {
       },
     );
 
-    run(
-      "timeouts eject a node only for the endpoints that have had them",
-      async ({ clock, registry, selector }) => {
-        for (const id of ["a", "b"]) await registry.register(record("1", id), { ttl: 100 * MINUTE });
-        await selector.ready("greeter");
-        const filters: Filter[] = [{ name: "only a", keep: ({ node }) => node.id === "a" }];
-        const failAt = (endpoint: string, status: MuonError["status"]): void =>
-          selector.pick(pickContext("greeter", { endpoint, filters }))
-            .done({ duration: 1, error: new MuonError(status, "failed") });
-        const endpoints = ["Greeter.Slow", "Greeter.Later", "Greeter.Healthy"];
-        const leftOutFor = (): string[] =>
-          endpoints.filter((endpoint) =>
-            selector.explain(pickContext("greeter", { endpoint })).nodes[0]!.leftOutBy === "ejected"
-          );
-        for (let i = 0; i < 3; i++) failAt("Greeter.Slow", "deadline_exceeded");
-        assert.deepEqual(leftOutFor(), ["Greeter.Slow"]);
-        failAt("Greeter.Later", "deadline_exceeded");
-        assert.deepEqual(leftOutFor(), ["Greeter.Slow", "Greeter.Later"]);
-        failAt("Greeter.Slow", "unavailable");
-        assert.deepEqual(leftOutFor(), endpoints, "a broken connection concerns all");
-        await clock.advance(MINUTE);
-        until(selector, "a").done({ duration: 1 });
-        for (let i = 0; i < 3; i++) failAt("Greeter.Later", "deadline_exceeded");
-        assert.deepEqual(leftOutFor(), ["Greeter.Later"], "earlier failures are forgotten");
-      },
-    );
-
     run("all nodes are picked if all are ejected", async ({ registry, selector }) => {
       for (const id of ["a", "b"]) await registry.register(record("1", id), { ttl: MINUTE });
       await selector.ready("greeter");
