@@ -82,6 +82,15 @@ describe("with perAccount", () => {
     assert.deepEqual([await node.run().result(ada), await adas.result(ada)], ["1 of ada", "1 of ada"]);
   });
 
+  test("the steps of a run that a service starts for an account see that account, without the service's scopes", async () => {
+    await using world = new WorkflowWorld();
+    const node = await world.node((_, flow) => flow.step("who", accountOf), OWNED);
+    const [courier, adas] = [await login(node, "courier", ["muon:runs"]), node.run("1", { account: "ada" })];
+    for (const run of [adas, node.run()]) await run.start(undefined, courier);
+    assert.deepEqual(await adas.result(courier), { id: "ada", scopes: [], claims: {} });
+    assert.deepEqual((await node.run().result(courier)).scopes, ["muon:runs"]);
+  });
+
   test("the name of an API key is an account, and a caller without any is refused", async () => {
     await using world = new WorkflowWorld();
     const { run } = await world.node(report, { signals, perAccount: true, interceptors: [allowAnyone] });
@@ -160,6 +169,17 @@ describe("with perAccount", () => {
     ]);
   });
 
+  test("a child without the option belongs to nobody, and remembers who has started its parent", async () => {
+    await using world = new WorkflowWorld();
+    const node = await world.node((_, flow) => flow.call("report", "pack", 1, { id: "r" }), {
+      ...OWNED,
+      pack: { method: () => {} },
+    });
+    await node.run().start(undefined, await login(node, "ada"));
+    await world.clock.advance(0);
+    assert.equal(world.head("r", "pack").account, "ada");
+  });
+
   test("retry() reaches the run of an account only if it names that account", async () => {
     await using world = new WorkflowWorld();
     let attempts = 0;
@@ -209,6 +229,10 @@ test("a step sees the name of the API key that has started its run", async () =>
   await run().start(undefined, withKey("partner"));
   await run().send("go");
   assert.equal(await run().result(), "1 of partner");
+});
+
+test("the stored id of a run of an account never changes", () => {
+  assert.equal(storedId("1", "ada"), `1@ec011555d6e086b13b442e1ed675eadc${".".repeat(95)}`);
 });
 
 test("no caller can give a stored id of an account, and no two pairs of id and account share one", () => {

@@ -7,6 +7,7 @@ import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
 import { joined } from "./inspect/messages.ts";
 import { decode } from "./replay/facts.ts";
+import { RUN_ID } from "./schemas.ts";
 import { encodeHead } from "./store/head.ts";
 
 const signals = { go: z.void() };
@@ -128,15 +129,34 @@ describe("a parent", () => {
     }
   });
 
+  test("starts the children before a wrong call, and is blocked at that call", async () => {
+    await using world = new WorkflowWorld();
+    const { run } = await family(
+      world,
+      (_, flow) => Promise.all(["pack", "pak", "pack"].map((name, n) => flow.call(`${n}`, name))),
+      sleepsADay,
+    );
+    await run().start();
+    assert.match((await world.status(run())).reason, /the call "1": shop has no workflow "pak"/);
+    assert.equal(world.keys("run").length, 2);
+  });
+
   test("passes the input as it was at the call, and has other children after a restart", async () => {
     await using world = new WorkflowWorld();
     const got = [];
-    const { run } = await family(world, async (round, flow) => {
-      const input = { round };
-      const calls = range(2).map((n) => flow.call("ü".repeat(200) + n, "pack", Object.assign(input, { n })));
-      await Promise.all(calls);
-      return round === 0 ? flow.restart(1) : "done";
-    }, ({ round, n }, flow) => flow.step("note", () => void got.push(`${round}.${n}`)));
+    const { run } = await family(
+      world,
+      async (round, flow) => {
+        const input = { round };
+        const calls = range(2).map((n) =>
+          flow.call("ü".repeat(200) + n, "pack", Object.assign(input, { n }))
+        );
+        await Promise.all(calls);
+        return round === 0 ? flow.restart(1) : "done";
+      },
+      ({ round, n }, flow) =>
+        flow.step("note", () => void got.push(RUN_ID.accepts(flow.id) && `${round}.${n}`)),
+    );
     await run().start(0);
     assert.deepEqual([await world.state(run()), got.toSorted()], ["done", ["0.0", "0.1", "1.0", "1.1"]]);
   });
@@ -288,6 +308,21 @@ describe("a failure", () => {
     });
   }
 
+  test("of a child's step blocks the child if its parent has onFault, unless the child has the option itself", async () => {
+    for (const [onFault, states] of [[undefined, ["waiting", "blocked"]], ["fail", ["failed", "failed"]]]) {
+      await using world = new WorkflowWorld();
+      const typo = () => assert.fail(new MuonError("unimplemented", "a typo"));
+      const { run } = await family(
+        world,
+        callsPack(),
+        (isInner, flow) => isInner ? flow.step("pack", typo) : flow.call("inner", "pack", true, { id: "p" }),
+        { onFault: "block", pack: { onFault } },
+      );
+      await run().start();
+      assert.deepEqual([await world.state(run()), world.head("p", "pack").state], states);
+    }
+  });
+
   test("is thrown for the second of two calls with the same id", async () => {
     await using world = new WorkflowWorld();
     const { run } = await family(
@@ -342,7 +377,7 @@ describe("a retry", () => {
         /"p" cannot be retried: it has been deleted/,
         (_, flow) => flow.step("a", soldOut),
       ],
-      ["was canceled", /"p" cannot be retried: its state is canceled/, sleepsADay],
+      ["was canceled", /"p" cannot be retried: a caller has canceled it/, sleepsADay],
     ]
   ) {
     test(`is refused if the child ${what}`, async () => {
@@ -386,16 +421,38 @@ describe("a retry", () => {
     await assert.rejects(run().retry(), { id: "muon.workflow", detail: /this code lacks its workflow pack/ });
   });
 
-  test("is refused if the parent has canceled a child", async () => {
+  test("also lets the children go on that the parent has canceled, whether they had begun or not", async () => {
+    await using world = new WorkflowWorld();
+    let isFixed = false;
+    const coupons = [];
+    const { run } = await family(
+      world,
+      (_, flow) => Promise.all(range(4).map((n) => flow.call(`${n}`, "pack", n))),
+      async (n, flow) => {
+        await flow.step("coupon", () => coupons.push(n) && soldOut()).catch(() => {});
+        await flow.step("weigh", (ctx) => world.sleep(10 * (n + 1), ctx.signal));
+        return await flow.step("pack", () => isFixed ? n : soldOut());
+      },
+      { pack: { limit: { runs: 2 } } },
+    );
+    await run().start();
+    assert.deepEqual([await world.state(run(), MINUTE), coupons.includes(3)], ["failed", false]);
+    isFixed = true;
+    await run().retry();
+    assert.deepEqual([await world.state(run(), MINUTE), await run().result()], ["done", [0, 1, 2, 3]]);
+    assert.deepEqual([coupons.toSorted(), world.keys("gate")], [[0, 1, 2, 3], []]);
+  });
+
+  test("is refused if a child that the parent has canceled has undone a step", async () => {
     await using world = new WorkflowWorld();
     const { run } = await family(
       world,
       (_, flow) => Promise.all([flow.call("parcel", "pack"), flow.sleep("pause", 1).then(soldOut)]),
-      sleepsADay,
+      (_, flow) => flow.step("reserve", () => {}, { undo() {} }).then(() => flow.sleep("work", DAY)),
     );
     await run().start();
     await world.clock.advance(1);
-    await assert.rejects(run().retry(), /it has canceled the call "parcel"/);
+    await assert.rejects(run().retry(), /it has run the undo of "reserve"/);
   });
 });
 

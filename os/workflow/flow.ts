@@ -6,6 +6,7 @@
 
 import type { Parsed } from "../../decorators/types.ts";
 import type { Context } from "../../runtime/model/context.ts";
+import type { Sendable } from "../../runtime/model/input.ts";
 import type { RetryPolicy } from "../../runtime/model/policy.ts";
 import type { AnySchema } from "../../runtime/model/schema.ts";
 import type { Logger } from "../../runtime/system/log.ts";
@@ -65,6 +66,16 @@ export interface ChildOptions<T> {
   /** Reverses the child if this run fails or is canceled. `output` is `undefined` unless the child is done. */
   readonly undo?: (ctx: Context, output: Recorded<T> | undefined, attempt: StepAttempt) => unknown;
 }
+
+/** The input may be left out if its type allows `undefined`. */
+type CallArguments<I, Options> = undefined extends I ? [input?: I, options?: Options]
+  : [input: I, options?: Options];
+
+/** Takes back the `readonly` that `const` adds. `const` is needed to keep `"paid"` from widening to `string`. */
+type Writable<T> = T extends unknown[] ? T
+  : T extends readonly unknown[] | Readonly<Record<string, unknown>>
+    ? { -readonly [K in keyof T]: Writable<T[K]> }
+  : T;
 
 /** What {@link FullFlow.restart} returns, for the method to return it. `I` is the new input. */
 export interface Restart<I> {
@@ -127,11 +138,10 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
    * @param workflow The method, such as `this.pack`.
    * @throws {MuonError} The error of the child, or `canceled`. `already_exists`, if another run has the option's `id`.
    */
-  call<I, R>(
+  call<I, F extends Pick<Flow, "step">, R>(
     name: string,
-    workflow: (input: I, flow: never) => R,
-    input: NoInfer<I>,
-    options?: ChildOptions<NoInfer<OutputOf<R>>>,
+    workflow: (input: I, flow: F) => R,
+    ...rest: CallArguments<Sendable<NoInfer<I>>, ChildOptions<NoInfer<OutputOf<R>>>>
   ): Promise<Recorded<OutputOf<R>>>;
   /** The same with the name of the method. Nothing checks the type of the output. */
   call<T = unknown>(
@@ -142,9 +152,9 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
   ): Promise<Recorded<T>>;
   /**
    * Lets the run begin anew with another input, an empty journal and the present `version`. Its id and its unread signals stay.
-   * The method must return the result: `return flow.restart(balance)`.
+   * The input does not pass the schema again. The method must return the result: `return flow.restart(balance)`.
    */
-  restart<I = void>(input?: I): Restart<I>;
+  restart<const I = void>(input?: I): Restart<Writable<I>>;
 }
 
 /** The states of a run. */

@@ -20,7 +20,7 @@ import type { WorkflowOperation } from "./options.ts";
 import { type EngineParts, wakeParent } from "./parts.ts";
 import { decode, encode, encodeValue } from "./replay/facts.ts";
 import { resultOf } from "./result.ts";
-import { retryRun } from "./retry.ts";
+import { retryRun } from "./retry/retry.ts";
 import type { Worker } from "./run/worker.ts";
 import { Starter, type StartRequest } from "./start.ts";
 import { deleteRun } from "./store/deletion.ts";
@@ -128,7 +128,7 @@ export class Operations {
         head: { ...wakes ? woken(head, now) : head, inbox },
         steps: [{
           key,
-          value: encode({ ...sent, ...head.restarts && { restarts: head.restarts } }),
+          value: encode({ ...sent, restarts: head.restarts ?? 0 }),
           revision: 0,
         }],
       };
@@ -136,16 +136,18 @@ export class Operations {
   }
 
   /** Marks a run as canceled. A run that has not begun has nothing to undo, and ends at once. */
-  async cancel({ id }: RunRequest, call: Patience): Promise<void> {
+  async cancel({ id, byParent }: RunRequest & Pick<Head, "byParent">, call: Patience): Promise<void> {
     const { workflow: { settings: { retention } }, runs, gates, endings } = this.#parts;
     const updated = await this.#update(id, call, async (head, now) => {
       if (head.canceled) return undefined;
       if (head.ended !== undefined) throw tooLate(id, head, "cannot be canceled");
       // The undos of a run that was retried need its place, too.
-      if (!head.unclaimed) return { head: { ...head.requeued ? head : woken(head, now), canceled: true } };
+      if (!head.unclaimed) {
+        return { head: { ...head.requeued ? head : woken(head, now), canceled: true, byParent } };
+      }
       const ended = endedHead(head, { state: "canceled", ended: now, lastEntry: 1, retention });
       return {
-        head: { ...ended, canceled: true },
+        head: { ...ended, canceled: true, byParent },
         steps: [
           runs.appending(id, 1, [{ kind: "end", time: now }]),
           ...await gates.leaving(head),
@@ -166,7 +168,7 @@ export class Operations {
 
   /** For operators: lets a failed run go on, if it has undone nothing. */
   async retry({ id }: RunRequest, call: Patience): Promise<void> {
-    this.#worker.expect((await retryRun(this.#parts, id, call)).due);
+    await retryRun({ parts: this.#parts, worker: this.#worker }, id, call);
   }
 
   /** Describes a run. A reason may quote any error of a step, which is not for callers outside of the mesh. */

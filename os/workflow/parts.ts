@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { WorkflowMethod } from "../../runtime/model/workflow.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
@@ -37,12 +38,26 @@ export interface Sibling {
   /** What all parts of that engine share. */
   readonly parts: EngineParts;
   /** Is told what another workflow has committed, so that a run need not wait for the next look. */
-  readonly worker: { expect(time?: number): void; noteChangeOf(id: string): void };
+  readonly worker: {
+    readonly method: WorkflowMethod | undefined;
+    expect(time?: number): void;
+    noteChangeOf(id: string): void;
+  };
   /** Cancels a child. */
-  readonly operations: { cancel(run: { readonly id: string }, call: Patience): Promise<void> };
+  readonly operations: {
+    cancel(run: { readonly id: string; readonly byParent: true }, call: Patience): Promise<void>;
+  };
 }
 
 /** Lets this node look at the parent of a run that it has ended, if the run has one. */
 export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void {
   if (parent !== undefined) findSibling(parent.workflow)?.worker.noteChangeOf(parent.id);
+}
+
+/** Returns the option `onFault` of a run. A child without the option would otherwise fail a parent that has it. */
+export function onFaultOf(
+  { workflow: { settings } }: EngineParts,
+  { parent }: Head,
+): "block" | "fail" | undefined {
+  return settings.onFault ?? parent?.onFault;
 }

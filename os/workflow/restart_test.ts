@@ -203,17 +203,18 @@ describe("a run that restarts", () => {
 });
 
 describe("flow.restart", () => {
-  test("passes its input through the schema", async () => {
+  test("passes its input on as it is, so a schema transforms only the first", async () => {
     await using world = new WorkflowWorld();
-    const input = z.object({ round: z.number().default(2) });
-    const { run } = await world.node(({ round }, flow) => round === 1 ? flow.restart({}) : round, { input });
-    await run().start({ round: 1 });
-    assert.equal(await world.until(run().result()), 2);
+    const input = z.number().transform((euros) => 100 * euros);
+    const { run } = await world.node((cents, flow) => cents === 100 ? flow.restart(cents + 1) : cents, {
+      input,
+    });
+    await run().start(1);
+    assert.equal(await world.until(run().result()), 101);
   });
 
   for (
     const [mistake, method, reason] of [
-      ["an input that does not fit", (_, flow) => flow.restart("one"), /input of flow.restart/],
       ["an input that is too large", (_, flow) => flow.restart("x".repeat(300_000)), /cannot be recorded/],
       ["a missing return", (_, flow) => void flow.restart(1), /write return flow.restart/],
     ]

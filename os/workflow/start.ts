@@ -44,7 +44,11 @@ export class Starter {
     const { workflow: { settings: { perAccount } }, gates, runs } = this.#parts;
     let located = await locate(this.#parts, givenId, ctx);
     const { value, ...input } = await inputOf(this.#parts, given);
-    const account = ctx.values.get(ACCOUNT);
+    const verified = ctx.values.get(ACCOUNT);
+    // If a service starts the run of a user, the steps must not take that service for the user.
+    const account = verified === undefined || verified.id === located.account
+      ? verified
+      : { id: located.account!, scopes: [], claims: {} };
     const fact: NewRun["fact"] = {
       kind: "start",
       value,
@@ -85,7 +89,15 @@ export class Starter {
       const steps = [...runs.replacing({ id, revision: 0 }, head), ...created.steps];
       const revision = await runs.commit(steps, ctx);
       if (revision === undefined) return false;
-      const journal = { facts, skipped: 0, entries: 1, bytes: entry.length, revision, last: entry };
+      const journal = {
+        facts,
+        lengths: [1],
+        skipped: 0,
+        entries: 1,
+        bytes: entry.length,
+        revision,
+        last: entry,
+      };
       started.resolve({ claim: { id, head, revision, sentAt }, journal });
       if (head.owner === undefined) this.#worker.expect(head.due);
       return true;

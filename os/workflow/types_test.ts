@@ -66,6 +66,35 @@ export class Parents extends Orders {
   }
 }
 
+const Plan = z.object({
+  phase: z.enum(["trial", "paid"]),
+  at: z.string().transform((text) => new Date(text)),
+  items: z.array(z.object({ kind: z.enum(["a", "b"]) })).default([]),
+});
+
+export class Plans extends Orders {
+  @Workflow({ input: Plan })
+  async plan(plan: Input<typeof Plan>, flow: FullFlow) {
+    await flow.call("without input", this.tidy);
+    await flow.call("with a default", this.fulfil, { item: "tea" });
+    if (plan.phase === "paid") return flow.restart({ ...plan, items: [] });
+    return flow.restart({ phase: "paid", at: new Date(0), items: [{ kind: "a" }] });
+  }
+
+  @Workflow({ input: z.json() })
+  nested(json: z.infer<ReturnType<typeof z.json>>, flow: FullFlow) {
+    return json === null ? flow.restart([{ json }]) : flow.restart(json);
+  }
+
+  async calls(flow: FullFlow) {
+    await flow.call("as it is sent", this.plan, { phase: "trial", at: "2030" });
+    // @ts-expect-error The schema takes a text.
+    await flow.call("parsed", this.plan, { phase: "trial", at: new Date(0) });
+    // @ts-expect-error A method is no workflow.
+    await flow.call("method", this.ping);
+  }
+}
+
 export async function resultOf(parents: Workflows<Parents>) {
   return await parents.count("1").result() satisfies string;
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { SILENT } from "../../mod.ts";
+import { MuonError, SILENT } from "../../mod.ts";
 import { workflows } from "../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../os/store/drivers/memory.ts";
 import { definePlugin } from "../../plugin.ts";
@@ -11,7 +11,7 @@ import { Clubs, startClubs } from "../../tests/support/clubs.ts";
 import { FailingOrders, startOrders } from "../../tests/support/failing_orders.ts";
 import { blocksOf } from "../../tests/support/snippets.ts";
 import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
-import { away, DAY } from "../../tests/support/workflow_world.ts";
+import { away, DAY, shopWith as shopWithMethod } from "../../tests/support/workflow_world.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
 /** Nodes of `orders` on one store. `beforeCommit` is called with the number of the node. */
@@ -166,6 +166,19 @@ test("runs of several accounts with one id are listed in pages, and changed apar
     "canceled",
     "canceled",
   ]);
+});
+
+test("the overview sends an operator from failed children to their parents", async () => {
+  await using shop = new Shop();
+  const pack = {
+    method: (_, flow) => flow.step("weigh", () => assert.fail(new MuonError("not_found", "a typo"))),
+  };
+  const Packing = shopWithMethod((_, flow) => flow.call("parcel", "pack"), { pack });
+  await workflows(await shop.start((one) => one.handle(Packing), { log: SILENT }), "shop").order("1").start();
+  await shop.clock.advance(1_000);
+  const hints = (await shop.muon("workflows")).out.match(/(?<=→ ).*/g);
+  assert.match(hints[0], /^muon workflows retry shop order --group/);
+  assert.deepEqual(hints.slice(1), ["muon workflows shop order --state failed   # retry their parents"]);
 });
 
 test("a guest who may change runs can neither retry, use a filter for that, nor read values", async () => {

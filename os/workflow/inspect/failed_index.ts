@@ -116,5 +116,6 @@ function groupOfOne(stored: StoredHead, recentFrom: number): FailureGroup {
     recent: latest >= recentFrom ? 1 : 0,
     latest,
     isFault: isFault(cause),
+    ...stored.head.parent && { parent: stored.head.parent.workflow },
   };
 }

@@ -70,8 +70,9 @@ function largestOf(groups: readonly FailureGroup[]): FailureGroup[] {
 }
 
 function sumOf(groups: readonly FailureGroup[]): FailureGroup {
-  return groups.reduce((sum, { count, recent, latest, isFault }) => ({
+  return groups.reduce((sum, { count, recent, latest, isFault, parent }) => ({
     ...sum,
+    ...sum.parent !== parent && { parent: undefined },
     count: sum.count + count,
     recent: sum.recent + recent,
     latest: Math.max(sum.latest, latest),

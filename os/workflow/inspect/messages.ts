@@ -134,6 +134,8 @@ export interface FailureGroup {
   readonly recent: number;
   /** When the last of them failed. */
   readonly latest: number;
+  /** If all these runs are children, the workflow of their parents. Only a parent can be retried. */
+  readonly parent?: string | undefined;
   /** Whether the error is a bug or an outage, and not an answer such as `not_found`. */
   readonly isFault: boolean;
 }

@@ -256,7 +256,7 @@ export class Replay {
         wanted: string | readonly string[],
         options?: { readonly timeout?: number | Date },
       ) => this.#ask("wait", name, () => this.#warnIfShadowed(waitOf(name, { wanted, declared }, options))),
-      call: (name: string, method: unknown, input?: unknown, options?: object) =>
+      call: (name: string, method: unknown, ...[input, options]: [input?: unknown, options?: object]) =>
         this.#ask("call", name, () => {
           const { seed, time, metadata } = this.start!;
           const tag = digest(service, member, id, seed ?? time, metadata, name).slice(0, 32);
@@ -267,8 +267,8 @@ export class Replay {
     };
   }
 
-  #restart<I>(input: I | undefined): Restart<I> {
-    const restart = { "~restart": input as I };
+  #restart(input: unknown): Restart<never> {
+    const restart = { "~restart": input as never };
     try {
       this.#restarts.set(restart, encodeValue(input, "input of flow.restart"));
     } catch (error) {

@@ -22,11 +22,13 @@ export async function atLastRestart(
   const { id, head } = stored;
   if (head.ended !== undefined) return stored;
   let last: Partial<Head> | undefined;
+  let unread: readonly string[] = [];
   for await (const page of entries.pages(runs.keys.under("log", id))) {
     for (const { key, value } of page) {
       const [fact] = factsIn(value) ?? [];
       // Entries of another run with the same id may be left in the store.
       if (fact?.kind !== "start" || (fact.restart?.started ?? fact.time) !== head.started) continue;
+      unread = fact.unread ?? [];
       last = {
         restarts: undefined,
         version: head.firstVersion ?? head.version,
@@ -36,7 +38,11 @@ export async function atLastRestart(
     }
   }
   if (last === undefined || last.firstEntry === (head.firstEntry ?? 0)) return stored;
+  // The run has taken the other signals of an older head before it restarted.
+  const isOlder = last.firstEntry! > (head.firstEntry ?? 0);
+  const inbox = head.inbox.filter(({ digest }) => !isOlder || unread.includes(digest));
   const begun = {
+    inbox,
     owner: undefined,
     unclaimed: undefined,
     queued: undefined,

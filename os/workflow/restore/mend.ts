@@ -118,7 +118,7 @@ function sorted(
   const { restart, unread = [] } = facts[0] as StartFact;
   const signals = new Map<string, Uint8Array>();
   const spent = new Map<string, boolean>();
-  for (const [digest, { value, restarts = 0, spentBy }] of stored) {
+  for (const [digest, { value, restarts = Infinity, spentBy }] of stored) {
     if (spentBy !== undefined) spent.set(digest, spentBy < entries);
     else if (restarts < (restart?.restarts ?? 0) && !unread.includes(digest)) spent.set(digest, true);
     else signals.set(digest, value!);

@@ -282,6 +282,16 @@ test("a run that restarts takes each signal once after a mixed backup, if all ar
   }
 });
 
+test("a run that has restarted keeps the unread signals that a node of preview 4 has stored", async () => {
+  const moments = await record(sendsSix, collects);
+  const at = momentWhen(moments, "1", ({ restarts, inbox }) => restarts === 2 && inbox.length > 0);
+  for (const [key, value] of moments[at]) {
+    if (key.includes("/in/")) moments[at].set(key, encode({ ...decode(value), restarts: undefined }));
+  }
+  await using world = new WorkflowWorld();
+  assert.deepEqual(await restore(world, moments, () => at), { repairs: 0, losses: new Map() });
+});
+
 test("a run goes back to its first version if its journal lacks the restart, and ignores the restart of another run", async () => {
   const moments = await record(sendsSix, collects);
   const restarted = momentWhen(moments, "1", ({ restarts }) => restarts === 1);

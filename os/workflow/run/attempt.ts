@@ -42,6 +42,8 @@ export interface AttemptScope {
   readonly id: string;
   /** Has the metadata and the account that steps inherit. */
   readonly start: StartFact;
+  /** As the option of the workflow. */
+  readonly onFault: "block" | "fail" | undefined;
 }
 
 /** With these, the called service lacks a deploy, or this service lacks valid credentials. */
@@ -183,7 +185,7 @@ export class Attempt implements Carrier {
   #isBlockedBy(error: MuonError, hasReturned: boolean): boolean {
     const { type, retry, failures, hasOwnAttempts } = this.#step;
     const isLast = failures + 1 >= retry.attempts;
-    if (this.#scope.parts.workflow.settings.onFault !== "block" || type === "undo") return false;
+    if (this.#scope.onFault !== "block" || type === "undo") return false;
     if (isLast && hasOwnAttempts) return false;
     if (isFailure(error)) return isLast;
     return hasReturned || (SETUP_FAULTS.includes(error.status) && declaredOf(error) === undefined);

@@ -10,7 +10,7 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { accountAt } from "../accounts.ts";
 import type { ChildRun } from "../flow.ts";
-import type { EngineParts } from "../parts.ts";
+import { type EngineParts, onFaultOf } from "../parts.ts";
 import {
   decode,
   encodeError,
@@ -110,6 +110,7 @@ async function startOne(family: Family, call: Call): Promise<Report> {
     id,
     call: tag,
     places: parts.gates.placesOf(head),
+    onFault: onFaultOf(parts, head),
   };
   const engine = parts.findSibling(workflow);
   if (engine === undefined) {
@@ -204,7 +205,7 @@ async function cancel(family: Family, calls: readonly Call[]): Promise<Report> {
       return void unknown.push(`the child "${id}": this code lacks its workflow ${workflow}`);
     }
     try {
-      await engine.operations.cancel(stored, patience);
+      await engine.operations.cancel({ id: stored.id, byParent: true }, patience);
     } catch (error) {
       if (!["failed_precondition", "not_found"].includes(MuonError.from(error).status)) throw error;
     }

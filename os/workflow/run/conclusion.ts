@@ -9,7 +9,8 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { validate } from "../../../runtime/model/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
 import { isFailure } from "../../responses/failures.ts";
-import { decode, encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
+import type { OpenTask } from "../flow.ts";
+import { encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
 import type { NamedWorkflow, Outcome } from "../replay/replay.ts";
 import { labelOf } from "../replay/tasks.ts";
 import type { Conclusion } from "./decision.ts";
@@ -17,24 +18,20 @@ import type { Conclusion } from "./decision.ts";
 /** Returns what to record for the end of a method. An output that cannot be recorded is a bug, which a deploy can mend. */
 export async function concluded(
   outcome: Outcome,
-  { member, settings: { input, output, errors } }: NamedWorkflow,
+  { member, settings: { output, errors } }: NamedWorkflow,
   service: ServiceDefinition,
 ): Promise<Conclusion> {
   if (outcome.as === "bug") return outcome;
+  if (outcome.as === "restarted") return { as: "restarted", value: outcome.input };
   if (outcome.as === "failed") {
     const definition = { name: member, member, idempotent: false, errors };
     const reply = asReply(outcome.error, { entry: { service, definition }, over: false });
-    const failed = `The run has failed${outcome.task === undefined ? "" : ` in ${labelOf(outcome.task)}`}`;
+    const failed = failedIn(outcome.task);
     // With a status such as `unavailable`, callers would ask again, and take the node that responds for broken.
     const error = isFailure(reply) ? new MuonError("aborted", failed, { id: service.name }) : reply;
     return { as: "failed", value: encodeError(error), reason: `${failed}: ${reasonOf(outcome.error)}` };
   }
   try {
-    if (outcome.as === "restarted") {
-      const what = "input of flow.restart";
-      const value = input && encodeValue(await validate(input, decode(outcome.input), what), what);
-      return { as: "restarted", value: value ?? outcome.input };
-    }
     const what = `output of ${member}`;
     const checked = output === undefined
       ? outcome.output
@@ -43,4 +40,9 @@ export async function concluded(
   } catch (error) {
     return { as: "bug", reason: reasonOf(error) };
   }
+}
+
+/** Returns how the reason of a failed run begins. Retries and operators find the task by this text, also in earlier releases. */
+export function failedIn(task: Pick<OpenTask, "type" | "name"> | undefined): string {
+  return `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
 }

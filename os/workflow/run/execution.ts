@@ -8,7 +8,7 @@ import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import type { EngineParts } from "../parts.ts";
+import { type EngineParts, onFaultOf } from "../parts.ts";
 import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
 import { Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
@@ -23,6 +23,7 @@ import { concluded } from "./conclusion.ts";
 import { batchOf, type Conclusion, decide, type Decision, shareOfLimit } from "./decision.ts";
 import { activeHead, blockedHead, changesHead, headAfter } from "./heads.ts";
 import { logLeaving } from "./leaving_log.ts";
+import { methodTurns } from "./method_turns.ts";
 import { type Claim, LostRun, Ownership } from "./ownership.ts";
 import type { ParkedRun } from "./parked_runs.ts";
 import { Wakeup } from "./wakeup.ts";
@@ -80,14 +81,15 @@ export class Execution {
     );
     this.#unapplied = parked?.unapplied.concat(journal.facts) ?? journal.facts;
     this.#areNew = journal.skipped === 0 && journal.facts.length === 1;
+    const log = this.#log;
     this.#replay = parked?.replay ?? new Replay({
       workflow: parts.workflow,
       method: host.method,
       id: publicId(claim.id),
       version: claim.head.version,
       begun: claim.head.begun,
-      log: this.#log,
-      inTurn: (continueMethod) => this.#inTurn(continueMethod),
+      log,
+      inTurn: methodTurns(parts, log),
     });
     this.#replay.onLateBug = (reason) => void this.#blockLate(reason);
     this.#replay.mismatch = journal.damage;
@@ -208,7 +210,7 @@ export class Execution {
       version: workflow.settings.version,
       isStopping: isStopping(),
       retention: workflow.settings.retention,
-      blocksWhenFull: workflow.settings.onFault === "block",
+      blocksWhenFull: onFaultOf(this.#options.parts, this.head) === "block",
       now,
     });
     for (const step of decision.begin ?? []) if (ownership.isSure()) this.#begin(step);
@@ -232,22 +234,15 @@ export class Execution {
     this.#unapplied = [];
   }
 
-  /** A helper of the method may fail days before the method awaits it. That must not end the process in every replay. */
-  #inTurn(continueMethod: () => void): Promise<void> {
-    const { system: { platform }, nextTurn } = this.#options.parts;
-    if (platform.containRejections === undefined) {
-      continueMethod();
-      return nextTurn();
-    }
-    return platform.containRejections(continueMethod, {
-      endOfTurn: nextTurn,
-      report: (error) => this.#log.warn("a promise was rejected before it was awaited", { error }),
-    });
-  }
-
   #begin(step: Step): void {
     const { parts, host } = this.#options;
-    const attempt = new Attempt({ parts, host, id: this.#id, start: this.#replay.start! }, step);
+    const attempt = new Attempt({
+      parts,
+      host,
+      id: this.#id,
+      start: this.#replay.start!,
+      onFault: onFaultOf(parts, this.head),
+    }, step);
     this.#busy.set(step.name, attempt);
     void (host.inScope?.(() => attempt.run()) ?? attempt.run()).then((fact) => {
       if (this.#busy.get(step.name) !== attempt) return;

@@ -6,6 +6,7 @@
  */
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
+import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import type { EngineParts } from "../parts.ts";
@@ -26,6 +27,7 @@ export class Worker {
   readonly #due: DueRuns;
   readonly #wakeup = new Wakeup();
   #slots: Slots | undefined;
+  #method: WorkflowMethod | undefined;
   /** When the next run is known to be due, in ms since the epoch. */
   #next = Infinity;
   /** Whether due runs may be waiting because all slots were taken. */
@@ -40,6 +42,11 @@ export class Worker {
   /** The runs that this node works on; `undefined` before its start, and in a request on the edge. */
   get slots(): Slots | undefined {
     return this.#slots;
+  }
+
+  /** The code of the workflow; `undefined` before the start, and in a request on the edge. */
+  get method(): WorkflowMethod | undefined {
+    return this.#method;
   }
 
   /** Returns the slots, unless due runs wait for them: a stream of new runs must not keep older runs waiting. */
@@ -126,6 +133,7 @@ export class Worker {
       },
     });
     this.#slots = slots;
+    this.#method = job.host.method;
     stopping.addEventListener("abort", wakeup.raise);
     const isNotified = !endsWhenIdle &&
       await wakeup.followInVirtualTime({ store, clock }, keys.of("due"), stopping);

@@ -24,7 +24,7 @@ export interface StoredSignal {
   readonly value?: Uint8Array;
   /** The digest of the data as it was sent. */
   readonly digest: string;
-  /** How often the run had restarted when the signal was sent. @default {0} */
+  /** How often the run had restarted when the signal was sent. Preview 4 does not note it. */
   readonly restarts?: number;
   /** In a run that restarts, a signal that was taken is spent, and expires: the index of a journal entry that proves it. */
   readonly spentBy?: number;
@@ -40,6 +40,8 @@ export interface Parent {
   readonly call: string;
   /** The places that it and its own parents have under limits, as `method/gate`. */
   readonly places: readonly string[];
+  /** Applies to the child, unless its workflow has the option itself. */
+  readonly onFault?: "block" | "fail" | undefined;
 }
 
 /** Tells a parent to look at a child, which has probably ended. */
@@ -93,7 +95,9 @@ export interface Head {
   /** How often in a row the run was blocked. */
   readonly blocks?: number | undefined;
   /** Whether a caller has canceled the run. It may still be undoing. */
-  readonly canceled?: true;
+  readonly canceled?: true | undefined;
+  /** Whether that caller was its parent. A retry of the parent then takes the cancellation back. */
+  readonly byParent?: true | undefined;
   /** Why the run is blocked, has failed, or waits for a limit. */
   readonly reason?: string | undefined;
   /** The tasks that were open when the head was written. */

@@ -21,6 +21,8 @@ export type Patience = Pick<StoreCall, "remaining" | "service" | "span">;
 export interface Journal {
   /** The facts that were read, oldest first. */
   readonly facts: readonly Fact[];
+  /** How many of them each entry has. */
+  readonly lengths: readonly number[];
   /** {@link JournalEnd.facts} of the earlier entries, which the reader already had. */
   readonly skipped: number;
   /** The index of the next entry. Each entry has the facts of one commit. */
@@ -173,8 +175,8 @@ export class RunStore {
     return await this.#journalFrom(id, { skipped: facts, entries, bytes, revision: entry.revision, last });
   }
 
-  async #journalFrom(id: string, known: Omit<Journal, "facts" | "damage">): Promise<Journal> {
-    const read = { ...known, facts: [] as Fact[] };
+  async #journalFrom(id: string, known: Omit<Journal, "facts" | "lengths" | "damage">): Promise<Journal> {
+    const read = { ...known, facts: [] as Fact[], lengths: [] as number[] };
     const damaged = (): Journal => ({
       ...read,
       damage: `Entry ${read.entries} of the journal is missing or damaged`,
@@ -186,6 +188,7 @@ export class RunStore {
         const facts = key === this.keys.log(id, read.entries) ? factsIn(value) : undefined;
         if (facts === undefined) return damaged();
         read.facts.push(...facts);
+        read.lengths.push(facts.length);
         read.entries++;
         read.bytes += value.length;
         read.revision = revision;

@@ -68,7 +68,13 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
 }
 
 /** Returns the command that retries a group of failed runs. For various errors, it also takes the step's other groups. */
-export function retryCommand({ service, workflow }: WorkflowOverview, { group, step }: FailureGroup): string {
+export function retryCommand(
+  { service, workflow }: WorkflowOverview,
+  { group, step, parent }: FailureGroup,
+): string {
+  if (parent !== undefined) {
+    return `muon workflows ${service} ${parent} --state failed   # retry their parents`;
+  }
   const ofStep = step === undefined ? "--state failed" : `--step=${shellWord(step)}`;
   return `muon workflows retry ${service} ${workflow} ${group === undefined ? ofStep : `--group ${group}`}`;
 }

@@ -90,9 +90,9 @@ function workflowRow(overview, isChosen) {
  * @param {WorkflowOverview} overview
  * @param {(filter: RunCriteria, action?: BulkAction) => void} choose
  */
-function failuresOf({ failed = 0, failures = [] }, choose) {
+function failuresOf({ service, failed = 0, failures = [] }, choose) {
   const rest = failures.reduce((sum, { count }) => sum - count, failed);
-  const row = (/** @type {FailureGroup} */ { group, step, error, count, latest, isFault }) => {
+  const row = (/** @type {FailureGroup} */ { group, step, error, count, latest, isFault, parent }) => {
     /** @type {RunCriteria} */
     const filter = group === undefined ? { state: "failed", step } : { state: "failed", group };
     return html`
@@ -103,7 +103,9 @@ function failuresOf({ failed = 0, failures = [] }, choose) {
         )}</small></p>
         <div class="actions">
           <button type="button" onClick=${() => choose(filter)}>List</button>
-          <button type="button" onClick=${() => choose(filter, "retry")}>Retry…</button>
+          ${parent === undefined
+            ? html`<button type="button" onClick=${() => choose(filter, "retry")}>Retry…</button>`
+            : html`<a href=${linkTo(service, parent)}>Retry their parents</a>`}
         </div>
       </li>
     `;

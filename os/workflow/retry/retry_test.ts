@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { MuonError } from "../../mod.ts";
-import { VirtualFiles } from "../../testing.ts";
-import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
-import { workflows } from "../mod.ts";
+import { MuonError } from "../../../mod.ts";
+import { VirtualFiles } from "../../../testing.ts";
+import { away, DAY, MINUTE, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
+import { workflows } from "../../mod.ts";
 
 const ONCE = { retry: { attempts: 1 } };
 const refused = (detail) => ({ status: "failed_precondition", detail });
@@ -80,6 +80,69 @@ describe("a retry", () => {
     mail.isFixed = true;
     await run().retry();
     assert.deepEqual(await world.until(run().result()), [1, "mailed"]);
+  });
+
+  test("rescues a step whose error the method has awaited only after another step", async () => {
+    await using world = new WorkflowWorld();
+    const mail = bug();
+    const { run } = await world.node(async (_, flow) => {
+      const mailed = flow.step("mail", mail.work);
+      return [
+        await flow.step("slow", () => world.sleep(10).then(() => 1)),
+        await flow.step("next", () => 2),
+        await mailed,
+      ];
+    });
+    await run().start();
+    assert.equal(await world.state(run(), 10), "failed");
+    mail.isFixed = true;
+    await run().retry();
+    assert.deepEqual(await world.until(run().result()), [1, 2, "mailed"]);
+  });
+
+  test("is refused if the method has reacted to the error with a step, unless the new code goes on from there", async () => {
+    await using world = new WorkflowWorld();
+    const mail = bug();
+    let rethrows = true;
+    const { run } = await world.node((_, flow) =>
+      flow.step("mail", mail.work).catch(async (error) => {
+        await flow.step("alert", () => {});
+        return rethrows ? Promise.reject(error) : "alerted";
+      })
+    );
+    await run().start();
+    assert.equal(await world.state(run()), "failed");
+    mail.isFixed = true;
+    await assert.rejects(run().retry(), refused(/it has gone on after the error of the step "mail"/));
+    rethrows = false;
+    await run().retry();
+    assert.deepEqual([await world.until(run().result()), mail.keys.length], ["alerted", 1]);
+  });
+
+  test("of an earlier error is refused by a node whose code is older than the run", async () => {
+    await using world = new WorkflowWorld();
+    const method = async (_, flow) => {
+      const mailed = flow.step("mail", bug().work);
+      await flow.sleep("pause", 10);
+      await mailed;
+    };
+    const newer = await world.node(method, { version: 2 });
+    await newer.run().start();
+    await world.clock.advance(10);
+    await newer.stop();
+    const { run } = await world.node(method);
+    await assert.rejects(run().retry(), refused(/gone on after the error/));
+  });
+
+  test("is refused if the journal lacks an entry", async () => {
+    for (const index of [1, 3]) {
+      await using world = new WorkflowWorld();
+      const { run } = await world.node((_, flow) => flow.step("mail", bug().work));
+      await run().start();
+      await world.clock.advance(0);
+      world.memory.commit([{ key: `muon.flow/log/shop/order/1/00000${index}`, value: null }]);
+      await assert.rejects(run().retry(), refused(/its journal is damaged/));
+    }
   });
 
   test("rescues a run whose method has thrown by mistake", async () => {

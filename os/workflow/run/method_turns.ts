@@ -1,0 +1,25 @@
+/**
+ * Gives the method of a workflow its turns of the event loop.
+ *
+ * @module
+ */
+
+import type { Logger } from "../../../runtime/system/log.ts";
+import type { EngineParts } from "../parts.ts";
+import type { ReplayOptions } from "../replay/replay.ts";
+
+/** A helper of the method may fail days before the method awaits it. That must not end the process in every replay. */
+export function methodTurns(
+  { system: { platform }, nextTurn }: EngineParts,
+  log: Logger,
+): ReplayOptions["inTurn"] {
+  const report = (error: unknown): void =>
+    log.warn("a promise was rejected before it was awaited", { error });
+  return (continueMethod) => {
+    if (platform.containRejections !== undefined) {
+      return platform.containRejections(continueMethod, { endOfTurn: nextTurn, report });
+    }
+    continueMethod();
+    return nextTurn();
+  };
+}
