@@ -24,6 +24,10 @@ describe('with onFault: "block"', () => {
     "a typo": [() => undefined.mail, /undefined/],
     "unimplemented": [() => fail("unimplemented"), /unimplemented/],
     "unauthenticated": [() => fail("unauthenticated"), /unauthenticated/],
+    "a misspelt field in a call": [
+      (ctx) => ctx.client("shop").orderStatus({ di: "1" }),
+      /does not fit its schema/,
+    ],
     "an output that cannot be encoded": [() => new Response("ok"), /cannot be recorded/],
     "an output that is too large": [() => "x".repeat(300_000), /cannot be recorded/],
   };

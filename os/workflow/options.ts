@@ -66,10 +66,10 @@ export interface WorkflowOptions<
   readonly retention?: number;
   /**
    * What a fault does that only a deploy or an operator can mend: a step has used up its default attempts, gets
-   * `unimplemented` or `unauthenticated`, or returns an output that cannot be recorded; or the journal is full. With `fail`,
-   * the step throws or the run fails. With `block`, the run is blocked, and nothing is undone.
+   * `unimplemented` or `unauthenticated`, sends a value that a schema refuses, or returns an output that cannot be recorded; or
+   * the journal is full. With `fail`, the step throws or the run fails. With `block`, the run is blocked, and nothing is undone.
    *
-   * @default {"fail"}
+   * @default {"fail", or for a child what its parent has}
    */
   readonly onFault?: "block" | "fail";
   /**

@@ -188,7 +188,10 @@ export class Attempt implements Carrier {
     if (this.#scope.onFault !== "block" || type === "undo") return false;
     if (isLast && hasOwnAttempts) return false;
     if (isFailure(error)) return isLast;
-    return hasReturned || (SETUP_FAULTS.includes(error.status) && declaredOf(error) === undefined);
+    // A value that a schema refuses is seldom an answer: a field is misspelt, or two services have different releases.
+    const isMisfit = error.details?.some((detail) => detail.type === "muon.Issues") === true;
+    return hasReturned ||
+      ((isMisfit || SETUP_FAULTS.includes(error.status)) && declaredOf(error) === undefined);
   }
 
   #factOf(error: MuonError, chosenPause: () => number | undefined): TaskFact {
