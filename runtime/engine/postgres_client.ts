@@ -22,6 +22,8 @@ const BACKOFF = 0.2;
 const SHRUNK = 60_000;
 /** The number of prepared statements that a pool runs before the server plans them again. */
 const PLAN_USES = 1_000;
+/** How often a pool tries to reach all connections that have such plans. */
+const DISCARD_ROUNDS = 5;
 
 /** The open clients of each process. */
 const CLIENTS = new WeakMap<Clock, Set<PostgresClient>>();
@@ -130,8 +132,7 @@ export class PostgresClient {
 
   /**
    * The server keeps a statement's plan until the table is next analyzed. A plan that was made for a small table scans
-   * all rows, however large the table has become. So the plans are discarded from time to time. The package chooses the
-   * connection for each `DISCARD`, and a busy connection that it passes over has to wait for a later turn.
+   * all rows, however large the table has become. So the plans are discarded from time to time.
    */
   readonly #usedPlan = (result: Result<unknown>): void => {
     this.#succeeded(result);
@@ -139,8 +140,17 @@ export class PostgresClient {
     connections.add(result.state.pid);
     if (++this.#planned.uses < PLAN_USES) return;
     this.#planned = { uses: 0, connections: new Set() };
-    for (const _ of connections) void this.query("DISCARD PLANS", [], false);
+    this.#discardPlans(connections).catch(() => {});
   };
+
+  /** The package chooses the connection for each `DISCARD`, and may pass over a busy connection. A closed one is never reached. */
+  async #discardPlans(connections: Set<number>): Promise<void> {
+    const length = connections.size;
+    for (let round = 0; round < DISCARD_ROUNDS && connections.size > 0; round++) {
+      const results = await Promise.all(Array.from({ length }, () => this.query("DISCARD PLANS", [], false)));
+      for (const { state } of results) connections.delete(state.pid);
+    }
+  }
 
   /** Version 3 of the package fails a statement for which its pool cannot grow. */
   readonly #failed = (error: unknown): void => {

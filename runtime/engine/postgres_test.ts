@@ -101,6 +101,26 @@ test("after 1,000 prepared statements, plans are discarded once for each connect
   assert.equal(await discardsDuring(1_000), 1);
 });
 
+test("a connection that was passed over gets a further DISCARD, but a closed connection only a few", async () => {
+  for (const [reached, expected] of [[[0, 1], 2], [[0, 0, 0, 1], 4], [[], 10]]) {
+    let discards = 0;
+    const respond = (statement, [pid]) =>
+      Promise.resolve({ state: { pid: statement === "DISCARD PLANS" ? reached[discards++] ?? 0 : pid } });
+    const client = new PostgresClient({
+      postgres: () => ({
+        unsafe: (statement, parameters) => ({ execute: () => respond(statement, parameters) }),
+      }),
+      server: "db",
+      settings: {},
+      connections: 2,
+      clock: new VirtualClock(),
+      onClose() {},
+    });
+    for (let n = 0; n < 1_100; n++) await client.query("SELECT", [n % 2], true);
+    assert.equal(discards, expected);
+  }
+});
+
 test("a connection that completes statements does not hide the silence of another", async () => {
   const { client, pools } = recordingClient();
   const echo = createServer((socket) => socket.on("error", () => {}).pipe(socket)).listen(0, "127.0.0.1");
