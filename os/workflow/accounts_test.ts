@@ -4,8 +4,10 @@ import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { bearer, statusOf } from "../../tests/support/auth_world.ts";
+import { debugAsOwner } from "../../tests/support/owner_debug.ts";
 import { DAY, WorkflowWorld } from "../../tests/support/workflow_world.ts";
 import { accountOf, allow, allowAnyone, auth, starterOf, workflowCallOf } from "../mod.ts";
+import { joined } from "./inspect/messages.ts";
 import { RUN_ID } from "./schemas.ts";
 import { isOwned, publicId, storedId } from "./store/run_id.ts";
 
@@ -162,6 +164,9 @@ describe("with perAccount", () => {
     const callers = [await login(node, "ada"), await login(node, "bob")];
     for (const caller of callers) await node.run().start(undefined, caller);
     await world.clock.advance(0);
+    const request = { workflow: "order", action: "export", id: "1", account: "ada" };
+    const { facts } = await joined(await debugAsOwner(world, "Debug.Workflows", request));
+    assert.deepEqual(facts.at(-1).child, { workflow: "pack", id: "r" }, "An export names no account");
     for (const caller of callers) await node.client.pack("r").send("go", undefined, caller);
     assert.deepEqual(await Promise.all(callers.map((caller) => node.run().result(caller))), [
       "r of ada",

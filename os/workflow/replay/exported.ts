@@ -22,6 +22,7 @@ export function exportJournal(
     ...run,
     facts: facts.map((fact) => ({
       ...fact.kind === "start" ? { kind: fact.kind, time: fact.time } : fact,
+      ..."child" in fact && { child: { workflow: fact.child!.workflow, id: fact.child!.id } },
       value: fact.value && toBase64(fact.value),
     })),
   };
