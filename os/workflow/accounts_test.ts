@@ -201,6 +201,17 @@ describe("with perAccount", () => {
     assert.equal(await world.until(run("1", { account: "ada" }).result()), true);
   });
 
+  test("an operator who names no account is told the first ten that have the id", async () => {
+    await using world = new WorkflowWorld();
+    const { run } = await world.node(() => {}, { perAccount: true });
+    for (let n = 0; n < 11; n++) await run("1", { account: `user ${n}` }).start();
+    const show = async () =>
+      await joined(
+        await debugAsOwner(world, "Debug.Workflows", { workflow: "order", action: "show", id: "1" }),
+      );
+    await assert.rejects(show(), /These have a run "1": ("user \d+", ){10}and maybe others/);
+  });
+
   test("must be true or false", async () => {
     await using world = new WorkflowWorld();
     await assert.rejects(world.node(report, { perAccount: "yes" }), /perAccount must be true or false/);

@@ -443,6 +443,30 @@ describe("a retry", () => {
     assert.deepEqual([coupons.toSorted(), world.keys("gate")], [[0, 1, 2, 3], []]);
   });
 
+  test("leaves the parent able to cancel its child a second time", async () => {
+    await using world = new WorkflowWorld();
+    let isFixed = false;
+    const { run, client } = await family(
+      world,
+      (_, flow) =>
+        Promise.all([
+          flow.call("parcel", "pack", 1, { id: "p" }),
+          flow.sleep("pause", 1).then(() => isFixed || soldOut()),
+        ]),
+      sleepsADay,
+    );
+    await run().start();
+    assert.equal(await world.state(run(), 1), "failed");
+    isFixed = true;
+    await run().retry();
+    assert.equal(await world.state(client.pack("p")), "waiting");
+    await run().cancel();
+    assert.deepEqual([await world.state(run()), await world.state(client.pack("p"))], [
+      "canceled",
+      "canceled",
+    ]);
+  });
+
   test("is refused if a child that the parent has canceled has undone a step", async () => {
     await using world = new WorkflowWorld();
     const { run } = await family(

@@ -57,6 +57,18 @@ describe('with onFault: "block"', () => {
     });
   }
 
+  test("an undo that meets a fault still waits for an operator", async () => {
+    await using world = new WorkflowWorld();
+    let undos = 0;
+    const undo = () => ++undos && fail("unimplemented");
+    const { run } = await world.node(
+      (_, flow) => flow.step("charge", () => fail("not_found"), { undo }),
+      BLOCK,
+    );
+    await run().start();
+    assert.deepEqual([await world.state(run(), 3 * HOUR), undos], ["blocked", 1]);
+  });
+
   test("a blocked step is tried with its key after growing delays, and a cancellation undoes its run", async () => {
     await using world = new WorkflowWorld();
     const effects = [];

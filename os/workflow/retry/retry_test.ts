@@ -209,6 +209,23 @@ describe("a retry", () => {
     }
   });
 
+  test("whose commit meets another change is planned again", async () => {
+    await using world = new WorkflowWorld();
+    const mail = bug();
+    const node = await world.node((_, flow) => flow.step("mail", mail.work));
+    await node.run().start();
+    await world.clock.advance(0);
+    mail.isFixed = true;
+    node.around = (perform, { name }) => {
+      if (name !== "commit") return perform();
+      node.around = (next) => next();
+      world.changeHead({});
+      return perform();
+    };
+    await node.run().retry();
+    assert.equal(await world.state(node.run()), "done");
+  });
+
   test("between the two reads of result lets the caller wait for the new end", async () => {
     await using world = new WorkflowWorld();
     const mail = bug();
