@@ -65,7 +65,8 @@ export function ledgersWith(
       });
       if (posting.entry === DECLINED) throw new MuonError("aborted", "declined");
       if (posting.entry === ENDLESS) await flow.sleep("endless", 1e9);
-      if (posting.entry % 2 === 1) await flow.step("typo", typo);
+      // The first entries of some ledgers pass, so that they meet the bug in `mail`.
+      if ((Number(posting.id) + posting.entry) % 2 === 1) await flow.step("typo", typo);
     }
 
     @Workflow({ input: Posting, lease, limit: { by: ({ id }) => `${Number(id) % 2}`, runs: 1 } })
