@@ -201,7 +201,7 @@ describe("with perAccount", () => {
     assert.equal(await world.until(run("1", { account: "ada" }).result()), true);
   });
 
-  test("an operator who names no account is told the first ten that have the id", async () => {
+  test("without an account, the error lists the first ten accounts that have the id", async () => {
     await using world = new WorkflowWorld();
     const { run } = await world.node(() => {}, { perAccount: true });
     for (let n = 0; n < 11; n++) await run("1", { account: `user ${n}` }).start();

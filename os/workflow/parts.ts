@@ -37,7 +37,7 @@ export interface EngineParts {
 export interface Sibling {
   /** What all parts of that engine share. */
   readonly parts: EngineParts;
-  /** Is told what another workflow has committed, so that a run need not wait for the next look. */
+  /** Receives the changes that another workflow commits, so that a run need not wait for the next poll. */
   readonly worker: {
     readonly method: WorkflowMethod | undefined;
     expect(time?: number): void;

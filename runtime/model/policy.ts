@@ -100,8 +100,8 @@ export const LIMITS: Required<Limits> = {
 };
 
 /**
- * Whether a node's `maxStreams` limits all that one caller runs there, and not only one connection. Whoever lowers the
- * limit wants further calls to wait.
+ * Whether a node's `maxStreams` limits all that one caller runs there, and not only one connection. A lower limit
+ * is meant to make further calls wait.
  */
 export function limitsCaller(maxStreams: number): boolean {
   return maxStreams < LIMITS.maxStreams;
