@@ -120,6 +120,7 @@ describe("a run that restarts", () => {
     first.around = (perform) => perform();
     await first.run().send("add", 0);
     assert.equal(await world.until(first.run().result()), 40);
+    assert.deepEqual([(await first.run().status()).restarts, world.logged(/run blocked/)], [1, []]);
   });
 
   test("takes the version of its node, and older code leaves it alone", async () => {

@@ -292,6 +292,20 @@ test("a run that has restarted keeps the unread signals that a node of preview 4
   assert.deepEqual(await restore(world, moments, () => at), { repairs: 0, losses: new Map() });
 });
 
+test("a head from before a restart does not offer a signal of preview 4 a second time", async () => {
+  const moments = await record(sendsSix, collects);
+  const early = momentWhen(moments, "1", ({ inbox }) => inbox.length > 0);
+  const restarted = momentWhen(moments, "1", ({ restarts }) => restarts === 1);
+  for (const [key, value] of moments[early]) {
+    if (key.includes("/in/")) moments[early].set(key, encode({ ...decode(value), restarts: undefined }));
+  }
+  const [taken] = decode(moments[early].get("muon.flow/run/shop/order/1")).inbox;
+  await using world = new WorkflowWorld();
+  await restore(world, moments, (key) => key.includes("/log/") ? restarted : early);
+  const { restarts, inbox } = world.head();
+  assert.deepEqual([restarts, inbox.some(({ digest }) => digest === taken.digest)], [1, false]);
+});
+
 test("a run goes back to its first version if its journal lacks the restart, and ignores the restart of another run", async () => {
   const moments = await record(sendsSix, collects);
   const restarted = momentWhen(moments, "1", ({ restarts }) => restarts === 1);
