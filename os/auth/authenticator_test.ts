@@ -75,12 +75,12 @@ describe("tokens", () => {
     assert.equal(await after(0), "ok 4");
   });
 
-  test("the accounts of the latest 10,000 tokens are kept, and no handler can change one", async () => {
+  test("the accounts of the latest 32,768 short tokens are kept, and no handler can change one", async () => {
     await using world = new AuthWorld();
     const tokens = (await world.mesh(withProvider())).use(auth);
     const first = await tokens.verify("first");
     assert.throws(() => first.scopes.push("admin"), TypeError);
-    for (let count = 1; count < 10_000; count++) await tokens.verify(String(count));
+    for (let count = 1; count < 32_768; count++) await tokens.verify(String(count));
     assert.equal(await tokens.verify("first"), first);
     await tokens.verify("last");
     assert.notEqual(await tokens.verify("first"), first);

@@ -46,6 +46,9 @@ export interface Jwk {
   readonly [parameter: string]: unknown;
 }
 
+/** Imported public keys. Importing a key costs almost as much as verifying a signature with it. */
+const keySets = new WeakMap<object, ReturnType<typeof import("jose").createLocalJWKSet>>();
+
 /**
  * Verifies the signature and the times of a token, and returns its claims.
  *
@@ -64,7 +67,10 @@ export async function verifyJwt(
       const keys = await keysFor(typeof header.kid === "string" ? header.kid : undefined);
       // Only from here on, because `keysFor` may wait for a virtual clock.
       void clock.outside?.(verifying.catch(() => {}));
-      return await createLocalJWKSet({ keys: [...keys] })(header);
+      // The store returns a new list for each token, but the same key.
+      const identity = keys.length === 1 ? keys[0]! : keys;
+      if (!keySets.has(identity)) keySets.set(identity, createLocalJWKSet({ keys: [...keys] }));
+      return await keySets.get(identity)!(header);
     }, {
       algorithms: ALGORITHMS,
       clockTolerance: atAnyTime ? Number.MAX_SAFE_INTEGER : CLOCK_TOLERANCE,

@@ -9,8 +9,12 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { deepFreeze } from "../freeze.ts";
 import { type Account, invalidToken, type VerifiedToken } from "./auth.ts";
 
-/** Maximum number of entries of a cache. */
+/** Maximum number of entries of a cache. A {@link TokenCache} may have more, within {@link TOKEN_BYTES}. */
 const MAX_CACHED = 10_000;
+/** A {@link TokenCache} grows beyond {@link MAX_CACHED} entries as long as its tokens have at most this many bytes. */
+const TOKEN_BYTES = 33_554_432;
+/** Least bytes that a token counts, because a short token may stand for a large account. */
+const LEAST_BYTES = 1_024;
 
 /** Adds an entry to a cache. A full cache drops its oldest entry. */
 export function remember<T>(cache: Map<string, T>, key: string, value: T): void {
@@ -36,6 +40,7 @@ export class TokenCache {
   readonly #clock: Clock;
   /** By the whole value of `authorization`, so that a known token needs no parsing. */
   readonly #tokens = new Map<string, VerifiedToken>();
+  #bytes = 0;
 
   constructor(verifier: Verifier, clock: Clock) {
     this.#verifier = verifier;
@@ -66,17 +71,33 @@ export class TokenCache {
     const verified = await this.#verifier.verifyExpired(tokenIn(authorization, this.#verifier.scheme)!);
     if (verified === undefined) return admitted;
     // Whatever the provider says, this entry must admit no new call.
-    remember(this.#tokens, authorization, { ...verified, expires: 0 });
+    this.#remember(authorization, { ...verified, expires: 0 });
     return deepFreeze(verified.account);
   }
 
   async #learn(authorization: string): Promise<Account> {
-    this.#tokens.delete(authorization);
+    this.#forget(authorization);
     const { scheme } = this.#verifier;
     const token = tokenIn(authorization, scheme);
     if (token === undefined) throw invalidToken(`send it as authorization: ${scheme} TOKEN`);
     const verified = await this.#verifier.verify(token);
-    remember(this.#tokens, authorization, verified);
+    this.#remember(authorization, verified);
     return deepFreeze(verified.account);
+  }
+
+  /** Adds a token. A large cache drops its oldest tokens if they have expired, or if it needs their room. */
+  #remember(authorization: string, verified: VerifiedToken): void {
+    this.#forget(authorization);
+    this.#bytes += Math.max(authorization.length, LEAST_BYTES);
+    while (this.#tokens.size >= MAX_CACHED) {
+      const [oldest, { expires }] = this.#tokens.entries().next().value!;
+      if (this.#bytes <= TOKEN_BYTES && expires > this.#clock.wall()) break;
+      this.#forget(oldest);
+    }
+    this.#tokens.set(authorization, verified);
+  }
+
+  #forget(authorization: string): void {
+    if (this.#tokens.delete(authorization)) this.#bytes -= Math.max(authorization.length, LEAST_BYTES);
   }
 }

@@ -14,6 +14,13 @@ const UNREAD_METADATA =
 /** The accepted failures, sorted by file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
+    file: "os/auth/authenticator_test.ts",
+    test: "the accounts of the latest 10,000 tokens are kept, and no handler can change one",
+    kind: "private detail",
+    reason:
+      "The test expects the 10,001st token to push the first out of the cache. The cache now keeps 32,768 short tokens.",
+  },
+  {
     file: "os/outbox/mysql_outbox_test.ts",
     test: "locks and leases have the names that other releases use",
     kind: "private detail",
