@@ -4,6 +4,7 @@
  * @module
  */
 
+import { utf8Length } from "../util/bytes.ts";
 import { type Traced, traceIdOf, TRACEPARENT } from "./trace.ts";
 
 /** Accepted forms of metadata: a Metadata object, a plain object, or pairs of key and value. */
@@ -268,15 +269,4 @@ function checkedValue(key: string, value: unknown): string {
     throw new TypeError(`Metadata value of "${key.toLowerCase()}" must hold no control character`);
   }
   return value;
-}
-
-function utf8Length(text: string): number {
-  let length = text.length;
-  for (let i = 0; i < text.length; i++) {
-    const unit = text.charCodeAt(i);
-    if (unit < 0x80) continue;
-    // A surrogate pair takes four bytes, two for each half.
-    length += unit < 0x800 || (unit >= 0xd800 && unit < 0xe000) ? 1 : 2;
-  }
-  return length;
 }

@@ -46,6 +46,22 @@ export function utf8Into(
   return encoder.encodeInto(text, into);
 }
 
+/** Longest text that a loop measures faster than the native encoder, in UTF-16 units. */
+const SHORT_TEXT = 64;
+/** Texts are encoded into this buffer to measure them, because allocating an array costs more than encoding. */
+let scratch: Uint8Array | undefined;
+
+/** Returns the number of bytes that {@link utf8} makes of a text. */
+export function utf8Length(text: string): number {
+  if (text.length <= SHORT_TEXT) {
+    let units = 0;
+    for (let i = 0; i < text.length; i++) units |= text.charCodeAt(i);
+    if (units < 0x80) return text.length;
+  }
+  const { read, written } = utf8Into(text, scratch ??= new Uint8Array(16_384));
+  return read === text.length ? written : utf8(text).length;
+}
+
 /**
  * Decodes UTF-8.
  *

@@ -12,6 +12,7 @@ import {
   toBase64Url,
   toHex,
   utf8,
+  utf8Length,
 } from "./bytes.ts";
 
 test("text becomes bytes and text again, a byte order mark included", () => {
@@ -64,6 +65,16 @@ test("hex in either case and base64 for URLs agree with Buffer", () => {
     assert.deepEqual([toHex(bytes), toBase64Url(bytes)], [hex, url]);
     for (const read of [fromHex(hex), fromHex(hex.toUpperCase()), fromBase64Url(url)]) {
       assert.deepEqual(read, bytes);
+    }
+  }
+});
+
+test("utf8Length counts the bytes of any text, also of unpaired surrogates", () => {
+  for (const letter of ["a", "\x7f", "\x80", "é", "緑", "🎁", "\ud800"]) {
+    for (const count of [0, 1, 64, 65, 5_461, 5_462, 16_384, 16_385]) {
+      for (const each of [letter.repeat(count), letter + "a".repeat(count), "a".repeat(count) + letter]) {
+        assert.equal(utf8Length(each), utf8(each).length);
+      }
     }
   }
 });

@@ -25,7 +25,7 @@ const NAMES: Readonly<Record<number, string>> = {
   [frames.GOAWAY]: "GOAWAY",
 };
 
-const UNLIMITED = { maxMetadata: Infinity, keys: Infinity };
+const UNLIMITED = { maxMetadata: Infinity, keys: Infinity, tokens: Infinity };
 
 /**
  * Describes the messages of one peer. Pass them in the order in which they were sent.

@@ -12,7 +12,7 @@ import type { System } from "../../system/platform.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import type { CallHandler, Connection, DialOptions, IncomingCall } from "../transport.ts";
 import type { IdleContext } from "./idle.ts";
-import { HELD_FOR_STRANGERS, type WireOptions, wireOptions } from "./limits.ts";
+import { CROWD, HELD_FOR_STRANGERS, type WireOptions, wireOptions } from "./limits.ts";
 import { type ConnectionContext, MuonConnection } from "./connection.ts";
 
 /** Options of a transport over muon.v1. */
@@ -43,7 +43,12 @@ export class ConnectionFactory {
   readonly #context: ConnectionContext;
   /** The same for connections that clients opened. */
   readonly #listening: ConnectionContext;
+  /** The same two, for connections that open while many others are open. */
+  readonly #crowded: Readonly<Record<"dialling" | "listening", ConnectionContext>>;
   readonly #idling: IdleContext;
+  /** Number of open connections that this side opened. */
+  #dialled = 0;
+  readonly #dialledGone = (): void => void this.#dialled--;
 
   /** @throws {RangeError} If an option is out of range. The message names the option. */
   constructor(from: MuonOptions) {
@@ -59,6 +64,7 @@ export class ConnectionFactory {
       node: from.node ?? "",
     };
     this.#listening = { ...this.#context, options: wireOptions(given, HELD_FOR_STRANGERS) };
+    this.#crowded = { dialling: withFewTokens(this.#context), listening: withFewTokens(this.#listening) };
     this.#idling = { clock: from.system.clock, wheel: this.#context.wheel };
   }
 
@@ -68,7 +74,9 @@ export class ConnectionFactory {
     options: { readonly peer: Peer } & Pick<DialOptions, "accept" | "extra">,
   ): MuonConnection {
     const { peer, accept, extra } = options;
-    return new MuonConnection(socket, this.#context, {
+    const context = this.#dialled++ < CROWD.connections ? this.#context : this.#crowded.dialling;
+    return new MuonConnection(socket, context, {
+      gone: this.#dialledGone,
       peer,
       accept: accept ?? unimplemented,
       dialler: true,
@@ -78,7 +86,11 @@ export class ConnectionFactory {
     });
   }
 
-  /** Creates a connection over a socket that a client opened. */
+  /**
+   * Creates a connection over a socket that a client opened.
+   *
+   * @param others How many other connections the listener has.
+   */
   accepted(
     socket: MessageSocket,
     options: {
@@ -86,9 +98,16 @@ export class ConnectionFactory {
       readonly accept: CallHandler;
       readonly gone: (connection: MuonConnection) => void;
     },
+    others = 0,
   ): MuonConnection {
-    return new MuonConnection(socket, this.#listening, { ...options, dialler: false });
+    const context = others < CROWD.connections ? this.#listening : this.#crowded.listening;
+    return new MuonConnection(socket, context, { ...options, dialler: false });
   }
+}
+
+function withFewTokens(context: ConnectionContext): ConnectionContext {
+  const { options } = context;
+  return { ...context, options: { ...options, tokens: Math.min(options.tokens ?? 0, CROWD.tokens) } };
 }
 
 /** The connections that clients opened, and their graceful shutdown. */
@@ -124,7 +143,11 @@ export class ServerConnections implements AsyncDisposable {
    */
   add(socket: MessageSocket, peer: Peer): void {
     const { maxConnections } = this.#maker.options;
-    const connection = this.#maker.accepted(socket, { peer, accept: this.#accept, gone: this.#gone });
+    const connection = this.#maker.accepted(
+      socket,
+      { peer, accept: this.#accept, gone: this.#gone },
+      this.size,
+    );
     this.#connections.add(connection);
     if (this.#draining) void connection.drain().then(() => connection[Symbol.asyncDispose]());
     else if (this.#connections.size > maxConnections) {

@@ -72,7 +72,15 @@ export const MIXED_TRACES = "mixed-traces";
 export interface Hello extends
   Pick<
     WireOptions,
-    "maxMessage" | "maxMetadata" | "maxStreams" | "window" | "fragment" | "routes" | "keys" | "reassembly"
+    | "maxMessage"
+    | "maxMetadata"
+    | "maxStreams"
+    | "window"
+    | "fragment"
+    | "routes"
+    | "keys"
+    | "reassembly"
+    | "tokens"
   > {
   /** Name of the program, for people to read. */
   readonly agent: string;
@@ -97,6 +105,7 @@ const NUMBERS = [
   [7, "keys"],
   [8, "maxMetadata"],
   [REASSEMBLY, "reassembly"],
+  [14, "tokens"],
 ] as const;
 const TEXTS = [[9, "agent"], [10, "node"]] as const;
 const FEATURES = 11;
@@ -122,7 +131,7 @@ export function writeHello(writer: Writer, hello: Hello, trace?: Uint8Array): vo
     writer.raw(trace);
   }
   writeNumber(writer, 1, VERSION);
-  for (const [field, name] of NUMBERS) writeNumber(writer, field, hello[name]);
+  for (const [field, name] of NUMBERS) writeNumber(writer, field, hello[name] ?? 0);
   for (const [field, value] of texts) {
     writer.varint(field);
     writer.varint(value.length);
@@ -174,6 +183,7 @@ function parseHello(reader: Reader): Hello {
     keys: 0,
     maxMetadata: 16_384,
     reassembly: 0,
+    tokens: 0,
     agent: "",
     node: "",
     features: NONE,

@@ -12,6 +12,7 @@ import type { RequestHeader } from "../transport.ts";
 import { tooManyEntries, tooMuchMetadata } from "../metadata_limit.ts";
 import { MAX_ENTRIES, MAX_NAME, type WireOptions } from "./limits.ts";
 import { ProtocolError, type Reader } from "./reader.ts";
+import { isTokenCommand, TokensIn, TokensOut } from "./token_table.ts";
 import { textRoom, type Writer } from "./writer.ts";
 
 const LITERAL = 0;
@@ -149,13 +150,15 @@ function share(route: Taken): Taken {
 /** The metadata keys that this side has defined for the peer. */
 export class KeysOut {
   readonly #known = new Map<string, number>();
+  #tokens: TokensOut | undefined;
 
   /**
    * Writes metadata. It takes up to `metadataRoom(metadata)` bytes.
    *
    * @param limit How many keys the peer keeps.
+   * @param tokens How many bytes of tokens may be stored at the peer.
    */
-  write(writer: Writer, metadata: Metadata, limit: number): void {
+  write(writer: Writer, metadata: Metadata, limit: number, tokens = 0): void {
     const { pairs } = metadata;
     const known = this.#known;
     writer.varint(metadata.size);
@@ -173,7 +176,11 @@ export class KeysOut {
         }
         writer.text(key);
       }
-      writer.text(pairs[i + 1]!);
+      const value = pairs[i + 1]!;
+      // Other long values, such as `baggage`, often differ in each call, and would only fill the table.
+      if (tokens > 0 && key === "authorization") {
+        (this.#tokens ??= new TokensOut()).write(writer, value, tokens);
+      } else writer.text(value);
     }
   }
 }
@@ -191,6 +198,7 @@ const MEMO = 128;
 /** The metadata keys that the peer has defined. */
 export class KeysIn {
   readonly #known: string[] = [];
+  #tokens: TokensIn | undefined;
   /**
    * The last metadata read, encoded and decoded. It is cached, because most calls of a peer carry the same metadata.
    */
@@ -201,11 +209,11 @@ export class KeysIn {
   /**
    * Reads metadata.
    *
-   * @param limits Most bytes of keys and values, and how many keys are kept.
+   * @param limits Most bytes of keys and values, how many keys are kept, and how many bytes of tokens.
    * @returns The metadata, or its size in bytes if that is above the limit.
    */
-  read(reader: Reader, limits: Pick<WireOptions, "maxMetadata" | "keys">): Metadata | number {
-    const { maxMetadata: limit } = limits;
+  read(reader: Reader, limits: Pick<WireOptions, "maxMetadata" | "keys" | "tokens">): Metadata | number {
+    const { maxMetadata: limit, tokens = 0 } = limits;
     const start = reader.at;
     if (this.#memoLength > 0 && this.#isMemo(reader)) {
       reader.at = start + this.#memoLength;
@@ -218,10 +226,17 @@ export class KeysIn {
       throw new ProtocolError(`metadata has ${count} entries, more than ${MAX_ENTRIES}`);
     }
     const defined = this.#known.length;
+    const changes = this.#tokens?.changes;
     const entries = new Map<string, string>();
     let bytes = 0;
     for (let i = 0; i < count; i++) {
       const key = this.#key(reader, limits.keys);
+      if (tokens > 0 && isTokenCommand(reader)) {
+        const { value, size } = (this.#tokens ??= new TokensIn()).read(reader, tokens);
+        bytes += key.length + size;
+        entries.set(key, value);
+        continue;
+      }
       const value = reader.text(Infinity, "a metadata value");
       if (!isValue(value)) {
         throw new ProtocolError(`the metadata value of "${key}" holds a control character`);
@@ -229,10 +244,13 @@ export class KeysIn {
       bytes += key.length + reader.length;
       entries.set(key, value);
     }
+    const hasStored = this.#tokens?.changes !== changes;
+    // The cached bytes may refer to a number that now belongs to the token of another caller.
+    if (hasStored) this.#memoLength = 0;
     if (bytes > limit) return bytes;
     const metadata = Metadata.trusted(entries);
     // Metadata that defines a key is not cached, because the same bytes would define another key the next time.
-    if (reader.at - start <= MEMO && this.#known.length === defined) {
+    if (reader.at - start <= MEMO && this.#known.length === defined && !hasStored) {
       this.#memoLength = reader.at - start;
       if (this.#memo === EMPTY) this.#memo = new Uint8Array(MEMO);
       for (let i = 0; i < this.#memoLength; i++) this.#memo[i] = reader.bytes[start + i]!;

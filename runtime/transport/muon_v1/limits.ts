@@ -40,6 +40,13 @@ export interface WireOptions extends Pick<Limits, "maxMessage" | "maxMetadata" |
   /** Number of metadata keys kept for the peer. @default {1_024} */
   readonly keys: number;
   /**
+   * Most bytes of tokens that are stored for the peer, and at the peer, so that each is sent only once. 0: none. A
+   * connection that opens while 64 others are open stores at most 4,096 bytes.
+   *
+   * @default {262_144}
+   */
+  readonly tokens?: number;
+  /**
    * Most bytes of incomplete messages, for all calls of the connection together. Large messages wait at the sender
    * until there is room. Must be at least twice `maxMessage`.
    *
@@ -97,7 +104,7 @@ export interface WireOptions extends Pick<Limits, "maxMessage" | "maxMetadata" |
 }
 
 /** The defaults of {@link WireOptions}. */
-export const WIRE: WireOptions = {
+export const WIRE: Required<WireOptions> = {
   maxMessage: LIMITS.maxMessage,
   maxMetadata: LIMITS.maxMetadata,
   maxStreams: LIMITS.maxStreams,
@@ -106,6 +113,7 @@ export const WIRE: WireOptions = {
   slice: 66_560,
   routes: 1_024,
   keys: 1_024,
+  tokens: 262_144,
   reassembly: 67_108_864,
   held: 1_073_741_824,
   unread: 67_108_864,
@@ -121,6 +129,12 @@ export const WIRE: WireOptions = {
 
 /** Default of `held` and `unsent` on connections that clients opened. It is lower, because any client may connect. */
 export const HELD_FOR_STRANGERS = 268_435_456;
+
+/**
+ * A connection that opens while this many others are open stores only a few tokens, so that thousands of connections
+ * need little memory.
+ */
+export const CROWD = { connections: 64, tokens: 4_096 } as const;
 
 /** Largest length of a frame, which is written in three bytes. */
 const MAX_FRAME = 2 ** 24 - 1;
@@ -152,7 +166,7 @@ export function wireOptions(
     if (value === undefined || value === null) continue;
     const least = name === "window" || name === "fragment" || name === "slice"
       ? FLOOR
-      : name === "routes" || name === "keys"
+      : name === "routes" || name === "keys" || name === "tokens"
       ? 0
       : 1;
     if (!Number.isSafeInteger(value) || value < least) {

@@ -106,6 +106,8 @@ export class Sender {
   #frameWriter: Writer | undefined;
   #routes: RoutesOut | undefined;
   #keys: KeysOut | undefined;
+  /** Most bytes of tokens that this side stores at the peer. */
+  #tokens = 0;
   #frames = 0;
   #awake = false;
   #corked = false;
@@ -167,6 +169,7 @@ export class Sender {
   /** Applies the limits of the peer's HELLO. */
   greet(hello: Hello): void {
     this.peer = hello;
+    this.#tokens = Math.min(hello.tokens ?? 0, this.#options.tokens ?? 0);
     this.#fragment = Math.min(hello.fragment, this.#options.fragment);
     this.slice = Math.min(this.#fragment, this.#options.slice);
     this.#admission?.open(hello.reassembly);
@@ -410,7 +413,7 @@ export class Sender {
 
   #write(metadata: Metadata): void {
     if (metadata.size === 0) this.#writer.byte(0);
-    else (this.#keys ??= new KeysOut()).write(this.#writer, metadata, this.peer.keys);
+    else (this.#keys ??= new KeysOut()).write(this.#writer, metadata, this.peer.keys, this.#tokens);
   }
 
   #sent(): void {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EMPTY, utf8 } from "../../util/bytes.ts";
+import { EMPTY, utf8Into, utf8Length } from "../../util/bytes.ts";
 
 /** Size to which the buffer grows, in bytes. It gets larger only if a frame needs more. */
 const SLAB = 65_536;
@@ -105,9 +105,9 @@ export class Writer {
         return;
       }
     }
-    const encoded = utf8(text);
-    this.varint(encoded.length);
-    this.raw(encoded);
+    const size = utf8Length(text);
+    this.varint(size);
+    utf8Into(text, this.#bytes.subarray(this.#at, this.#at += size));
   }
 
   /** Writes bytes as they are. */
