@@ -125,13 +125,13 @@ function commandForNode(script: string, args: readonly string[]): Command {
 }
 
 function commandOf(program: Program, runtime: Runtime): Command {
-  const { script, go, args = [] } = program;
+  const { script, go, args = [], root = ROOT } = program;
   if (script !== undefined && isAbsolute(script)) {
     const options = runtime === "deno" ? ["run", "-A", "--quiet"] : [];
     return { file: binaryOf(runtime), args: [...options, script, ...args], env: {} };
   }
-  if (script !== undefined && runtime === "node") return commandForNode(join(ROOT, "bench", script), args);
-  if (script !== undefined) return runCommand(runtime, join("bench", script), args);
+  if (script !== undefined && runtime === "node") return commandForNode(join(root, "bench", script), args);
+  if (script !== undefined) return runCommand(runtime, join(root, "bench", script), args);
   if (go === undefined) throw new TypeError("A program of a benchmark is a script or a Go module");
   return { file: buildGo(join("bench", go)), args, env: { GOMAXPROCS: "1" } };
 }

@@ -5,7 +5,7 @@
  * | | server | load |
  * | --- | --- | --- |
  * | prints | `ready <address>` | `begin` once it is warm, `end <numbers as JSON>` |
- * | reads | any line: answers `usage <JSON>` | a line after `begin`: measure; one after `end`: end |
+ * | reads | any line: answers `usage <JSON>` | `go`: measure, also once more after `end` |
  *
  * Both end when their standard input does, so that nothing is left of a harness that is gone.
  *
@@ -22,6 +22,8 @@ export interface Settings {
   readonly calls: number;
   /** Calls at a time. */
   readonly inflight: number;
+  /** The length of the warm-up, as a multiple of `calls`. */
+  readonly warmupRounds: number;
   /** A directory that is this run's own, empty at its start: for a registry of files. */
   readonly directory: string;
   /** A folder that all variants and rounds of the question share, for files that take long to build. */
@@ -44,6 +46,7 @@ export function settings(): Settings {
     address: BENCH_ADDRESS,
     calls: Number(BENCH_CALLS),
     inflight: Number(BENCH_INFLIGHT),
+    warmupRounds: Number(process.env.BENCH_WARMUP_ROUNDS ?? 0.25),
     directory: BENCH_DIRECTORY,
     shared: process.env.BENCH_SHARED ?? BENCH_DIRECTORY,
   };
@@ -89,7 +92,7 @@ export function serve(
 }
 
 /**
- * Waits for the harness's word, then measures, and ends the process. Warm up before it.
+ * Waits for the harness's word, then measures, as often as the harness asks, and ends the process. Warm up before it.
  *
  * @param work What is measured. What it gives goes to the question's `figures`, with `cpu` (µs) and `elapsed` (ms) of
  * its run beside.
@@ -99,14 +102,14 @@ export async function measure(work: () => Promise<Readonly<Record<string, number
   input.on("close", () => process.exit(0));
   const lines = input[Symbol.asyncIterator]();
   console.log("begin");
-  await lines.next();
-  const before = cpu();
-  const started = performance.now();
-  const numbers = await work();
-  const elapsed = performance.now() - started;
-  const used = cpu() - before;
-  console.log(`end ${JSON.stringify({ cpu: used, elapsed, ...numbers })}`);
-  await lines.next();
+  while ((await lines.next()).value === "go") {
+    const before = cpu();
+    const started = performance.now();
+    const numbers = await work();
+    const elapsed = performance.now() - started;
+    const used = cpu() - before;
+    console.log(`end ${JSON.stringify({ cpu: used, elapsed, ...numbers })}`);
+  }
   process.exit(0);
 }
 
@@ -114,15 +117,15 @@ export async function measure(work: () => Promise<Readonly<Record<string, number
  * Keeps calls in flight, as many as the settings say, first to warm up, then to measure; then it ends the process.
  *
  * @param call Makes one call and checks its answer: it throws when that is wrong. `n` counts the calls.
- * @param options `calls`, `inflight`: instead of the settings'. `warmup`: calls before; a quarter of `calls` if not
- * given.
+ * @param options `calls`, `inflight`: instead of the settings'. `warmup`: calls before; by default, as many as the
+ * settings say.
  */
 export async function load(
   call: (n: number) => Promise<void>,
   options: { readonly calls?: number; readonly warmup?: number; readonly inflight?: number } = {},
 ): Promise<void> {
   const { calls = settings().calls, inflight = settings().inflight } = options;
-  await loop(call, options.warmup ?? Math.ceil(calls / 4), { inflight });
+  await loop(call, options.warmup ?? Math.ceil(calls * settings().warmupRounds), { inflight });
   const latencies = new Float64Array(calls);
   await measure(async () => {
     const started = performance.now();

@@ -2,7 +2,7 @@
  * Benchmarks: `deno task bench`. See bench/README.md.
  *
  *   deno task bench [question…] [--runtime deno,bun,node] [--rounds N] [--calls N] [--inflight N]
- *                   [--only part,part] [--no-peers] [--quick] [--write | --report]
+ *                   [--only part,part] [--no-peers] [--against COMMIT] [--quick] [--write | --report]
  *
  * @module
  */
@@ -12,6 +12,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { ROOT, type Runtime, RUNTIMES } from "../tools/runtimes.ts";
+import { EarlierCommit } from "./earlier_commit.ts";
 import { page } from "./page.ts";
 import { SECTIONS } from "./page_sections.ts";
 import type { Question, Variant } from "./question.ts";
@@ -37,6 +38,7 @@ const { values: flags, positionals: names } = parseArgs({
     calls: { type: "string" },
     inflight: { type: "string" },
     only: { type: "string" },
+    against: { type: "string" },
     peers: { type: "boolean", default: true },
     quick: { type: "boolean", default: false },
     write: { type: "boolean", default: false },
@@ -70,16 +72,21 @@ async function main(): Promise<void> {
       "Benchmarks need two cores and Linux's taskset; --quick measures nothing and needs neither",
     );
   }
-  if (flags.write && (flags.quick || flags.only !== undefined || !flags.peers)) {
-    throw new RangeError("--write keeps whole runs alone: leave out --quick, --only and --no-peers");
+  if (
+    flags.write && (flags.quick || flags.only !== undefined || !flags.peers || flags.against !== undefined)
+  ) {
+    throw new RangeError(
+      "--write keeps whole runs alone: leave out --quick, --only, --no-peers and --against",
+    );
   }
   if (!flags.quick && busy > 0.3) {
     console.log(`The machine is not quiet: its load was ${busy.toFixed(2)} in the last minute.\n`);
   }
+  using earlier = flags.against === undefined ? undefined : new EarlierCommit(flags.against);
   for (const question of asked) {
     for (const runtime of runtimes) {
       try {
-        await answer(question, runtime);
+        await answer(earlier?.addTo(question) ?? question, runtime);
       } catch (error) {
         // The others are still answered, and what they come to is kept.
         console.error(`${question.name} on ${runtime} failed: ${(error as Error).message}\n`);
@@ -95,7 +102,7 @@ async function answer(question: Question, runtime: Runtime): Promise<void> {
   const calls = asCount("calls", flags.calls) ?? (flags.quick ? question.quickCalls ?? 200 : question.calls);
   const inflight = asCount("inflight", flags.inflight) ?? question.inflight ?? 1;
   const only = (variant: Variant) =>
-    (flags.peers && !flags.quick || variant.kind === "limit" || variant.kind === "muon") &&
+    (flags.peers && !flags.quick || variant.kind !== "peer" && variant.kind !== "go") &&
     (flags.only === undefined || flags.only.split(",").some((part) => variant.name.includes(part)));
   const date = new Date().toISOString();
   const progress = process.stderr.isTTY

@@ -36,6 +36,28 @@ function engines(group: string, measure: string, titles: Readonly<Record<string,
   );
 }
 
+/** Returns a row for each of muon's workloads, compared with the best peer. */
+function workloads(titles: Readonly<Record<string, string>>): Row[] {
+  return Object.entries(titles).flatMap(([question, title]) =>
+    rows(question, "cpu", { [title]: [OWN, PEER] })
+  );
+}
+
+const data: Section = {
+  title: "Calls with an application's data",
+  tables: [{
+    text: "muon, compared with the cheapest of NestJS, Moleculer and Hono.",
+    head: "CPU for a call, µs",
+    rows: workloads(Object.fromEntries([
+      ...["hello", "order", "alone", "page", "text", "rows", "token", "traced", "gateway"].map((
+        row,
+      ) => [`workload_${row}`, row]),
+      ["many_users", "20,000 users"],
+      ...["unicode", "keys", "tree", "bytes"].map((row) => [`shapes_${row}`, row]),
+    ])).map((row) => row.question === "shapes_bytes" ? { ...row, by: undefined } : row),
+  }],
+};
+
 const calls: Section = {
   title: "Calls",
   tables: [{
@@ -82,8 +104,7 @@ muon's extra time pays for encoding, validation, the deadline and the choice of 
   }, {
     text:
       `JSON over HTTP/1.1, on 64 connections. Bare Hono checks no input. muon checks input and output, reads all
-headers as metadata, and finds out which protocol the request uses. The gateway answers a \`GET\` with one path
-parameter by calling a service, whose CPU time is not counted.`,
+headers as metadata, and finds out which protocol the request uses.`,
     head: "the server's CPU for a request, µs",
     rows: [
       ...beside("http_json", "server", {
@@ -91,7 +112,6 @@ parameter by calling a service, whose CPU time is not counted.`,
         "bare Hono": "bare Hono",
         "muon": MUON.full,
       }),
-      ...rows("gateway", "server", { "`muon api`": [OWN] }),
     ],
   }, {
     text:
@@ -352,6 +372,7 @@ memory is measured after garbage collections. The idle services have each called
 
 /** The sections of the page. */
 export const SECTIONS: readonly Section[] = [
+  data,
   calls,
   startUp,
   edge,

@@ -12,6 +12,8 @@ export interface Program {
   readonly script?: string;
   /** Instead of a script: a Go module, by its path from `bench/`. It is built once, and runs with GOMAXPROCS=1. */
   readonly go?: string;
+  /** The tree whose `bench/` has the script. @default The checkout. */
+  readonly root?: string;
   /** What it finds on its command line. @default {[]} */
   readonly args?: readonly string[];
   /** Added to its environment. @default {{}} */
@@ -22,8 +24,11 @@ export interface Program {
 export interface Variant {
   /** Its name in the tables; unique within the question. */
   readonly name: string;
-  /** `limit`: what the machine allows without a framework; `go`: a peer that is not compared with by "the best peer". */
-  readonly kind: "limit" | "muon" | "peer" | "go";
+  /**
+   * `limit`: what the machine allows without a framework; `go`: a peer that is not compared with by "the best peer";
+   * `earlier`: muon at the commit of `--against`.
+   */
+  readonly kind: "limit" | "muon" | "peer" | "go" | "earlier";
   /** Starts first, on core 0. @default None: `load` is all there is. */
   readonly server?: Program;
   /** What measures, on core 1. */
@@ -104,6 +109,15 @@ export interface Question {
   readonly quickCalls?: number;
   /** How often each variant is measured. A round that takes minutes is measured once. @default {3} */
   readonly rounds?: number;
+  /**
+   * If set, each variant's processes stay for all rounds, after a warm-up as long as this many rounds. The variants can
+   * then take many short turns. The load must use `load()`.
+   *
+   * @default None: each round has new processes.
+   */
+  readonly warmupRounds?: number;
+  /** Whether all processes share one core, so that no CPU time is spent on waking another core. @default {false} */
+  readonly sharesCore?: boolean;
   /** Calls at a time. @default {1} */
   readonly inflight?: number;
   /** What is compared, in the tables' order. */

@@ -192,7 +192,7 @@ describe("what figures come to", () => {
     const written = await readFile(new URL("../docs/project/performance.md", import.meta.url), "utf8");
     const words = (text) => text.match(/[\p{L}\d.]+/gu);
     assert.deepEqual(words(written), words(page(SECTIONS, answers)), "run `deno task bench --report`");
-    assert.ok(written.split("\n").length < 340);
+    assert.ok(written.split("\n").length < 380);
   });
 
   test("a section's command measures all that the section shows", async () => {

@@ -1,5 +1,5 @@
 /**
- * Runs a question: every variant in fresh processes, in rounds, the order reversed from one to the next.
+ * Runs a question: every variant in processes of its own, in rounds, the order reversed from one to the next.
  *
  * @module
  */
@@ -58,12 +58,24 @@ export async function run(question: Question, options: RunOptions): Promise<Reco
   const errors = new Map<Variant, string>();
   const shared = await mkdtemp(join(tmpdir(), "muon-bench-"));
   await using _ = { [Symbol.asyncDispose]: () => rm(shared, { recursive: true, force: true }) };
+  await using kept = new AsyncDisposableStack();
+  const warm = new Map<Variant, Started>();
+  const measure = async (variant: Variant): Promise<Figures> => {
+    if (question.warmupRounds === undefined) {
+      await using fresh = await start(question, variant, { ...options, shared });
+      return await fresh.measure();
+    }
+    if (!warm.has(variant)) {
+      warm.set(variant, kept.use(await start(question, variant, { ...options, shared })));
+    }
+    return await warm.get(variant)!.measure();
+  };
   for (let round = 0; round < options.rounds; round++) {
     for (const variant of round % 2 === 0 ? variants : variants.toReversed()) {
       if (errors.has(variant)) continue;
       options.progress?.(`${question.name}, ${options.runtime}, round ${round + 1}: ${variant.name}`);
       try {
-        rounds.get(variant)!.push(await measure(question, variant, { ...options, shared }));
+        rounds.get(variant)!.push(await measure(variant));
       } catch (error) {
         if (variant.kind !== "peer" && variant.kind !== "go") throw error;
         errors.set(variant, (error as Error).message);
@@ -76,60 +88,65 @@ export async function run(question: Question, options: RunOptions): Promise<Reco
   }));
 }
 
-async function measure(
+/** The processes of a variant, once they are warm. */
+interface Started extends AsyncDisposable {
+  /** Measures one round. */
+  measure(): Promise<Figures>;
+}
+
+async function start(
   question: Question,
   variant: Variant,
   options: RunOptions & { readonly shared: string },
-): Promise<Figures> {
+): Promise<Started> {
   const { runtime, pinned = true } = options;
+  await using stack = new AsyncDisposableStack();
   const directory = await mkdtemp(join(tmpdir(), "muon-bench-"));
+  stack.defer(() => rm(directory, { recursive: true, force: true }));
   const calls = Math.ceil((options.calls ?? question.calls) * (variant.share ?? 1));
   const env = {
     BENCH_DIRECTORY: directory,
     BENCH_SHARED: options.shared,
     BENCH_CALLS: String(calls),
     BENCH_INFLIGHT: String(options.inflight ?? question.inflight ?? 1),
+    ...question.warmupRounds !== undefined && { BENCH_WARMUP_ROUNDS: String(question.warmupRounds) },
   };
-  const start = (core: number, address: string, program: Variant["load"]) =>
-    new Child(program, {
-      runtime,
-      core: pinned ? core : undefined,
-      env: { ...env, BENCH_ADDRESS: address },
-    });
-  let server: Child | undefined = undefined;
-  let load: Child | undefined = undefined;
+  const spawn = (core: number, address: string, program: Variant["load"]): Child =>
+    stack.adopt(
+      new Child(program, {
+        runtime,
+        core: pinned ? core : undefined,
+        env: { ...env, BENCH_ADDRESS: address },
+      }),
+      (child) => child.stop(),
+    );
+  const server = variant.server && spawn(question.sharesCore ? 1 : 0, "", variant.server);
+  const load = spawn(1, await server?.expect("ready", PATIENCE.ready) ?? "", variant.load);
+  await load.expect("begin", PATIENCE.measured);
   const usage = async (): Promise<Usage> => {
     if (server === undefined) return { cpu: 0, memory: 0 };
     server.say("usage");
     return JSON.parse(await server.expect("usage", PATIENCE.ready)) as Usage;
   };
-  try {
-    let address = "";
-    if (variant.server !== undefined) {
-      server = start(0, "", variant.server);
-      address = await server.expect("ready", PATIENCE.ready);
-    }
-    load = start(1, address, variant.load);
-    await load.expect("begin", PATIENCE.measured);
-    const begin = await usage();
-    load.say("go");
-    const numbers = JSON.parse(await load.expect("end", PATIENCE.measured)) as Record<string, number>;
-    const end = await usage();
-    load.say("done");
-    const figures = question.figures({
-      load: numbers,
-      serverCpu: end.cpu - begin.cpu,
-      serverMemory: { begin: begin.memory, end: end.memory },
-    });
-    for (const { key } of question.measures) {
-      if (!Number.isFinite(figures[key])) {
-        throw new Error(`${question.name}, ${variant.name}: "${key}" came to ${figures[key]}`);
+  const processes = stack.move();
+  return {
+    async measure() {
+      const begin = await usage();
+      load.say("go");
+      const numbers = JSON.parse(await load.expect("end", PATIENCE.measured)) as Record<string, number>;
+      const end = await usage();
+      const figures = question.figures({
+        load: numbers,
+        serverCpu: end.cpu - begin.cpu,
+        serverMemory: { begin: begin.memory, end: end.memory },
+      });
+      for (const { key } of question.measures) {
+        if (!Number.isFinite(figures[key])) {
+          throw new Error(`${question.name}, ${variant.name}: "${key}" came to ${figures[key]}`);
+        }
       }
-    }
-    return figures;
-  } finally {
-    await load?.stop();
-    await server?.stop();
-    await rm(directory, { recursive: true, force: true });
-  }
+      return figures;
+    },
+    [Symbol.asyncDispose]: () => processes.disposeAsync(),
+  };
 }

@@ -3,20 +3,18 @@
  * kept alive, one request at a time on each; of an answer its status and its body are looked at.
  *
  *   load.ts <path>       a POST with {"name"}
- *   load.ts <path> GET   the name follows the path
  */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import process from "node:process";
 import { load, settings } from "../load.ts";
 
-const [path, method = "POST"] = process.argv.slice(2);
+const path = process.argv[2];
 const { address, inflight } = settings();
 const [host, port] = address.split(":");
 
 const NAMES = 1024;
 const requests = Array.from({ length: NAMES }, (_, n) => {
-  if (method === "GET") return `GET ${path}user${n} HTTP/1.1\r\nhost: ${address}\r\n\r\n`;
   const body = JSON.stringify({ name: `user${n}` });
   return `POST ${path} HTTP/1.1\r\nhost: ${address}\r\ncontent-type: application/json\r\n` +
     `content-length: ${body.length}\r\n\r\n${body}`;

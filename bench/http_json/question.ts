@@ -14,7 +14,7 @@ const MUON = { plain: "muon, validation both ways", full: "muon, all features on
 
 const hono = (mode: string) => ({
   server: { script: "peers/hono.ts", args: ["server", mode] },
-  load: { script: "http_json/load.ts", args: ["/hello"] },
+  load: { script: "http_json/load.ts", args: ["/call"] },
 });
 const muon = (mode: string) => ({
   server: { script: "unary/muon.ts", args: ["server", mode] },
@@ -28,8 +28,8 @@ const question: Question = {
   calls: 100_000,
   inflight: 64,
   variants: [
-    { name: HONO, kind: "peer", ...hono("bare") },
-    { name: CHECKED, kind: "peer", ...hono("zod") },
+    { name: HONO, kind: "peer", ...hono("unchecked") },
+    { name: CHECKED, kind: "peer", ...hono("hello") },
     { name: MUON.plain, kind: "muon", ...muon("plain") },
     { name: MUON.full, kind: "muon", ...muon("full") },
   ],

@@ -1,33 +1,50 @@
-/**
- * Hono: JSON by POST over HTTP/1.1, on each runtime's own server, called by its fetch.
- *
- *   hono.ts server [zod]
- *   hono.ts load
- */
-import process from "node:process";
-import * as z from "zod";
-import { serve, settings } from "../load.ts";
+/** Hono: JSON by POST over HTTP/1.1, on each runtime's own server, called by its fetch. */
 import { createApp, start } from "./hono_app.ts";
-import { greetings, role } from "./peer.ts";
+import { runPeer } from "./workload.ts";
 
-if (role === "server") {
-  const app = await createApp();
-  const input = z.object({ name: z.string() });
-  const check = process.argv[3] === "zod" ? input.parse.bind(input) : (value: { name: string }) => value;
-  app.post("/hello", async (context) => {
-    const { name } = check(await context.req.json() as { name: string });
-    return context.json({ greeting: `Hello ${name}` });
-  });
-  serve(`127.0.0.1:${await start(app)}`);
-} else {
-  const url = `http://${settings().address}/hello`;
-  const headers = { "content-type": "application/json" };
-  await greetings(async (input) => {
-    const response = await fetch(url, {
-      method: "POST",
-      headers,
-      body: JSON.stringify(input),
-    });
-    return await response.json() as { greeting: string };
+const JSON_TYPE = { "content-type": "application/json" };
+
+function post(url: string, input: unknown, headers?: object): Promise<Response> {
+  return fetch(url, {
+    method: "POST",
+    headers: headers === undefined ? JSON_TYPE : { ...JSON_TYPE, ...headers },
+    body: JSON.stringify(input),
   });
 }
+
+await runPeer({
+  script: "peers/hono.ts",
+
+  async serve(handle, hasHeaders) {
+    const app = await createApp();
+    app.post("/call", async (context) => {
+      const { req } = context;
+      const headers = hasHeaders
+        ? { authorization: req.header("authorization"), traceparent: req.header("traceparent") }
+        : undefined;
+      const output = handle(await req.json(), headers);
+      return context.json(output instanceof Promise ? await output : output);
+    });
+    return `127.0.0.1:${await start(app)}`;
+  },
+
+  connect(address) {
+    const url = `http://${address}/call`;
+    return Promise.resolve(async (input, headers) => {
+      const response = await post(url, input, headers);
+      if (!response.ok) throw new Error(`Hono answered ${response.status}: ${await response.text()}`);
+      return await response.json();
+    });
+  },
+
+  // The gateway passes the service's bytes on.
+  async gateway(address) {
+    const url = `http://${address}/call`;
+    const app = await createApp();
+    app.get("/call/:name", async (context) => {
+      const response = await post(url, { name: context.req.param("name") });
+      return new Response(await response.arrayBuffer(), { status: response.status, headers: JSON_TYPE });
+    });
+    return `127.0.0.1:${await start(app)}`;
+  },
+});

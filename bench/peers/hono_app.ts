@@ -10,7 +10,11 @@ import { peer } from "./peer.ts";
 /** What Hono's handlers get, as far as it is used here. */
 export interface Context {
   /** The request. */
-  readonly req: { json(): Promise<unknown> };
+  readonly req: {
+    json(): Promise<unknown>;
+    param(name: string): string;
+    header(name: string): string | undefined;
+  };
   /** Answers with JSON. */
   json(body: unknown): Response;
 }

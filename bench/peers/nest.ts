@@ -1,6 +1,7 @@
 /** NestJS microservices over TCP. Its decorators are called as functions, which are the same in all dialects. */
-import { serve, settings } from "../load.ts";
-import { freePort, greetings, peer, role } from "./peer.ts";
+import type { CallHeaders } from "../workload/ends.ts";
+import { freePort, peer } from "./peer.ts";
+import { runPeer } from "./workload.ts";
 
 interface Common {
   Controller(): ClassDecorator;
@@ -34,39 +35,44 @@ const { ClientProxyFactory, MessagePattern, Transport } = await peer<
   Microservices
 >("@nestjs/microservices");
 
-if (role === "server") {
-  class Greeter {
-    hello({ name }: { name: string }) {
-      return { greeting: `Hello ${name}` };
-    }
-  }
-  Controller()(Greeter);
-  const descriptor = Object.getOwnPropertyDescriptor(
-    Greeter.prototype,
-    "hello",
-  )!;
-  MessagePattern("hello")(Greeter.prototype, "hello", descriptor);
-  class App {}
-  Module({ controllers: [Greeter] })(App);
-  const options = { host: "127.0.0.1", port: await freePort() };
-  const app = await NestFactory.createMicroservice(App, {
-    transport: Transport.TCP,
-    options,
-    logger: false,
-  });
-  await app.listen();
-  serve(`127.0.0.1:${options.port}`);
-} else {
-  const { firstValueFrom } = await peer<
-    { firstValueFrom(of: unknown): Promise<{ greeting: string }> }
-  >(
-    "rxjs",
-  );
-  const [host, port] = settings().address.split(":");
-  const client = ClientProxyFactory.create({
-    transport: Transport.TCP,
-    options: { host, port: Number(port) },
-  });
-  await client.connect();
-  await greetings((input) => firstValueFrom(client.send("hello", input)));
+/** NestJS has no headers over TCP, so they travel beside the input. */
+interface Envelope {
+  readonly input: unknown;
+  readonly headers: CallHeaders;
 }
+
+await runPeer({
+  script: "peers/nest.ts",
+
+  async serve(handle, hasHeaders) {
+    class Shop {
+      call(message: Envelope) {
+        return hasHeaders ? handle(message.input, message.headers) : handle(message);
+      }
+    }
+    Controller()(Shop);
+    MessagePattern("call")(Shop.prototype, "call", Object.getOwnPropertyDescriptor(Shop.prototype, "call")!);
+    class App {}
+    Module({ controllers: [Shop] })(App);
+    const options = { host: "127.0.0.1", port: await freePort() };
+    const app = await NestFactory.createMicroservice(App, {
+      transport: Transport.TCP,
+      options,
+      logger: false,
+    });
+    await app.listen();
+    return `127.0.0.1:${options.port}`;
+  },
+
+  async connect(address) {
+    const { firstValueFrom } = await peer<{ firstValueFrom(of: unknown): Promise<unknown> }>("rxjs");
+    const [host, port] = address.split(":");
+    const client = ClientProxyFactory.create({
+      transport: Transport.TCP,
+      options: { host, port: Number(port) },
+    });
+    await client.connect();
+    return (input, headers) =>
+      firstValueFrom(client.send("call", headers === undefined ? input : { input, headers }));
+  },
+});

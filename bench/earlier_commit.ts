@@ -1,0 +1,49 @@
+/**
+ * Measures the muon of an earlier commit by turns with the checkout's: `--against COMMIT`.
+ *
+ * @module
+ */
+import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import { hasCommit, unpack } from "../tools/releases.ts";
+import { ROOT } from "../tools/runtimes.ts";
+import type { Question, Variant } from "./question.ts";
+
+/** A temporary tree with the sources of a commit, and with the benchmarks and packages of the checkout. */
+export class EarlierCommit implements Disposable {
+  readonly #commit: string;
+  readonly #root: string;
+
+  /** @throws {RangeError} If git does not have the commit. */
+  constructor(commit: string) {
+    if (!hasCommit(commit)) throw new RangeError(`--against=${commit}: git has no such commit`);
+    this.#commit = commit;
+    this.#root = mkdtempSync(join(tmpdir(), "muon-bench-"));
+    unpack(commit, this.#root);
+    const bench = join(this.#root, "bench");
+    rmSync(bench, { recursive: true, force: true });
+    cpSync(join(ROOT, "bench"), bench, {
+      recursive: true,
+      filter: (path) => basename(path) !== "node_modules",
+    });
+    symlinkSync(join(ROOT, "node_modules"), join(this.#root, "node_modules"), "junction");
+  }
+
+  /** Returns the question with a copy of each of muon's variants that runs on this commit, which becomes the baseline. */
+  addTo(question: Question): Question {
+    const root = this.#root;
+    const earlier = question.variants.filter(({ kind }) => kind === "muon").map((variant): Variant => ({
+      ...variant,
+      name: `${variant.name} at ${this.#commit}`,
+      kind: "earlier",
+      server: variant.server && { ...variant.server, root },
+      load: { ...variant.load, root },
+    }));
+    return { ...question, variants: [...earlier, ...question.variants], baseline: { kind: "earlier" } };
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.#root, { recursive: true, force: true });
+  }
+}
