@@ -1,5 +1,5 @@
 /**
- * Runs a question: every variant in processes of its own, in rounds, the order reversed from one to the next.
+ * Runs a question: every variant in processes of its own, by turns.
  *
  * @module
  */
@@ -71,7 +71,9 @@ export async function run(question: Question, options: RunOptions): Promise<Reco
     return await warm.get(variant)!.measure();
   };
   for (let round = 0; round < options.rounds; round++) {
-    for (const variant of round % 2 === 0 ? variants : variants.toReversed()) {
+    // A process that stays would be faster in the second of two turns in a row, so its order is never reversed.
+    const isReversed = round % 2 === 1 && question.warmupRounds === undefined;
+    for (const variant of isReversed ? variants.toReversed() : variants) {
       if (errors.has(variant)) continue;
       options.progress?.(`${question.name}, ${options.runtime}, round ${round + 1}: ${variant.name}`);
       try {

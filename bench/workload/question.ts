@@ -18,6 +18,8 @@ export interface WorkloadQuestion {
   readonly calls: number;
   /** Calls at a time. @default {16} */
   readonly inflight?: number;
+  /** The length of the warm-up, in rounds. Bun compiles the code of a small call for about 17,000 calls. @default {6} */
+  readonly warmupRounds?: number;
   /** The share of the calls that the peers make, where they are much slower. @default {1} */
   readonly peersShare?: number;
   /** Whether the calls go through a gateway. @default {false} */
@@ -45,7 +47,7 @@ export function askAbout(name: string, asked: WorkloadQuestion): Question {
     quickCalls: Math.min(calls, 50),
     inflight,
     rounds: 9,
-    warmupRounds: 5,
+    warmupRounds: asked.warmupRounds ?? 6,
     sharesCore: true,
     variants: [{ name: LIBRARIES.muon, kind: "muon", ...ends("workload/muon.ts") }, ...hasPeers ? peers : []],
     measures: PER_CALL.filter(({ key }) => ["client", "server", "cpu"].includes(key)),
@@ -65,7 +67,8 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
   hello: {
     workload: "hello",
     what: "the greeter",
-    calls: 12_000,
+    calls: 10_000,
+    warmupRounds: 10,
     inflight: 64,
     peersShare: 0.25,
     atMost: { bun: 0.4, deno: 0.55 },
@@ -73,13 +76,15 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
   order: {
     workload: "order",
     what: "an order of 1 kB each way",
-    calls: 1_500,
+    calls: 1_200,
+    warmupRounds: 15,
     atMost: { bun: 0.85, deno: 0.85 },
   },
   alone: {
     workload: "order",
     what: "the order, one call at a time",
-    calls: 800,
+    calls: 500,
+    warmupRounds: 24,
     inflight: 1,
     atMost: { bun: 1.1, deno: 1.15 },
   },
@@ -105,14 +110,16 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
   token: {
     workload: "token",
     what: "the greeter with a guard, for 200 users",
-    calls: 3_000,
+    calls: 2_500,
+    warmupRounds: 12,
     peersShare: 0.7,
     atMost: { bun: 0.6, deno: 0.8 },
   },
   traced: {
     workload: "traced",
     what: "the order, with every call sampled by OpenTelemetry",
-    calls: 1_000,
+    calls: 800,
+    warmupRounds: 20,
     atMost: { bun: 1.3, deno: 1.1 },
   },
   gateway: {
