@@ -20,6 +20,7 @@ import type {
 } from "../transport/transport.ts";
 import { isStream, untilAborted } from "../util/async.ts";
 import { decodeAnswers, unreadable } from "./answers.ts";
+import { encodingOf } from "./call_encoding.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
 import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
@@ -28,9 +29,6 @@ import { encodeInput, pump } from "./inputs.ts";
 import type { Answers } from "./pending_call.ts";
 import { knowsAnother } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
-
-/** Content type of inputs if neither the call, the client nor the connection sets one. */
-const CONTENT_TYPE = "application/cbor";
 
 /** The call that an {@link Attempt} belongs to. */
 export interface AttemptedCall {
@@ -243,9 +241,8 @@ export class Attempt implements ReplySink, CalledMethod {
         notProcessed: true,
       });
     }
-    const contentType = options?.contentType ?? client.contentType ?? target.contentType ??
-      connection.contentType ?? CONTENT_TYPE;
-    this.#marshal = target.marshal(contentType, client.codecs);
+    const { contentType, marshal } = encodingOf(this.#plan, connection);
+    this.#marshal = marshal;
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
     // Without the trace in its metadata, calls of different traces can share one request header.
     const beside = connection.derivesTrace === true && !isStream(call.input);

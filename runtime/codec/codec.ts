@@ -10,6 +10,27 @@ import type { AnySchema } from "../model/schema.ts";
 /** Content type of protobuf's binary format. */
 export const PROTOBUF = "application/protobuf";
 
+/** Content type of CBOR. */
+export const CBOR = "application/cbor";
+/** Content type of CBOR that may be packed. Only muon.v1 carries it. */
+export const PACKED_CBOR = "application/vnd.muon.packed";
+/** The same, for a caller that turns the outputs into JSON. The callee may do that for the caller. */
+export const PACKED_CBOR_FOR_JSON = "application/vnd.muon.packed;output=json";
+
+/**
+ * Call option of muon's gateway: the caller only turns the outputs into JSON, and takes a `JsonOutput` in place of a
+ * value. It is a symbol, so that nothing that comes from outside can set it.
+ */
+export const TAKES_JSON: unique symbol = Symbol("takes JSON");
+
+/** The limits `maxMessage` of a connection that carries packed CBOR. They apply to the size of a value in plain CBOR. */
+export interface PackingLimits {
+  /** The limit of the other side, in bytes. */
+  readonly maxSent: number;
+  /** The limit of this side, in bytes. */
+  readonly maxReceived: number;
+}
+
 /** Encodes and decodes values. */
 export interface Marshal {
   /**

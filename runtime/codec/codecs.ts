@@ -6,7 +6,20 @@
 
 import { MuonError } from "../model/errors.ts";
 import type { AnySchema } from "../model/schema.ts";
-import { type Codec, joinMarshals, type Marshal, typeOf } from "./codec.ts";
+import { type Codec, joinMarshals, type Marshal, type PackingLimits, typeOf } from "./codec.ts";
+
+/** Encodes and decodes packed CBOR. */
+export interface Packer {
+  /** Whether the limit `maxDepth` allows every output that a callee writes as JSON, whose depth is not checked. */
+  readonly readsAnyJson: boolean;
+  /**
+   * Returns the marshal for one side of a call.
+   *
+   * @param plain The marshal that the call would have in CBOR.
+   * @param json Whether this side `writes` or `reads` outputs as JSON. @default {neither}
+   */
+  marshal(plain: Marshal, limits: PackingLimits, json?: "writes" | "reads"): Marshal;
+}
 
 /**
  * Finds codecs by content type.
@@ -21,13 +34,16 @@ import { type Codec, joinMarshals, type Marshal, typeOf } from "./codec.ts";
  * ```
  */
 export class Codecs {
+  /** Set if this process can pack CBOR. */
+  readonly packer: Packer | undefined;
   readonly #marshals = new Map<string, Marshal>();
 
   /**
    * @param codecs The codecs, in the order in which errors list them.
    * @throws {TypeError} If a codec or its content type is invalid, or two codecs have the same content type.
    */
-  constructor(codecs: Iterable<Codec>) {
+  constructor(codecs: Iterable<Codec>, packer?: Packer) {
+    this.packer = packer;
     for (const codec of codecs) {
       if (typeof codec.contentType !== "string" || typeof codec.bind !== "function") {
         throw new TypeError("A codec must be an object with a contentType and the method bind");

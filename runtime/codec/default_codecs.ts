@@ -4,9 +4,9 @@
  * @module
  */
 
-import { cbor } from "./cbor/cbor.ts";
+import { cbor, type CborMarshal } from "./cbor/cbor.ts";
 import type { Codec, CodecName } from "./codec.ts";
-import { Codecs } from "./codecs.ts";
+import { Codecs, type Packer } from "./codecs.ts";
 import { json } from "./json.ts";
 import { raw } from "./raw.ts";
 
@@ -15,9 +15,18 @@ import { raw } from "./raw.ts";
  *
  * @param own Codecs that the program adds.
  * @param limits `maxDepth`: how deep values may be nested.
+ * @param createPacker Adds packed CBOR. It is passed in, so that bundles without muon.v1 do not have its code.
  */
-export function createCodecs(own: readonly Codec[], { maxDepth }: { readonly maxDepth: number }): Codecs {
-  return new Codecs([cbor({ maxDepth }), json({ maxDepth }), raw(), raw("application/protobuf"), ...own]);
+export function createCodecs(
+  own: readonly Codec[],
+  { maxDepth }: { readonly maxDepth: number },
+  createPacker?: (cbor: CborMarshal) => Packer,
+): Codecs {
+  const cborCodec = cbor({ maxDepth });
+  return new Codecs(
+    [cborCodec, json({ maxDepth }), raw(), raw("application/protobuf"), ...own],
+    createPacker?.(cborCodec.bind()),
+  );
 }
 
 /**

@@ -7,6 +7,7 @@
 import { Compatibility } from "../client/compatibility.ts";
 import type { Codec } from "../codec/codec.ts";
 import { createCodecs, loadCodec } from "../codec/default_codecs.ts";
+import { createPacker } from "../codec/packed/packed.ts";
 import { type BuiltIn, loadPlugin } from "../config/plugin_catalog.ts";
 import type { MeshOptions } from "../config/options.ts";
 import { isConfigured } from "../plugin/plugin.ts";
@@ -101,7 +102,7 @@ export async function assemble(
             )
           }`
           : placeName(made.name, made.address ?? addressOf(broker), options.namespace),
-      codecs: createCodecs(codecs, limits),
+      codecs: createCodecs(codecs, limits, createPacker),
       within: {
         neighbours: sharedBy(system.clock, nameIn(options.namespace, "neighbours"), () => new Neighbours()),
         transport: async () =>

@@ -5,7 +5,7 @@
  */
 
 import { honoursKeys } from "../model/idempotency.ts";
-import { joinMarshals, type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
+import { CBOR, joinMarshals, type Marshal, PACKED_CBOR_FOR_JSON, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
@@ -16,7 +16,7 @@ import { packageOf } from "../model/proto_file.ts";
 import { type AnySchema, jsonSchema } from "../model/schema.ts";
 import type { ProtobufServices } from "../protobuf/protobuf.ts";
 import type { Clock } from "../system/clock.ts";
-import type { RequestHeader } from "../transport/transport.ts";
+import type { IncomingCall, RequestHeader } from "../transport/transport.ts";
 import { readsWithBigints } from "../util/json.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
@@ -148,7 +148,17 @@ export class EndpointLookup {
    * @returns `undefined` if the call needs {@link EndpointLookup.loadProtobuf} first.
    * @throws {MuonError} If there is no such endpoint or codec.
    */
-  find(head: RequestHeader): FoundEndpoint | undefined {
+  find({ head, packing }: Pick<IncomingCall, "head" | "packing">): FoundEndpoint | undefined {
+    const { packer } = this.#codecs;
+    if (packing === undefined || packer === undefined) return this.#find(head, head.contentType);
+    const found = this.#find(head, CBOR);
+    if (found === undefined) return undefined;
+    // This marshal is not cached: connections share their headers, but each has its own limits.
+    const json = head.contentType === PACKED_CBOR_FOR_JSON ? "writes" : undefined;
+    return { head, entry: found.entry, marshal: packer.marshal(found.marshal, packing, json) };
+  }
+
+  #find(head: RequestHeader, contentType: string): FoundEndpoint | undefined {
     if (this.#last?.head === head) return this.#last;
     const service = head.service === "" ? this.serviceOf(head.endpoint) : head.service;
     const entry = this.entry(service, head.endpoint);
@@ -157,7 +167,7 @@ export class EndpointLookup {
     }
     if (entry === undefined) throw this.#unknown(service, head.endpoint);
     if (head.idempotentOnly === true && !entry.definition.idempotent) throw notIdempotent(head.endpoint);
-    const marshal = this.#marshal(entry, head.contentType);
+    const marshal = this.#marshal(entry, contentType);
     return this.#last = marshal && { head, entry, marshal };
   }
 

@@ -139,10 +139,9 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   let running = 0;
 
   function accept(call: IncomingCall): void {
-    const { head } = call;
     let found: FoundEndpoint | undefined;
     try {
-      found = endpoints.find(head);
+      found = endpoints.find(call);
     } catch (error) {
       return refuse(call, error as MuonError);
     }

@@ -8,6 +8,7 @@ import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { createServer, type Server } from "../server/server.ts";
+import { offerPacking } from "../transport/muon_v1/packing.ts";
 import type { CallHandler } from "../transport/transport.ts";
 import { checkAbilities } from "./abilities.ts";
 import { Backlog } from "./backlog.ts";
@@ -177,6 +178,7 @@ export class ServiceRuntime {
     // Transports also ask the handler about endpoints, and tell it of refused calls.
     Object.assign(noteAndAccept, this.server.accept);
     const accept = this.readiness.hasChecks ? noteAndAccept : this.server.accept;
+    offerPacking(accept);
     this.#ports = new Ports({ ...shared, accept, ops: () => this.#ops });
     this.#subscriptions = new Subscriptions({
       ...shared,

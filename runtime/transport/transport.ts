@@ -13,7 +13,7 @@ import type { Peer, Protocol } from "../system/host.ts";
 import type { Metadata } from "../model/metadata.ts";
 import type { Node } from "../model/record.ts";
 import type { Traced } from "../model/trace.ts";
-import type { Marshal } from "../codec/codec.ts";
+import type { Marshal, PackingLimits } from "../codec/codec.ts";
 
 /** What a call sends before its input. */
 export interface RequestHeader {
@@ -149,6 +149,8 @@ export interface IncomingCall {
   readonly isPublic?: boolean | undefined;
   /** Reads the input and writes the output. @default {the codec of the content type} */
   readonly marshal?: Marshal | undefined;
+  /** Set by muon.v1 if the content type is packed CBOR. @default {that content type is refused} */
+  readonly packing?: PackingLimits | undefined;
   /**
    * Whether the call arrives in an async context of its own, as a request to an HTTP server does. Otherwise the server
    * runs it in the context in which the service was started.
@@ -236,6 +238,8 @@ export interface Connection extends AsyncDisposable {
    * @default {the client's own, "application/cbor"}
    */
   readonly contentType?: string;
+  /** Set by muon.v1 once the other side has offered packed CBOR. @default {CBOR is not packed} */
+  readonly packing?: PackingLimits | undefined;
   /**
    * Makes a call with one input. It does not throw: errors go to the sink. Do not change the bytes after that: they
    * may still wait to be sent.

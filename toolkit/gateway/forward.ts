@@ -25,6 +25,7 @@ import {
 import { errorForOutside, LOGGED } from "../serving/outside_error.ts";
 import { RETRY_AFTER } from "./absences.ts";
 import { taggedJson, withProgress } from "./browser_calls.ts";
+import { askingForJson, jsonOfOutput } from "./json_outputs.ts";
 import { type ExposedMethod, takesStream } from "./routes.ts";
 import type { SocketCall } from "./sockets.ts";
 import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
@@ -72,11 +73,12 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
         : usual !== undefined && patienceFor(target, usual)),
       ...(target.node && toNode(target.node)),
       ...(target.weights && { weights: target.weights }),
+      ...(!target.tagged && askingForJson(mesh)),
     };
     const value = target.tagged
       ? tagged.decode(call.body!)
       : withNativeTypes(Shape.of(target.input), json.decode(call.body!));
-    const encode = (output: unknown) => (target.tagged ? tagged : outputs).encode(output);
+    const encode = (output: unknown) => jsonOfOutput(output, target.tagged ? tagged : outputs);
     const sent = mesh.call(target.service, target.endpoint, takesStream(target) ? single(value) : value, how);
     const cancel = () => sent.cancel(call.signal.reason);
     call.signal.addEventListener("abort", cancel, { once: true });
@@ -143,11 +145,12 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
       signal,
       ...patienceFor(target),
       ...target.weights && { weights: target.weights },
+      ...askingForJson(mesh),
     };
     try {
       const value = input instanceof Uint8Array ? decode(input) : new MappedStream(input, decode);
       for await (const item of mesh.call(target.service, target.endpoint, value, how)) {
-        if (item !== undefined) await send(outputs.encode(item));
+        if (item !== undefined) await send(jsonOfOutput(item, outputs));
       }
     } catch (error) {
       throw loggedForOutside(error, { ...options, target });

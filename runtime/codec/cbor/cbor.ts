@@ -24,6 +24,14 @@ export interface CborOptions {
   readonly maxDepth?: number;
 }
 
+/** The marshal of {@link cbor}, with what packed CBOR needs of it. */
+export interface CborMarshal extends Marshal {
+  /** Deepest nesting that is read. */
+  readonly maxDepth: number;
+  /** As `encode`, for a value that `encodePlain` has given up. */
+  encodeOther(value: unknown): Uint8Array;
+}
+
 /** Messages up to this many bytes are copied to a scratch buffer and decoded there. */
 const SCRATCH = 4_096;
 
@@ -63,7 +71,7 @@ const REUSE_BUFFER_MODE = (cborx as unknown as { readonly REUSE_BUFFER_MODE: num
  * marshal.decode(marshal.encode({ at: new Date(0) })); // { at: Date }
  * ```
  */
-export function cbor(options: CborOptions = {}): Codec {
+export function cbor(options: CborOptions = {}): { bind(): CborMarshal } & Codec {
   const maxDepth = checkMaxDepth(options.maxDepth ?? LIMITS.maxDepth);
   const machine = new cborx.Encoder({
     useRecords: false,
@@ -74,7 +82,8 @@ export function cbor(options: CborOptions = {}): Codec {
   }) as unknown as Machine;
   const scratch = new Uint8Array(SCRATCH);
 
-  const marshal: Marshal = {
+  const marshal: CborMarshal = {
+    maxDepth,
     encode(value) {
       if (value === undefined) return EMPTY;
       let plain: Uint8Array | undefined;
@@ -83,7 +92,9 @@ export function cbor(options: CborOptions = {}): Codec {
       } catch {
         // A getter threw. It throws again below, where the error says which one it is.
       }
-      if (plain !== undefined) return plain;
+      return plain ?? marshal.encodeOther(value);
+    },
+    encodeOther(value) {
       const data = serializable(value, { format: "CBOR", maxDepth });
       if (data === undefined) return EMPTY;
       try {

@@ -9,7 +9,7 @@ import { EMPTY, text as textOf } from "../../util/bytes.ts";
 import { SHORT } from "./plain_writer.ts";
 
 /** Longest list that is allocated at its full length before its items are read. */
-const ROOMY = 64;
+export const ROOMY = 64;
 /** In messages up to this many bytes, floats are read byte by byte: to create a `DataView` would take longer. */
 const FEW = 512;
 /** Byte strings from this length on are a view of the message, if they are most of its buffer. Others are copied. */
@@ -23,25 +23,56 @@ let source: Uint8Array = EMPTY;
 let sourceView: DataView | undefined;
 let from = 0;
 let end = 0;
+/** Reads the lists and objects of the current message, if they are not read here. */
+let containers: ContainerReader | undefined;
+
+/** Reads lists and objects in another way, with the functions that this file exports. */
+export interface ContainerReader {
+  readList(length: number, levels: number): unknown;
+  readObject(size: number, levels: number): unknown;
+}
 
 /**
  * Decodes what `encodePlain` writes, and the same from other encoders.
  *
  * @param bytes The whole message.
  * @param maxDepth How deep lists and objects may be nested.
+ * @param own Reads the lists and objects.
  * @returns The value, or {@link NOT_PLAIN} if the message has other values or is invalid.
  */
-export function decodePlain(bytes: Uint8Array, maxDepth: number): unknown {
+export function decodePlain(bytes: Uint8Array, maxDepth: number, own?: ContainerReader): unknown {
+  containers = own;
   source = bytes;
   from = 0;
   end = bytes.length;
   const value = read(maxDepth);
   source = EMPTY;
-  sourceView = undefined;
+  sourceView = containers = undefined;
   return from === end ? value : NOT_PLAIN;
 }
 
-function read(levels: number): unknown {
+/** Returns how many bytes of the current message are not read yet. */
+export function unreadBytes(): number {
+  return end - from;
+}
+
+/** Reads the next byte if it is at least `least` and below `limit`. Returns -1 otherwise. */
+export function readByteIn(least: number, limit: number): number {
+  if (from >= end) return -1;
+  const byte = source[from]!;
+  if (byte < least || byte >= limit) return -1;
+  from++;
+  return byte;
+}
+
+/** Reads the head of a list, and returns its length; -1 if the next item is no list. */
+export function readListLength(): number {
+  const initial = readByteIn(0x80, 0xa0);
+  return initial === -1 ? -1 : readArgument(initial & 31);
+}
+
+/** Reads a value of up to this many levels. Returns {@link NOT_PLAIN} if it is not plain, or invalid. */
+export function read(levels: number): unknown {
   if (from >= end) return NOT_PLAIN;
   const initial = source[from++]!;
   const major = initial >> 5;
@@ -59,9 +90,11 @@ function read(levels: number): unknown {
     case 3:
       return readText(argument);
     case 4:
-      return readList(argument, levels);
+      return containers === undefined ? readList(argument, levels) : containers.readList(argument, levels);
     default:
-      return readObject(argument, levels);
+      return containers === undefined
+        ? readObject(argument, levels)
+        : containers.readObject(argument, levels);
   }
 }
 
@@ -147,23 +180,33 @@ function readObject(size: number, levels: number): unknown {
 /** Cache of keys by their length and their first and last bytes. A frequent key is decoded only once. */
 const known: string[] = new Array(512).fill("");
 
-function readKey(): string | undefined {
+/** Reads a text that is a key. Returns `undefined` if the next item is no such text. */
+export function readKey(): string | undefined {
   if (from >= end) return undefined;
   const initial = source[from++]!;
   if (initial >> 5 !== 3) return undefined;
   const length = readArgument(initial & 31);
-  if (length === -1 || length > end - from) return undefined;
-  const place = (length * 37 + source[from]! * 7 + source[from + length - 1]!) & 511;
-  const guess = known[place]!;
+  const key = length === -1 ? NOT_PLAIN : readCachedText(length, known);
+  return key === NOT_PLAIN || key === "__proto__" ? undefined : key;
+}
+
+/**
+ * Reads the bytes of a text that may have been read before.
+ *
+ * @param cache Has earlier texts. Its length is a power of two.
+ */
+export function readCachedText(length: number, cache: string[]): string | typeof NOT_PLAIN {
+  if (length > end - from) return NOT_PLAIN;
+  const place = (length * 37 + source[from]! * 7 + source[from + length - 1]!) & (cache.length - 1);
+  const guess = cache[place]!;
   if (length > 0 && guess.length === length && isNext(guess)) {
     from += length;
     return guess;
   }
-  const key = readText(length);
-  if (key === NOT_PLAIN || key === "__proto__") return undefined;
+  const text = readText(length);
   // Only ASCII: other texts have fewer characters than bytes.
-  if (key.length === length) known[place] = key;
-  return key;
+  if (text !== NOT_PLAIN && text.length === length) cache[place] = text;
+  return text;
 }
 
 /** Whether the next bytes are exactly this text, in ASCII. */

@@ -19,9 +19,9 @@ const SLAB = 8_192;
 /** Free bytes that a new message needs in the shared buffer. If it does not fit, it moves to a buffer of its own. */
 const LEAST = 2_048;
 /** Deepest nesting that is written here. */
-const DEEPEST = 16;
+export const DEEPEST = 16;
 /** Most bytes that are written here. This stops at values that contain themselves, and at huge empty lists. */
-const LONGEST = 16_777_216;
+export const LONGEST = 16_777_216;
 
 let slab = new Uint8Array(SLAB);
 let view = new DataView(slab.buffer);
@@ -35,12 +35,23 @@ let room = 0;
 let shared: { readonly slab: typeof slab; readonly view: typeof view; readonly at: number } | undefined;
 /** Whether a value is being written. A getter in it may encode another value. */
 let busy = false;
+/** Writes the lists and objects of the current message, if they are not written here. */
+let containers: ContainerWriter | undefined;
+
+/** Writes lists and objects in another way, with the functions that this file exports. `false` gives up the message. */
+export interface ContainerWriter {
+  writeObject(value: Readonly<Record<string, unknown>>, levels: number): boolean;
+  writeList(value: readonly unknown[], levels: number): boolean;
+  /** Called when the whole value is written. */
+  finish(): boolean;
+}
 
 /**
  * Encodes null, booleans, numbers, texts, bytes, dates, lists and objects. The result is the same as from cbor-x: it
  * follows {@link https://www.rfc-editor.org/rfc/rfc8949#section-4.1 | RFC 8949 §4.1}, but floats always have eight
  * bytes.
  *
+ * @param own Writes the lists and objects.
  * @returns The bytes, which the caller may keep; `undefined` if the value contains anything else, or is too large.
  *
  * @example
@@ -48,7 +59,7 @@ let busy = false;
  * encodePlain({ a: 1 }); // a1 61 61 01
  * ```
  */
-export function encodePlain(value: unknown): Uint8Array | undefined {
+export function encodePlain(value: unknown, own?: ContainerWriter): Uint8Array | undefined {
   if (busy) return undefined;
   if (slab.length - at < LEAST) {
     slab = new Uint8Array(SLAB);
@@ -58,12 +69,14 @@ export function encodePlain(value: unknown): Uint8Array | undefined {
   start = at;
   room = slab.length - HEAD;
   busy = true;
+  containers = own;
   let whole = false;
   try {
-    whole = write(value, DEEPEST);
+    whole = write(value, DEEPEST) && (own === undefined || own.finish());
     return whole ? slab.subarray(start, at) : undefined;
   } finally {
     busy = false;
+    containers = undefined;
     if (shared !== undefined) {
       ({ slab, view, at } = shared);
       shared = undefined;
@@ -85,7 +98,30 @@ function grow(bytes: number): boolean {
   return true;
 }
 
-function write(value: unknown, levels: number): boolean {
+/** Returns how many bytes the current message has so far. */
+export function writtenBytes(): number {
+  return at - start;
+}
+
+/** Writes a byte, and makes room for a head behind it. */
+export function writeByte(byte: number): boolean {
+  if (at > room && !grow(0)) return false;
+  slab[at++] = byte;
+  return true;
+}
+
+/** Puts five bytes before the current message: a given one, and the message's length so far. */
+export function prependLength(first: number): boolean {
+  if (at > room && !grow(0)) return false;
+  slab.copyWithin(start + 5, start, at);
+  slab[start] = first;
+  view.setUint32(start + 1, at - start);
+  at += 5;
+  return true;
+}
+
+/** Writes a value. Returns false if it is not plain, or has more than this many levels. */
+export function write(value: unknown, levels: number): boolean {
   if (levels === 0) return false;
   if (at > room && !grow(0)) return false;
   switch (typeof value) {
@@ -104,9 +140,15 @@ function write(value: unknown, levels: number): boolean {
       }
       const { constructor } = value;
       if (constructor === Object && (value as { toJSON?: unknown }).toJSON === undefined) {
-        return writeObject(value as Record<string, unknown>, levels);
+        const object = value as Record<string, unknown>;
+        return containers === undefined
+          ? writeObject(object, levels)
+          : containers.writeObject(object, levels);
       }
-      if (constructor === Array) return writeList(value as unknown[], levels);
+      if (constructor === Array) {
+        const list = value as unknown[];
+        return containers === undefined ? writeList(list, levels) : containers.writeList(list, levels);
+      }
       if (constructor === Date) return writeDate(value as Date);
       return constructor === Uint8Array && writeBytes(value as Uint8Array);
     }
@@ -170,7 +212,8 @@ function writeBigint(value: bigint): boolean {
   return true;
 }
 
-function writeHead(major: number, argument: number): void {
+/** Writes the head of an item, for which {@link write} or {@link writeByte} has made room. */
+export function writeHead(major: number, argument: number): void {
   if (argument < 24) {
     slab[at++] = major | argument;
   } else if (argument < 0x100) {
@@ -200,7 +243,8 @@ function writeNumber(value: number): void {
   at += 8;
 }
 
-function writeText(text: string): boolean {
+/** Writes a text. */
+export function writeText(text: string): boolean {
   const { length } = text;
   if (length > SHORT) return writeEncoded(text);
   // A UTF-16 unit takes up to three bytes, and a head up to five.

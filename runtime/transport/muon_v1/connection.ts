@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { PackingLimits } from "../../codec/codec.ts";
 import type { MuonError } from "../../model/errors.ts";
 import type { MessageSocket, MessageSocketEvents, Peer } from "../../system/host.ts";
 import type { System } from "../../system/platform.ts";
@@ -13,6 +14,7 @@ import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } f
 import { statusNumber } from "./frames.ts";
 import { Idle, type IdleContext } from "./idle.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
+import { packingForPeer } from "./packing.ts";
 import type { Wire } from "./sender.ts";
 import { Session, type SessionOptions } from "./session.ts";
 
@@ -41,6 +43,7 @@ export class MuonConnection implements Connection {
   readonly #wire: SocketWire;
   readonly #gone: ((connection: MuonConnection) => void) | undefined;
   readonly #idle: Idle | undefined;
+  #packing: PackingLimits | undefined;
 
   /** @param socket Sends and receives the messages. Nothing listens to it yet. */
   constructor(socket: MessageSocket, context: ConnectionContext, from: MuonConnectionOptions) {
@@ -88,6 +91,10 @@ export class MuonConnection implements Connection {
 
   get derivesTrace(): boolean {
     return this.#session.trace !== "";
+  }
+
+  get packing(): PackingLimits | undefined {
+    return this.#packing ??= packingForPeer(this.#session);
   }
 
   get accepting(): boolean {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { PackingLimits } from "../../codec/codec.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
@@ -12,6 +13,7 @@ import type { Holder } from "../../util/backlog.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallWatcher, IncomingCall, RefusedCall, RequestHeader } from "../transport.ts";
 import { notRead, tooLarge, unrun } from "./errors.ts";
+import { packingOfCall } from "./packing.ts";
 import { Inbox, type InboxContext } from "./receive_stream.ts";
 import { rejected } from "../../util/lazy_promise.ts";
 import { Outbox } from "./send_stream.ts";
@@ -88,6 +90,10 @@ export class InboundCall extends WheelTimer implements IncomingCall, Holder {
 
   get peer(): Peer {
     return this.#session.peer;
+  }
+
+  get packing(): PackingLimits | undefined {
+    return packingOfCall(this.#session, this.head.contentType);
   }
 
   get traceparent(): string | undefined {

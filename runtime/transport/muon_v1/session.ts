@@ -33,6 +33,7 @@ import { LazyPromise } from "../../util/lazy_promise.ts";
 import { SLACK, type WireOptions } from "./limits.ts";
 import type { Outbound } from "./client_stream.ts";
 import { Outgoing } from "./client_calls.ts";
+import { packingFeatures } from "./packing.ts";
 import { ProtocolError, Reader } from "./reader.ts";
 import { Sender, type Traffic, type Wire } from "./sender.ts";
 import { Serving } from "./server_calls.ts";
@@ -148,7 +149,12 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#keepalive = new Keepalive(this);
     this.trace = from.trace === undefined ? "" : toHex(from.trace) + MIXED;
     this.sender.hello(
-      { ...options, agent: from.agent, node: from.node, features: [frames.MIXED_TRACES] },
+      {
+        ...options,
+        agent: from.agent,
+        node: from.node,
+        features: [...packingFeatures(from.accept), frames.MIXED_TRACES],
+      },
       from.trace,
     );
   }

@@ -1,0 +1,39 @@
+/**
+ * Chooses how an attempt encodes its input and output.
+ *
+ * @module
+ */
+
+import { CBOR, type Marshal, PACKED_CBOR, PACKED_CBOR_FOR_JSON, TAKES_JSON } from "../codec/codec.ts";
+import type { Connection } from "../transport/transport.ts";
+import type { CallPlan } from "./client_core.ts";
+
+/** The content type of an attempt, and its marshal. */
+export interface CallEncoding {
+  readonly contentType: string;
+  readonly marshal: Marshal;
+}
+
+/**
+ * Returns the encoding for one connection. CBOR is packed if the other side has offered that.
+ *
+ * @throws {MuonError} If there is no codec for the content type.
+ */
+export function encodingOf(plan: CallPlan, connection: Connection): CallEncoding {
+  const { client, options, target } = plan;
+  const contentType = options?.contentType ?? client.contentType ?? target.contentType ??
+    connection.contentType ?? CBOR;
+  const marshal = target.marshal(contentType, client.codecs);
+  const { packer } = client.codecs;
+  const limits = contentType === CBOR ? connection.packing : undefined;
+  if (packer === undefined || limits === undefined) return { contentType, marshal };
+  return takesJson(plan) && packer.readsAnyJson
+    ? { contentType: PACKED_CBOR_FOR_JSON, marshal: packer.marshal(marshal, limits, "reads") }
+    : { contentType: PACKED_CBOR, marshal: packer.marshal(marshal, limits) };
+}
+
+/** Interceptors may look at the output, so they always get a value. */
+function takesJson({ client, options }: CallPlan): boolean {
+  return options !== undefined && TAKES_JSON in options && client.aroundCall === undefined &&
+    client.aroundAttempt === undefined;
+}
