@@ -10,7 +10,9 @@ import type { CallPlan } from "./client_core.ts";
 
 /** The content type of an attempt, and its marshal. */
 export interface CallEncoding {
+  /** As it is sent. */
   readonly contentType: string;
+  /** Encodes the input and decodes the output. */
   readonly marshal: Marshal;
 }
 

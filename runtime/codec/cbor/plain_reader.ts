@@ -28,7 +28,9 @@ let containers: ContainerReader | undefined;
 
 /** Reads lists and objects in another way, with the functions that this file exports. */
 export interface ContainerReader {
+  /** Reads the items of a list whose head is read. The result is that of {@link read}. */
   readList(length: number, levels: number): unknown;
+  /** The same for the fields of an object. */
   readObject(size: number, levels: number): unknown;
 }
 

@@ -40,7 +40,9 @@ let containers: ContainerWriter | undefined;
 
 /** Writes lists and objects in another way, with the functions that this file exports. `false` gives up the message. */
 export interface ContainerWriter {
+  /** Writes an object that may have this many levels, with its head. */
   writeObject(value: Readonly<Record<string, unknown>>, levels: number): boolean;
+  /** The same for a list. */
   writeList(value: readonly unknown[], levels: number): boolean;
   /** Called when the whole value is written. */
   finish(): boolean;

@@ -17,7 +17,9 @@ const offering = new WeakSet<CallHandler>();
 
 /** What the negotiation needs of a connection. */
 export interface PackingSession {
+  /** Limits of this side. */
   readonly options: Pick<Hello, "maxMessage">;
+  /** Has the peer's HELLO, or defaults until it arrives. */
   readonly sender: { readonly peer: Pick<Hello, "maxMessage" | "features"> };
 }
 
