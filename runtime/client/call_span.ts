@@ -10,7 +10,7 @@ import { isDebug } from "../model/definition.ts";
 import type { MuonError } from "../model/errors.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import type { Decision } from "../model/selection.ts";
-import { type OpenSpan, type SpanRecorder, withinSpan } from "../model/span.ts";
+import { type OpenSpan, type SpanRecorder, type SpanStart, withinSpan } from "../model/span.ts";
 import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import type { CallParent } from "./client_core.ts";
 import type { Target } from "./target.ts";
@@ -42,11 +42,13 @@ export class CallSpan {
 
   constructor(recorder: SpanRecorder, { target, options, parent }: StartedCall, own: string | undefined) {
     const { service, endpoint } = target;
-    const from = parent?.invocation === undefined ? {} : { from: parent.invocation.service };
+    const begun: SpanStart = parent?.invocation === undefined
+      ? { kind: "client", service, endpoint }
+      : { kind: "client", service, endpoint, from: parent.invocation.service };
     const above = own ?? validTraceparent(parent?.forwarded.get(TRACEPARENT));
     const metadata = Metadata.from(options?.metadata);
     const all = parent === undefined ? metadata : parent.forwarded.with(metadata);
-    this.#span = recorder.open({ kind: "client", service, endpoint, ...from }, above, all);
+    this.#span = recorder.open(begun, above, all);
     this.options = { ...options, metadata: withinSpan(metadata, this.#span) };
   }
 
@@ -59,6 +61,9 @@ export class CallSpan {
   /** Ends the span, with the error of a failed call. */
   end(error?: MuonError): void {
     const decision = this.#decision;
+    if (error === undefined && decision?.picked !== undefined) {
+      return this.#span.end({ node: decision.picked, decision });
+    }
     const { node = decision?.picked, attempts } = error?.where ?? {};
     const declared = error && declaredOf(error)?.type;
     this.#span.end({

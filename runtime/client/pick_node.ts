@@ -66,7 +66,8 @@ function unchecked({ client: { selector }, options, target: { service, versions 
 function contextOf({ options, added, span, target }: CallPlan, tried: Tried): PickContext {
   const given = target.pickContext(options, tried);
   const context = added === undefined ? given : withAdded(given, added);
-  return span === undefined ? context : { ...context, explain: span.explain };
+  if (span === undefined) return context;
+  return { ...context, explain: span.explain, sharesDecision: options?.explain === undefined };
 }
 
 function withAdded(context: PickContext, added: NonNullable<CallPlan["added"]>): PickContext {

@@ -51,6 +51,8 @@ export interface PickContext {
   readonly fits?: ((service: ServiceRecord) => boolean | undefined) | undefined;
   /** Called with how the node was picked. @default {no decision record is made} */
   readonly explain?: ((decision: Decision) => void) | undefined;
+  /** Whether `explain` may get the same object as an earlier call, because it changes nothing in it. @default {false} */
+  readonly sharesDecision?: boolean | undefined;
 }
 
 /**

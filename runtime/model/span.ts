@@ -94,7 +94,7 @@ export interface OpenSpan {
   /** The `traceparent` of everything that is called or published within the span. */
   readonly traceparent: string;
   /** What else a call or event must carry to continue the trace, such as B3's headers. @default {nothing} */
-  readonly propagated?: Readonly<Record<string, string>>;
+  readonly propagated?: Readonly<Record<string, string>> | undefined;
   /**
    * Runs a handler within the span, so that other instrumentation adds its spans below. @default {nothing else records
    * spans}

@@ -23,6 +23,9 @@ export const TRACEPARENT = "traceparent";
 const FORM = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})[\da-f]{16}-[\da-f]{2}(|-.*)$/;
 const UUID = /^[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-[\da-f]{4}-[\da-f]{12}$/i;
 
+/** The last `traceparent` that was found valid. A traced call asks about the same one several times. */
+let lastValid: string | undefined;
+
 /**
  * Returns the trace id of a `traceparent`; `undefined` if it is missing or malformed.
  *
@@ -33,7 +36,9 @@ const UUID = /^[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-[\da-f]{4}-[\da-f]{12}$/i;
  */
 export function traceIdOf(traceparent: string | undefined): string | undefined {
   if (traceparent === undefined) return undefined;
+  if (traceparent === lastValid) return traceparent.slice(3, 35);
   const [, version, id, more] = FORM.exec(traceparent) ?? [];
+  if (more === "") lastValid = traceparent;
   return more === "" || version !== "00" ? id : undefined;
 }
 

@@ -37,6 +37,7 @@ import type {
 } from "./selector.ts";
 import type { AskHealth, ProbeResults } from "./readiness_probes.ts";
 import { ServiceWatch, type ServiceWatchOptions } from "./service_watch.ts";
+import { SharedDecisions } from "./shared_decisions.ts";
 import { createStrategy } from "./strategies.ts";
 import { subsetOf } from "./subset.ts";
 import { weightOf } from "./weights.ts";
@@ -118,6 +119,7 @@ class RegistrySelector implements Selector {
   readonly #log: Logger;
   readonly #idle: number;
   readonly #watches = new Map<string, ServiceWatch>();
+  readonly #shared = new SharedDecisions();
   readonly #loading = new Map<string, Promise<void>>();
   readonly #controller = new Closing();
   #names: readonly string[] | undefined;
@@ -193,7 +195,16 @@ class RegistrySelector implements Selector {
         },
       );
     }
-    call.explain?.(this.#decision(call, candidate, { watch, eligible, strategy }));
+    if (call.explain !== undefined) {
+      // While the registry is away, each record says for how long.
+      const shared = call.sharesDecision && watch.away === 0 ? this.#shared : undefined;
+      let decision = shared?.get(eligible, candidate, strategy.name);
+      if (decision === undefined) {
+        decision = this.#decision(call, candidate, { watch, eligible, strategy });
+        shared?.keep(eligible, candidate, decision);
+      }
+      call.explain(decision);
+    }
     return new NodePick(candidate, call.endpoint);
   }
 

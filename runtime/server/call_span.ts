@@ -5,7 +5,7 @@
  */
 
 import type { OpenSpan, SpanRecorder } from "../model/span.ts";
-import { isSampled, traceIdOf, TRACEPARENT, validTraceparent } from "../model/trace.ts";
+import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { ServerCall } from "./server_call.ts";
 import type { TableEntry } from "./table.ts";
@@ -28,7 +28,7 @@ export function spanOf(
 
 /** Gives a call or event its span. A tracer may have found another trace in it, such as B3's: the log then has that. */
 export function joinSpan(call: ServerCall, span: OpenSpan | undefined): void {
-  if (span?.within !== undefined && call.traceId !== traceIdOf(span.traceparent)) {
+  if (span?.within !== undefined && call.traceId !== span.traceparent.slice(3, 35)) {
     call.metadata = call.metadata.with({ [TRACEPARENT]: span.traceparent });
   }
   call.span = span;

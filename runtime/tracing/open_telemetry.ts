@@ -54,8 +54,8 @@ export interface TelemetrySpan {
   readonly traceparent: string;
   /** Id of the span above it; `undefined`: it begins the trace. */
   readonly parent: string | undefined;
-  /** What the registered propagator adds to a call or event, besides the `traceparent`. */
-  readonly propagated: Readonly<Record<string, string>>;
+  /** What the registered propagator adds to a call or event, besides the `traceparent`; `undefined`: nothing. */
+  readonly propagated: Readonly<Record<string, string>> | undefined;
   /** Runs a handler within the span, so that other instrumentation adds its spans below. */
   within<T>(work: () => T): T;
   /** Ends it. */
@@ -145,7 +145,7 @@ export class OpenTelemetry {
     return {
       traceparent: `00-${traceId}-${spanId}-0${traceFlags & 3}`,
       parent: trace.getSpanContext(from)?.spanId,
-      propagated: arrives || begun.store ? {} : this.#inject(inner),
+      propagated: arrives || begun.store ? undefined : this.#inject(inner),
       within: (work) => context.with(inner, work),
       end: (how) => {
         const { attributes, error } = this.#conventions.end(begun, how);
@@ -190,20 +190,23 @@ export class OpenTelemetry {
     if (arrives) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
     if (trace.getSpanContext(active) !== undefined) return active;
     const decided = traceparent !== undefined && !isInvented(traceparent);
-    const { [TRACEPARENT]: _, ...others } = metadata.bare.toJSON();
-    const extracted = propagation.extract(active, decided ? { ...others, traceparent } : others);
+    const headers = metadata.bare.without(TRACEPARENT).toJSON();
+    if (decided) headers[TRACEPARENT] = traceparent;
+    const extracted = propagation.extract(active, headers);
     if (traceparent === undefined || trace.getSpanContext(extracted) !== undefined) return extracted;
     const ids = idsOf(traceparent);
     // The trace keeps its id, which is in the callers' logs already. But the sampler must decide as for a new trace, and
     // the API asks it only when a span starts. That span is never ended, and so never exported.
     const traceFlags = decided ? ids.traceFlags : startIn(extracted).spanContext().traceFlags & 1;
-    const traceState = others.tracestate ? this.#api.createTraceState?.(others.tracestate) : undefined;
+    const traceState = headers.tracestate ? this.#api.createTraceState?.(headers.tracestate) : undefined;
     return trace.setSpanContext(extracted, { ...ids, traceFlags, traceState, isRemote: arrives });
   }
 
-  #inject(context: object): Readonly<Record<string, string>> {
+  #inject(context: object): TelemetrySpan["propagated"] {
     const headers: Record<string, string> = {};
     this.#api.propagation.inject(context, headers);
+    // Most calls have no baggage and no state, so the propagator has written only the `traceparent`.
+    if (Object.keys(headers).every((key) => key === TRACEPARENT)) return undefined;
     return Object.fromEntries(
       Object.entries(headers).map(([key, value]): [string, string] => [key.toLowerCase(), value])
         .filter(([key, value]) => key !== TRACEPARENT && isKey(key) && isValue(value)),

@@ -54,6 +54,14 @@ export async function registeredTelemetry(
 /** What {@link Recorder} needs of the system. */
 export type RecorderSystem = Pick<System, "clock" | "random" | "entropy" | "platform">;
 
+/** The parts of a {@link Span}. They are joined only when the span is read, because most spans never are. */
+interface EndedSpan extends Pick<Span, "start" | "ms"> {
+  readonly begun: SpanStart;
+  readonly traceparent: string;
+  readonly parent: string | undefined;
+  readonly how: SpanEnd | undefined;
+}
+
 /** Records spans and log lines. Each service and each mesh has one. */
 export class Recorder implements SpanRecorder {
   readonly slow = SLOW;
@@ -61,7 +69,7 @@ export class Recorder implements SpanRecorder {
   readonly #system: RecorderSystem;
   readonly #rings = {
     calls: new Ring<Span>(KEPT.calls),
-    spans: new Ring<Span>(KEPT.spans),
+    spans: new Ring<Span | EndedSpan>(KEPT.spans),
     /** As JSON, because the fields may change later. */
     lines: new Ring<string>(KEPT.lines),
   };
@@ -104,18 +112,17 @@ export class Recorder implements SpanRecorder {
     if (telemetry !== undefined) return this.#alongside(telemetry, begun);
     const id = this.#id();
     const trace = traceparent === undefined ? this.#trace() : traceparent.slice(3, 35);
-    const end = this.#recording(begun, { trace, id, parent: traceparent?.slice(36, 52) });
     const own = `00-${trace}-${id}-01`;
+    const end = this.#recording(begun, { traceparent: own, parent: traceparent?.slice(36, 52) });
     return { traceparent: own, end, child: (start) => this.open(start, own) };
   }
 
   /** Records what OpenTelemetry samples, and keeps other calls if they fail or are slow. */
   #alongside(telemetry: TelemetrySpan, begun: SpanStart): OpenSpan {
-    const { traceparent, parent, propagated, within } = telemetry;
+    const { traceparent, propagated, within } = telemetry;
     const { clock } = this.#system;
-    const ids = { trace: traceparent.slice(3, 35), id: traceparent.slice(36, 52), parent };
-    const recorded = isSampled(traceparent) ? this.#recording(begun, ids) : undefined;
-    const at = clock.now();
+    const recorded = isSampled(traceparent) ? this.#recording(begun, telemetry) : undefined;
+    const at = recorded === undefined ? clock.now() : 0;
     let ended = false;
     return {
       traceparent,
@@ -138,23 +145,26 @@ export class Recorder implements SpanRecorder {
   /** Returns the function that ends and keeps a span. */
   #recording(
     begun: SpanStart,
-    { trace, id, parent }: {
-      readonly trace: string;
-      readonly id: string;
-      readonly parent: string | undefined;
-    },
+    { traceparent, parent }: Pick<EndedSpan, "traceparent" | "parent">,
   ): (how?: SpanEnd) => void {
     const { clock } = this.#system;
     const start = clock.wall();
     const at = clock.now();
     let ended = false;
-    return (how = {}) => {
+    return (how) => {
       if (ended) return;
       ended = true;
-      const ms = clock.now() - at;
-      const above = parent === undefined ? {} : { parent };
-      const span: Span = { ...begun, trace, id, ...above, start, ms: round(ms), status: "ok", ...clean(how) };
-      this.add(span);
+      const span: EndedSpan = {
+        begun,
+        traceparent,
+        parent,
+        start,
+        ms: round(clock.now() - at),
+        how: how && clean(how),
+      };
+      if ((how !== undefined && "status" in how) || span.ms > SLOW) return this.add(complete(span));
+      this.#rings.spans.add(span);
+      this.#wake();
     };
   }
 
@@ -168,7 +178,10 @@ export class Recorder implements SpanRecorder {
   /** Returns the spans and calls that no earlier call has returned. */
   take(): readonly Span[] {
     const { spans, calls } = this.#rings;
-    const taken = new Set([...spans.since(this.#taken.spans), ...calls.since(this.#taken.calls)]);
+    const taken = new Set([
+      ...spans.since(this.#taken.spans).map(complete),
+      ...calls.since(this.#taken.calls),
+    ]);
     this.#taken = { spans: spans.added, calls: calls.added };
     return [...taken];
   }
@@ -219,7 +232,7 @@ export class Recorder implements SpanRecorder {
       const { promise } = this.#changed;
       const all = {
         calls: news("calls", calls).filter(ofTrace),
-        spans: news("spans", spans).filter(ofTrace),
+        spans: news("spans", spans).map(complete).filter(ofTrace),
         lines: news("lines", lines).map((line): RecordedLine => JSON.parse(line)).filter(ofTrace),
       };
       const most = Math.max(all.calls.length, all.spans.length, all.lines.length);
@@ -278,6 +291,13 @@ function sampledShare(platform: RecorderSystem["platform"], hasPayloads: boolean
   const share = given === undefined || given.trim() === "" ? NaN : Number(given);
   if (share >= 0 && share <= 1) return share;
   return sampler === "traceidratio" || platform.isTerminal || hasPayloads ? 1 : 0;
+}
+
+function complete(span: Span | EndedSpan): Span {
+  if (!("begun" in span)) return span;
+  const { begun, traceparent, parent, start, ms, how } = span;
+  const ids = { trace: traceparent.slice(3, 35), id: traceparent.slice(36, 52) };
+  return { ...begun, ...ids, ...(parent === undefined ? {} : { parent }), start, ms, status: "ok", ...how };
 }
 
 function clean<T extends SpanEnd>(how: T): T {

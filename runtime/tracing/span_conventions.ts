@@ -21,6 +21,8 @@ const FAULTS: ReadonlySet<Status> = new Set([
   "data_loss",
 ]);
 
+const HOST_AND_PORT = /^\[?(.+?)\]?:(\d+)$/;
+
 /** Describes spans. */
 export class SpanConventions {
   /** Whether calls keep `rpc.system` and `rpc.service`, which the conventions have replaced. */
@@ -55,18 +57,22 @@ export class SpanConventions {
       };
     }
     const name = `${service}/${endpoint}`;
-    const [, host, port] = /^\[?(.+?)\]?:(\d+)$/.exec(peer ?? "") ?? [];
-    return {
-      name,
-      attributes: {
-        "rpc.system.name": "muon",
-        "rpc.method": this.#qualified ? name : endpoint,
-        // The name of a service is the address of all its nodes.
-        "server.address": service,
-        ...(host === undefined ? {} : { "network.peer.address": host, "network.peer.port": Number(port) }),
-        ...(this.#former ? { "rpc.system": "muon", "rpc.service": service } : {}),
-      },
+    const attributes: Record<string, string | number> = {
+      "rpc.system.name": "muon",
+      "rpc.method": this.#qualified ? name : endpoint,
+      // The name of a service is the address of all its nodes.
+      "server.address": service,
     };
+    const address = peer === undefined ? null : HOST_AND_PORT.exec(peer);
+    if (address !== null) {
+      attributes["network.peer.address"] = address[1]!;
+      attributes["network.peer.port"] = Number(address[2]);
+    }
+    if (this.#former) {
+      attributes["rpc.system"] = "muon";
+      attributes["rpc.service"] = service;
+    }
+    return { name, attributes };
   }
 
   /** Returns what is known when it ends. `error` is set if the span has failed. */

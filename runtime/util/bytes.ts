@@ -104,7 +104,8 @@ export function fromHexInto(hex: string, into: Uint8Array, at: number): void {
 /** Returns the value of the hex digit at a position, in either case. */
 export function hexDigit(hex: string, at: number): number {
   const code = hex.charCodeAt(at);
-  return (code & 15) + (code > 64 ? 9 : 0);
+  // Without a branch, which the processor would often mispredict in random ids.
+  return (code & 15) + 9 * (code >> 6);
 }
 
 /** Joins arrays of bytes, in order. A single array is returned as it is. */

@@ -55,6 +55,8 @@ export class InboundCall extends WheelTimer implements IncomingCall, Holder {
   /** The message that contains the trace, and the position of the trace in it. */
   #message: Uint8Array | undefined = undefined;
   #traceAt = 0;
+  /** That trace as text, once it was read. */
+  #sentTrace: string | undefined = undefined;
   readonly #session: ServingSession;
   #over = false;
   /** The error, if the call ended early. */
@@ -97,8 +99,8 @@ export class InboundCall extends WheelTimer implements IncomingCall, Holder {
   }
 
   get traceparent(): string | undefined {
-    const sent = this.#message === undefined ? undefined : readTrace(this.#message, this.#traceAt);
-    return sent ?? this.#session.traceparent(this.id);
+    if (this.#message !== undefined) this.#sentTrace ??= readTrace(this.#message, this.#traceAt);
+    return this.#sentTrace ?? this.#session.traceparent(this.id);
   }
 
   get sampled(): boolean {

@@ -73,9 +73,11 @@ export function isTokenCommand({ bytes, at }: Reader): boolean {
   return bytes[at] === COMMAND_LENGTH && bytes[at + 1]! <= RESTART;
 }
 
-/** A token, and its size in bytes. */
+/** A token in the table. */
 export interface StoredToken {
+  /** The whole metadata value. */
   readonly value: string;
+  /** Its size in UTF-8, in bytes. */
   readonly size: number;
 }
 
