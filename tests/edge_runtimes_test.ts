@@ -14,6 +14,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { pathToFileURL } from "node:url";
 import { connect, createService, type Mesh, type MuonError, type Service } from "../mod.ts";
 import { auth, osCredentials } from "../os/mod.ts";
 import { serveOs } from "../os/services.ts";
@@ -334,11 +335,16 @@ if (currentRuntime() === "node") {
 
     /** Returns the bytes of a program in a project that has only muon and zod. */
     async function fromPackage(contents: string) {
+      return (await bundleFromPackage(contents)).output.contents.length;
+    }
+
+    async function bundleFromPackage(contents: string) {
       // esbuild hides warnings about node_modules, but not about a link to a folder.
       await cp(join((await builtPackage()).home, "dist", "workerd"), join(folder, "muon"), {
         recursive: true,
       });
-      const { outputFiles: [output], warnings } = await build({
+      const { outputFiles: [output], warnings, metafile } = await build({
+        metafile: true,
         stdin: { contents, loader: "ts", resolveDir: folder },
         alias: {
           "@muon/muon": join(folder, "muon", "mod.js"),
@@ -354,8 +360,38 @@ if (currentRuntime() === "node") {
         logLevel: "silent",
       });
       assert.deepEqual(warnings, []);
-      return output!.contents.length;
+      return { output: output!, inputs: metafile.inputs };
     }
+
+    const EVERY_EXPORT = 'export * as main from "@muon/muon"; export * as edge from "@muon/muon/edge";';
+
+    test("from the package has no import() of muon's modules, which would slow the start", {
+      timeout: 300_000,
+    }, async () => {
+      const { inputs } = await bundleFromPackage(EVERY_EXPORT);
+      const lazy = Object.entries(inputs).flatMap(([file, { imports }]) =>
+        imports.filter(({ kind, external }) => kind === "dynamic-import" && !external)
+          .map(({ path }) => `${file} imports ${path}`)
+      );
+      assert.deepEqual(lazy, []);
+    });
+
+    test("from the package loads without what older releases of workerd refuse in global scope", {
+      timeout: 300_000,
+    }, async () => {
+      const { output } = await bundleFromPackage(EVERY_EXPORT);
+      const file = join(folder, "strict.mjs");
+      await writeFile(
+        file,
+        `
+        function refuse() { throw new Error("Disallowed operation called within global scope"); }
+        const [AbortController, Response, setTimeout, setInterval, fetch] = Array(5).fill(refuse);
+        const AbortSignal = { abort: refuse, any: refuse, timeout: refuse };
+        const crypto = { getRandomValues: refuse, randomUUID: refuse };
+        ${output.text}`,
+      );
+      assert.equal(typeof (await import(pathToFileURL(file).href)).edge.edge, "function");
+    });
 
     test(
       "from the package is as small, wherever the decorators come from",

@@ -20,6 +20,7 @@ import { EDGE_CHUNKS, EDGE_EXPORTS, EDGE_FOLDER, EDGE_STARTS, forEdge } from "./
 import { mergeChunks } from "./merge_chunks.ts";
 import { unbuiltFiles } from "./npm/unbuilt.ts";
 import { pruneDeclarations } from "./prune_declarations.ts";
+import { makeImportsStatic } from "./static_imports.ts";
 import { step } from "./steps.ts";
 import { currentRuntime, ROOT } from "./runtimes.ts";
 
@@ -230,6 +231,8 @@ async function buildForEdge(): Promise<void> {
     const code = await readFile(join(outdir, file), "utf8");
     await writeFile(join(outdir, file), code.replaceAll(/(?<=^|[;}])import"\.[^"]+\.js";/g, ""));
   }
+  // The lazy modules of the other entries are mostly drivers, of which a program should run only those that it uses.
+  await makeImportsStatic(["edge.js", "mod.js"].map((file) => join(outdir, file)));
   await writeFile(join(outdir, "package.json"), '{ "type": "module", "sideEffects": false }\n');
 }
 

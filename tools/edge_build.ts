@@ -29,12 +29,18 @@ export const EDGE_CHUNKS: readonly string[] = [
   "toolkit/gateway/handlers/static_files.js",
 ];
 
-/** What bundles have: that of `leanEdge`, one with calls, one with all parts of `edge`, and one with a store. */
+/**
+ * What bundles have: that of `leanEdge`, and those with parts of `edge`. Each part is listed, so that the chunks which it
+ * needs are not merged with the chunk that imports it. That cycle would keep an `import()`: see `static_imports.ts`.
+ */
 export const EDGE_STARTS: readonly (readonly string[])[] = [
   ["edge.js"],
   ["runtime/edge/system_link.js"],
   ["runtime/edge/push.js", "runtime/edge/system_broker.js", "runtime/registry/muon/muon.js"],
-  ["os/kv/bucket.js"],
+  ["runtime/edge/jobs.js"],
+  ["runtime/tracing/recorder.js"],
+  ["runtime/rest/service_routes.js"],
+  ["runtime/protobuf/protobuf.js"],
 ];
 
 const PROCESS = /^(assembler|runtime\/service\/(service_core|connect))$/;

@@ -7,7 +7,7 @@ import { build, stop, transform } from "esbuild";
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { cp, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { binaryOf, ROOT, type Runtime } from "../../tools/runtimes.ts";
 import { settings } from "../load.ts";
@@ -84,7 +84,8 @@ export async function makeApp(
 /** Copies the built package into a folder `node_modules`. The first variant of a question builds the package. */
 export async function installMuon(modules: string): Promise<void> {
   const home = join(modules, "@muon", "muon");
-  const built = join(settings().shared, "dist");
+  // With `--against`, the variants come from two trees.
+  const built = join(settings().shared, `dist-${basename(ROOT)}`);
   if (!existsSync(built)) {
     await exec(binaryOf("deno"), [
       "run",

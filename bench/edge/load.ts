@@ -1,7 +1,7 @@
 /**
  * Bundles a Worker with the built package, as wrangler does with `--minify`, and measures it on workerd.
  *
- *   load.ts muon|hono route|store
+ *   load.ts muon|lean|hono route|store
  */
 import { build, stop } from "esbuild";
 import { cp, mkdir, symlink } from "node:fs/promises";
@@ -22,7 +22,7 @@ await mkdir(modules);
 for (const name of ["hono", "jose", "zod"]) {
   await symlink(join(ROOT, "node_modules", name), join(modules, name));
 }
-if (framework === "muon") await installMuon(modules);
+if (framework !== "hono") await installMuon(modules);
 await cp(join(ROOT, "bench", "edge", "workers"), directory, { recursive: true });
 const { outputFiles: [bundle] } = await build({
   entryPoints: [join(directory, `${framework}_${worker}.ts`)],

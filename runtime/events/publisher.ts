@@ -191,7 +191,7 @@ export class Publisher {
       input: event,
       metadata: span === undefined ? metadata : withinSpan(metadata, span),
       values: new Values(),
-      signal: signal ?? NEVER,
+      signal: signal ?? NEVER ?? new AbortController().signal,
       deadline: parent?.deadline,
       parent: parent?.invocation,
       attempt: 0,
@@ -415,7 +415,16 @@ export class Publisher {
   }
 }
 
-const NEVER: AbortSignal = new AbortController().signal;
+/** `undefined` on older releases of workerd, which refuse an `AbortController` in global scope. */
+const NEVER: AbortSignal | undefined = /* @__PURE__ */ sharedSignal();
+
+function sharedSignal(): AbortSignal | undefined {
+  try {
+    return new AbortController().signal;
+  } catch {
+    return undefined;
+  }
+}
 
 function clash(key: string): MuonError {
   return new MuonError(

@@ -7,7 +7,7 @@
 
 import type { ProtoFile } from "../model/proto_file.ts";
 import { isBytes, toBase64 } from "../util/bytes.ts";
-import { compileFile } from "./descriptor.ts";
+import { compileFile, type FileDeclaration } from "./descriptor.ts";
 import { type Field, type Fields, hasFields, MessageType } from "./message_type.ts";
 import { enumType, expected, SCALARS } from "./scalars.ts";
 
@@ -68,16 +68,28 @@ Value.define([
 ]);
 
 /** The file that declares {@link Empty}. */
-export const EMPTY_FILE: ProtoFile = compileFile({
+export const EMPTY_FILE: ProtoFile = compileLater({
   name: "google/protobuf/empty.proto",
   package: "google.protobuf",
   messages: [Empty],
 });
 
 /** The file that declares {@link Value}. */
-export const STRUCT_FILE: ProtoFile = compileFile({
+export const STRUCT_FILE: ProtoFile = compileLater({
   name: "google/protobuf/struct.proto",
   package: "google.protobuf",
   messages: [Struct, Value, ListValue],
   enums: [NullValue],
 });
+
+/** Compiles a file without imports when its descriptor is first read. A Worker runs this module at each start. */
+function compileLater(file: Omit<FileDeclaration, "imports">): ProtoFile {
+  let compiled: ProtoFile | undefined;
+  return {
+    name: file.name,
+    imports: [],
+    get descriptor() {
+      return (compiled ??= compileFile(file)).descriptor;
+    },
+  };
+}
