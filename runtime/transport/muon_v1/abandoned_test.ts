@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TestPair } from "../../../tests/support/muon_v1.ts";
+import { testHead, TestPair } from "../../../tests/support/muon_v1.ts";
 import { MuonError } from "../../model/errors.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { EMPTY } from "../../util/bytes.ts";
-import { STUCK_METHODS } from "./abandoned.ts";
+import { Abandoned, STUCK_METHODS } from "./abandoned.ts";
 
 const ENOUGH = new MuonError("canceled", "enough");
 
@@ -43,4 +43,16 @@ test("with a lowered maxStreams, they count for all methods", async () => {
   const pair = new TestPair({ listener: { maxStreams: 2 } });
   await abandon(pair, "Feed.Hang");
   assert.equal(await runs(pair, "Feed.Ping"), false);
+});
+
+test("each handler that returns makes room for one more of its method, whatever other methods have", () => {
+  const abandoned = new Abandoned(LIMITS.maxStreams);
+  const [hang, other] = [testHead({ endpoint: "Feed.Hang" }), testHead({ endpoint: "Feed.Other" })];
+  for (const head of [hang, other]) for (let i = 0; i < LIMITS.maxStreams; i++) abandoned.add(head);
+  for (const returned of [1, 3, LIMITS.maxStreams]) {
+    for (let i = 0; i < returned; i++) abandoned.remove(hang);
+    let room = 0;
+    for (; !abandoned.blocks(hang, 0); room++) abandoned.add(hang);
+    assert.equal(room, returned);
+  }
 });

@@ -124,3 +124,26 @@ describe("items that wait", () => {
     assert.equal(connection.holdings.bytes, 20);
   });
 });
+
+describe("stalled streams", () => {
+  test("a stream stalls from its first unread item or its last read, however many items follow", () => {
+    const connection = Object.assign(new Connection(), { now: 10 });
+    const inbox = new Inbox(connection, 1);
+    connection.next();
+    assert.equal(inbox.stalledSince, Infinity);
+    inbox.push(connection.item(0), false);
+    connection.now = 20;
+    inbox.push(connection.item(1), false);
+    assert.equal(inbox.stalledSince, 10);
+    inbox[TAKE]();
+    assert.equal(inbox.stalledSince, 20);
+    inbox[TAKE]();
+    assert.equal(inbox.stalledSince, Infinity);
+  });
+
+  test("a backlog that connections share forgets a connection that is over", () => {
+    const { holdings: { backlog }, options } = new Connection();
+    new Holdings(options, { backlog }).close();
+    assert.equal(backlog.sources.size, 1);
+  });
+});

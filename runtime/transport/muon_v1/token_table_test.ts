@@ -103,8 +103,10 @@ describe("the table of tokens", () => {
     }
   });
 
-  test("the same short token is stored each time that the peer says so", () => {
+  test("the same key, and the same short token, are stored each time that the peer says so", () => {
     const tables = new Tables(4_096);
+    for (let i = 0; i < 2; i++) tables.read(hex("01 01 0162 0163"));
+    assert.equal(tables.read(hex("01 03 0164")).get("b"), "d");
     for (let i = 0; i < 2; i++) tables.read(hex("01 00 0161 0101 03 616461"));
     assert.equal(tables.read(hex("01 00 0161 0100 01")).get("a"), "ada");
   });
