@@ -26,6 +26,7 @@ import { joinSpan, spanOf } from "./call_span.ts";
 import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint, type LoadProtobuf } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
+import type { CallQueue } from "./overload/call_queue.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
 import { asReply, isOfInnerCall } from "./reply_error.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
@@ -62,6 +63,8 @@ export interface ServerOptions {
   readonly inScope?: RunInContext | undefined;
   /** Maximum number of concurrent calls over all transports. Further calls are refused. @default {Infinity} */
   readonly maxConcurrentCalls?: number;
+  /** Holds calls while the thread is busy. @default {each call starts when it arrives} */
+  readonly queue?: Pick<CallQueue, "submit" | "ended"> | undefined;
   /** What the `Debug` endpoints report about the process. */
   readonly debug: DebugInfo;
   /** Records the calls of sampled traces, and those that fail or are slow. @default {nothing is recorded} */
@@ -112,7 +115,7 @@ export function createServer(options: ServerOptions): Server {
 
 /** As {@link createServer}, for a bundle that may leave out protobuf. */
 export function createServerWith(options: ServerOptions, loadProtobuf: LoadProtobuf): Server {
-  const { clock, log, platform = {}, recorder, inScope } = options;
+  const { clock, log, platform = {}, recorder, inScope, queue } = options;
   const slow = recorder?.slow ?? Infinity;
   const maxConcurrentCalls = options.maxConcurrentCalls ?? Infinity;
   if (!(maxConcurrentCalls >= 1)) {
@@ -149,6 +152,16 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       endpoints.loadProtobuf().then(() => accept(call), (error) => refuse(call, MuonError.from(error)));
       return;
     }
+    const { internal, stats } = found.entry;
+    if (queue === undefined || internal) return begin(call, found);
+    queue.submit(
+      call,
+      stats,
+      (refusal) => refusal === undefined ? begin(call, found) : refuse(call, refusal),
+    );
+  }
+
+  function begin(call: IncomingCall, found: FoundEndpoint): void {
     const { entry } = found;
     const marshal = call.marshal ?? found.marshal;
     if (!entry.internal) {
@@ -289,8 +302,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
    */
   function done(entry: TableEntry, context: ServerCall, started: number, how?: Done): void {
     const { stats } = entry;
-    if (!entry.internal) running--;
-    stats.inflight--;
+    leave(entry);
     if (context.counted) return;
     context.counted = true;
     const ms = clock.now() - started;
@@ -326,8 +338,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       return done(entry, context, started, { declared });
     }
     const { stats } = entry;
-    if (!entry.internal) running--;
-    stats.inflight--;
+    leave(entry);
     const { status, detail } = failure;
     const inner = isOfInnerCall(failure);
     let errorId: string | undefined;
@@ -371,6 +382,14 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       // The error's details throw when they are read: send the error without them.
       call.fail(new MuonError(failure.status, failure.detail, { id: failure.id, code: failure.code, cause }));
     }
+  }
+
+  /** Called when a handler has ended. */
+  function leave({ stats, internal }: TableEntry): void {
+    stats.inflight--;
+    if (internal) return;
+    running--;
+    queue?.ended(stats);
   }
 
   /** Counts and logs a call that ended before its handler. */

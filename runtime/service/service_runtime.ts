@@ -7,6 +7,7 @@
 import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
 import type { AnyResource } from "../model/resource.ts";
+import { CallQueue } from "../server/overload/call_queue.ts";
 import { createServer, type Server } from "../server/server.ts";
 import { offerPacking } from "../transport/muon_v1/packing.ts";
 import type { CallHandler } from "../transport/transport.ts";
@@ -61,6 +62,7 @@ export class ServiceRuntime {
   readonly #closing: AsyncDisposable[] = [];
   readonly #ports: Ports;
   readonly #subscriptions: Subscriptions;
+  readonly #queue: CallQueue | undefined;
   readonly #storedQueues: StoredQueues;
   readonly #backlog: Backlog;
   readonly #jobStats: JobStats[] = [];
@@ -119,6 +121,8 @@ export class ServiceRuntime {
       system,
       log,
     });
+    // A handler takes no time on a virtual clock.
+    this.#queue = clock.virtual ? undefined : new CallQueue(system);
     this.server = createServer({
       clock,
       platform: system.platform,
@@ -128,6 +132,7 @@ export class ServiceRuntime {
       interceptors: options.interceptors ?? [],
       inScope: components.inScope,
       maxConcurrentCalls: options.maxConcurrentCalls,
+      queue: this.#queue,
       stopping: this.#stopping.signal,
       entropy: system.entropy,
       recorder,
@@ -319,6 +324,8 @@ export class ServiceRuntime {
       // all connected callers know that it stops. Subscriptions are removed from the registry, too, and may wait for
       // it.
       await phases.do("deregistered", () => this.#leave(left));
+      // Calls that still wait when the time is up are refused while their connections are open.
+      signal.addEventListener("abort", () => this.#queue?.close(), { once: true });
       const drained = this.#ports.drainCalls(signal);
       // Connected callers know by now that this node stops. If their stream ends, they retry on another node.
       this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
@@ -377,6 +384,7 @@ export class ServiceRuntime {
     this.readiness.stop();
     this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
     const errors: unknown[] = [];
+    this.#queue?.close();
     this.server.flushLog();
     if (this.#subscriptions.isOpen) {
       using deadline = this.#failedStart();

@@ -28,6 +28,16 @@ export class LinkedList<T> {
     return this.#size;
   }
 
+  /** The place of the oldest value. */
+  get first(): Link<T> | undefined {
+    return this.#first;
+  }
+
+  /** The place of the newest value. */
+  get last(): Link<T> | undefined {
+    return this.#last;
+  }
+
   /** Adds a value at the end. Keep the result for {@link LinkedList.delete}. */
   add(value: T): Link<T> {
     const link: Link<T> = { value, previous: this.#last, next: undefined };

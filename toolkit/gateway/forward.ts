@@ -10,7 +10,6 @@ import type { Clock } from "../../plugin.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import {
   headersForRoute,
-  type HttpCall,
   isStream,
   jsonForOutputs,
   jsonWithin,
@@ -26,6 +25,7 @@ import { errorForOutside, LOGGED } from "../serving/outside_error.ts";
 import { RETRY_AFTER } from "./absences.ts";
 import { taggedJson, withProgress } from "./browser_calls.ts";
 import { askingForJson, jsonOfOutput } from "./json_outputs.ts";
+import type { Forward } from "./queued_calls.ts";
 import { type ExposedMethod, takesStream } from "./routes.ts";
 import type { SocketCall } from "./sockets.ts";
 import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
@@ -57,12 +57,12 @@ export const FIRST_EVENT = 500;
 const RETRY_SOON = Metadata.from({ "retry-after": String(RETRY_AFTER) });
 
 /** Creates the function that handles the gateway's calls. */
-export function forwarder(options: ForwardOptions): (call: HttpCall, target: ExposedMethod) => void {
+export function forwarder(options: ForwardOptions): Forward {
   const { mesh, clock, log, limits = LIMITS } = options;
   const json = jsonWithin(limits);
   const outputs = jsonForOutputs(limits);
   const tagged = taggedJson(limits);
-  return (call, target) => {
+  return (call, target, responded) => {
     const { metadata, timeout } = call.head;
     const usual = target.streams ? Infinity : options.timeout;
     const longest = Math.max(MAX_TIMEOUT, options.timeout ?? 0, Number(target.method.metadata.timeout) || 0);
@@ -124,6 +124,7 @@ export function forwarder(options: ForwardOptions): (call: HttpCall, target: Exp
       if (call.begun) call.fail(error, outside);
       else call.refuse(error, statusOf(error), outside);
     });
+    if (responded !== undefined) sent.then(responded, responded);
   };
 }
 

@@ -24,6 +24,7 @@ import { methodTimeouts } from "./browser_calls.ts";
 import type { GatewayHandler } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
+import { queueFor } from "./queued_calls.ts";
 import type { Routes } from "./routes.ts";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import type { Web } from "../../runtime/rest/web.ts";
@@ -148,7 +149,19 @@ export async function openGateway(
     site?.checkRoutes();
     options.changed?.(routes);
   };
-  const backend = new MeshBackend({ mesh, clock, log, limits, details, timeout, exposure, expect, changed });
+  const queue = await queueFor(clock);
+  const backend = new MeshBackend({
+    mesh,
+    clock,
+    queue,
+    log,
+    limits,
+    details,
+    timeout,
+    exposure,
+    expect,
+    changed,
+  });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
   const shared = { backend, admission, clock, limits, reconnectStreams };
   const stopping = new AbortController();

@@ -13,6 +13,8 @@ import type { Exposure } from "../inspect/exposure.ts";
 import { Absences } from "./absences.ts";
 import type { Backend } from "./backend.ts";
 import { forwarder, type ForwardOptions, socketForwarder } from "./forward.ts";
+import { queued } from "./queued_calls.ts";
+import type { CallQueue } from "../../runtime/server/overload/call_queue.ts";
 import { type ExposedMethod, Routes } from "./routes.ts";
 import { Schemas } from "./schemas.ts";
 
@@ -20,6 +22,8 @@ import { Schemas } from "./schemas.ts";
 export interface MeshBackendOptions extends ForwardOptions {
   readonly mesh: Mesh;
   readonly clock: Clock;
+  /** Holds calls while the thread is busy. It is closed with the backend. @default {calls start when they arrive} */
+  readonly queue?: CallQueue | undefined;
   /** Which methods may be called. */
   readonly exposure: Exposure;
   /** Names of services that will run. */
@@ -47,7 +51,8 @@ export class MeshBackend implements Backend, AsyncDisposable {
     }
     for (const name of expect) checkServiceName(name);
     this.absences = new Absences(expect);
-    this.accept = forwarder(options);
+    const forward = forwarder(options);
+    this.accept = options.queue === undefined ? forward : queued(forward, options.queue);
     this.acceptSocket = socketForwarder(options);
   }
 
@@ -76,6 +81,7 @@ export class MeshBackend implements Backend, AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#options.queue?.close();
     this.#reported?.[Symbol.dispose]();
     await this.#catalog?.[Symbol.asyncDispose]();
   }

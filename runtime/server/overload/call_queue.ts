@@ -1,0 +1,230 @@
+/**
+ * Keeps a node useful when more calls arrive than its thread can handle.
+ *
+ * A node that starts each call as it reads it leaves the other calls in the buffers of its sockets. It cannot see how long
+ * they wait there, and ends up working only for callers that have left. So when the event loop is late, the node goes on
+ * reading, and the calls wait here, where their deadlines and cancellations are known.
+ *
+ * `slices.ts` decides when handlers have the thread, `waiting_calls.ts` which calls are refused, and `pacer.ts` how fast
+ * calls start whose work comes after I/O.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import { captureContext, clockInContext } from "../../system/async_context.ts";
+import type { Clock } from "../../system/clock.ts";
+import type { Platform } from "../../system/platform.ts";
+import type { IncomingCall } from "../../transport/transport.ts";
+import { type LoopSample, LoopWatch } from "./loop_watch.ts";
+import { Pacer, type QueuedMethod } from "./pacer.ts";
+import { type SlicedWork, Slices } from "./slices.ts";
+import { type WaitingCall, WaitingCalls } from "./waiting_calls.ts";
+
+/** Time between two checks of all waiting calls, in ms. The oldest calls are checked before each slice. */
+const SWEEP = 100;
+/** How long the event loop is watched after a call has arrived, if handlers still run, in ms. */
+export const WATCH = 2_000;
+/** Most memory of the waiting calls, in bytes. */
+export const MAX_WAITING_BYTES: number = 128 * 1_048_576;
+/** What a waiting call counts besides its input, in bytes. */
+export const BYTES_OF_CALL = 2_048;
+
+/** Options of a {@link CallQueue}. */
+export interface CallQueueOptions {
+  /** Clock. */
+  readonly clock: Clock;
+  /** The event loop, and the async contexts. */
+  readonly platform: Pick<Platform, "endOfTurn" | "captureContext">;
+}
+
+/** What the queue keeps for one method. */
+interface Lane {
+  readonly waiting: WaitingCalls;
+  readonly pacer: Pacer;
+  /** How long its calls have had the thread, in ms. Only the differences between methods matter. */
+  served: number;
+}
+
+/** The calls of a node that wait for its thread. */
+export class CallQueue implements SlicedWork {
+  size = 0;
+  /** Number of calls that have ever waited. */
+  added = 0;
+  readonly #clock: Clock;
+  readonly #platform: CallQueueOptions["platform"];
+  readonly #watch: LoopWatch<Lane>;
+  readonly #slices: Slices;
+  readonly #lanes = new Map<QueuedMethod, Lane>();
+  /** The lanes in which calls wait. */
+  readonly #busy = new Set<Lane>();
+  #bytes = 0;
+  /** Whether methods get equal shares of the thread. Until a call is lost or paced, all start in their order. */
+  #isSharing = false;
+  /** The lane that was served last. */
+  #last: Lane | undefined;
+  /** Whether a call that has just started has the thread. */
+  #isStarting = false;
+  #swept = -Infinity;
+  #lastArrival = -Infinity;
+  #isClosed = false;
+
+  constructor(options: CallQueueOptions) {
+    this.#clock = options.clock;
+    this.#platform = options.platform;
+    this.#watch = new LoopWatch(clockInContext(options), (sample) => this.#observe(sample));
+    this.#slices = new Slices(this, options);
+  }
+
+  /**
+   * Starts a call at once if the thread keeps up, and later otherwise.
+   *
+   * @param proceed Starts the handler, or gets the error with which the call must end. It is called once, in the async
+   * context of this call, and must not throw.
+   */
+  submit(call: IncomingCall, method: QueuedMethod, proceed: WaitingCall["proceed"]): void {
+    if (this.#isClosed) return proceed();
+    const lane = this.#lanes.get(method) ?? this.#addLane(method);
+    const now = this.#lastArrival = this.#clock.now();
+    const mustWait = this.#slices.arrived(now, this.#watch.delay(now));
+    lane.pacer.arrived(call.head.timeout);
+    if (this.size === 0 && !mustWait && lane.pacer.isWithinBatch) {
+      return this.#atOnce(now, () => {
+        proceed();
+        lane.pacer.started(now);
+      });
+    }
+    const inContext = captureContext(this.#platform);
+    this.#add(lane, {
+      call,
+      arrived: call.arrived ?? now,
+      number: ++this.added,
+      proceed: (refusal) => inContext(proceed, refusal),
+    });
+  }
+
+  /** Reports that a handler has ended. */
+  ended(method: QueuedMethod): void {
+    const lane = this.#lanes.get(method);
+    if (lane === undefined) return;
+    const now = this.#clock.now();
+    lane.pacer.ended(now);
+    if (this.#isStarting) return;
+    this.#watch.ended(lane, now);
+    this.#slices.wake();
+  }
+
+  /** Refuses the waiting calls, so that their callers can try another node. */
+  close(): void {
+    this.#isClosed = true;
+    this.#watch.stop();
+    const stopped = new MuonError("unavailable", "The service stops", {
+      id: "muon.server",
+      notProcessed: true,
+    });
+    for (const lane of this.#busy) lane.waiting.refuseAll(stopped);
+  }
+
+  prepare(now: number): void {
+    const isThorough = now - this.#swept >= SWEEP;
+    if (isThorough) this.#swept = now;
+    for (const { waiting, pacer } of this.#busy) {
+      waiting.sweep(now, isThorough ? "all" : "oldest");
+      if (waiting.size > 0 && pacer.review(now, waiting.size)) this.#isSharing = true;
+    }
+  }
+
+  next(now: number): boolean {
+    const lane = this.#isSharing ? this.#leastServed(now) : this.#first();
+    if (lane === undefined || !lane.pacer.admits(now)) return false;
+    this.#last = lane;
+    this.#isStarting = true;
+    lane.waiting.releaseNext(now);
+    return true;
+  }
+
+  returned(began: number, now: number): void {
+    this.#isStarting = false;
+    this.#watch.excuse(began, now);
+    if (this.#isSharing) this.#last!.served += now - began;
+  }
+
+  #addLane(method: QueuedMethod): Lane {
+    const lane: Lane = {
+      waiting: new WaitingCalls((waiting, refusal) => this.#release(lane, waiting, refusal)),
+      pacer: new Pacer(method),
+      served: 0,
+    };
+    this.#lanes.set(method, lane);
+    return lane;
+  }
+
+  #add(lane: Lane, waiting: WaitingCall): void {
+    // A method saves up no time while it has no calls.
+    if (!this.#busy.has(lane)) lane.served = Math.max(lane.served, this.#last?.served ?? 0);
+    this.#busy.add(lane);
+    lane.waiting.add(waiting);
+    this.size++;
+    this.#bytes += bytesOf(waiting);
+    // Running handlers here keeps the node from reading, so the transport's flow control slows the callers down.
+    while (this.#bytes > MAX_WAITING_BYTES) {
+      const now = this.#clock.now();
+      this.#atOnce(now, () => this.#first()!.waiting.releaseOldest(now));
+    }
+    this.#slices.wake();
+  }
+
+  #release(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
+    this.#bytes -= bytesOf(waiting);
+    this.size--;
+    this.#isSharing = this.size > 0 && (this.#isSharing || refusal !== undefined);
+    if (lane.waiting.size === 0) this.#busy.delete(lane);
+    waiting.proceed(refusal);
+    if (refusal === undefined) lane.pacer.started(this.#clock.now());
+  }
+
+  /** Starts a call outside of a slice. Its time is no matter for the pacers, which limit only work after I/O. */
+  #atOnce(now: number, start: () => void): void {
+    const wasStarting = this.#isStarting;
+    this.#isStarting = true;
+    try {
+      start();
+    } finally {
+      this.#isStarting = wasStarting;
+    }
+    if (!wasStarting) this.#watch.excuse(now, this.#clock.now());
+  }
+
+  /** Adapts the pacers. Returns whether the event loop is still of interest. */
+  #observe(sample: LoopSample<Lane>): boolean {
+    let isRunning = false;
+    for (const [method, lane] of this.#lanes) {
+      lane.pacer.observe(sample(lane), lane.waiting.size);
+      isRunning ||= method.inflight > 0;
+    }
+    this.#slices.wake();
+    return this.size > 0 || (isRunning && this.#clock.now() - this.#lastArrival < WATCH);
+  }
+
+  /** Returns the lane that has had the least time, of those whose calls may start. */
+  #leastServed(now: number): Lane | undefined {
+    let least: Lane | undefined;
+    for (const lane of this.#busy) {
+      if (lane.pacer.admits(now) && (least === undefined || lane.served < least.served)) least = lane;
+    }
+    return least;
+  }
+
+  /** Returns the lane of the call that has waited longest. */
+  #first(): Lane | undefined {
+    let first: Lane | undefined;
+    for (const lane of this.#busy) {
+      if (first === undefined || lane.waiting.oldest!.number < first.waiting.oldest!.number) first = lane;
+    }
+    return first;
+  }
+}
+
+function bytesOf({ call }: WaitingCall): number {
+  return BYTES_OF_CALL + (call.body?.length ?? 0);
+}

@@ -1,0 +1,157 @@
+/**
+ * Divides the thread between the handlers of waiting calls and the rest of the event loop, which reads the sockets.
+ *
+ * Each call starts in a task of its own. The runtime runs all microtasks between two tasks, so a slice includes the work
+ * of `async` handlers and interceptors up to their first real I/O.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../system/clock.ts";
+import type { Platform } from "../../system/platform.ts";
+
+/** How long handlers have the thread before the node reads its sockets again, in ms. Reading gets at most as long. */
+export const SLICE = 20;
+/** If other work takes long between two slices, the next slice is this many times as long as that work. */
+const SLICE_PER_PAUSE = 4;
+/** Longest slice, in ms. */
+export const LONGEST_SLICE = 400;
+/** Turns of the event loop between two slices. While it has other work, Deno polls its sockets only in every 61st turn. */
+const READING_TURNS = 64;
+/**
+ * Node accepts one connection in a turn, so callers can pile up although no turn is long. While calls arrive without a
+ * `gap`, a call therefore goes through a slice once in `every` ms. If it takes `costly` ms, the node reads its sockets.
+ */
+const PROBE = { gap: 50, every: 250, costly: 1 };
+/** Range of the limit on the calls that start in a turn. Tasks that come after the end of the slice are wasted. */
+const CALLS_OF_TURN = { fewest: 16, most: 4_096 };
+
+/** The calls that {@link Slices} starts. All times are in ms, on the steady clock. */
+export interface SlicedWork {
+  /** Number of calls that wait. */
+  readonly size: number;
+  /** Called before the first call of each turn. */
+  prepare(now: number): void;
+  /** Starts or refuses the next call. Returns whether there was a call that may start now. */
+  next(now: number): boolean;
+  /** Called when that call has given the thread back. */
+  returned(began: number, now: number): void;
+}
+
+/** A turn of the event loop in which calls start. */
+interface Turn {
+  /** Tasks that are scheduled and have not run. */
+  tasks: number;
+  /** When its first task ran. */
+  began: number | undefined;
+  /** When the previous task started a call, if it did. */
+  callBegan: number | undefined;
+  started: number;
+  /** Whether calls wait of which none may start. */
+  isBlocked: boolean;
+}
+
+/** Starts waiting calls in slices. All times are in ms, on the steady clock. */
+export class Slices {
+  readonly #work: SlicedWork;
+  readonly #clock: Clock;
+  readonly #platform: Pick<Platform, "endOfTurn">;
+  #state: "idle" | "reading" | Turn = "idle";
+  /** When the slice ends. */
+  #end = -Infinity;
+  /** Since when calls have waited for the next slice; `undefined` during a slice. */
+  #paused: number | undefined;
+  #callsOfTurn = CALLS_OF_TURN.most;
+  #arrivals = 0;
+  #lastArrival = -Infinity;
+  #probed = -Infinity;
+
+  constructor(
+    work: SlicedWork,
+    system: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
+  ) {
+    this.#work = work;
+    this.#clock = system.clock;
+    this.#platform = system.platform;
+  }
+
+  /** Reports that a call has arrived, and returns whether it must wait. `delay`: how late the event loop is. */
+  arrived(now: number, delay: number): boolean {
+    if (now - this.#lastArrival > PROBE.gap) this.#probed = now;
+    this.#lastArrival = now;
+    this.#arrivals++;
+    return this.#state !== "idle" || delay >= SLICE || now - this.#probed >= PROBE.every;
+  }
+
+  /** Starts calls at the end of this turn. Call it after adding a call, and whenever a call may be able to start. */
+  wake(): void {
+    if (this.#state === "reading" || this.#work.size === 0) return;
+    if (this.#state !== "idle") return this.#addTasks(this.#state);
+    const now = this.#clock.now();
+    if (now >= this.#end) this.#paused = now;
+    this.#scheduleTurn();
+  }
+
+  /** Leaves turns to the sockets: the given number, and those in which calls arrive. */
+  #read(turns: number): void {
+    const arrivals = this.#arrivals;
+    this.#state = "reading";
+    this.#platform.endOfTurn(() => {
+      const left = this.#arrivals > arrivals ? turns : turns - 1;
+      if (left > 0 && this.#clock.now() - this.#paused! < SLICE) this.#read(left);
+      else this.#scheduleTurn();
+    });
+  }
+
+  #scheduleTurn(): void {
+    this.#state = { tasks: 0, began: undefined, callBegan: undefined, started: 0, isBlocked: false };
+    this.#addTasks(this.#state);
+  }
+
+  /** Schedules a task for each call, and a last one that ends the turn. */
+  #addTasks(turn: Turn): void {
+    if (turn.began !== undefined) return;
+    for (; turn.tasks <= Math.min(this.#work.size, this.#callsOfTurn); turn.tasks++) {
+      this.#platform.endOfTurn(() => this.#runTask(turn));
+    }
+  }
+
+  #runTask(turn: Turn): void {
+    if (turn.began === undefined) this.#begin(turn);
+    const now = this.#clock.now();
+    if (turn.callBegan !== undefined) this.#work.returned(turn.callBegan, now);
+    turn.callBegan = undefined;
+    if (--turn.tasks === 0) return this.#finish(turn, now);
+    if (turn.isBlocked || (now >= this.#end && turn.started > 0)) return;
+    turn.isBlocked = !this.#work.next(now);
+    if (turn.isBlocked) return;
+    turn.callBegan = now;
+    turn.started++;
+  }
+
+  #begin(turn: Turn): void {
+    const now = turn.began = this.#clock.now();
+    this.#work.prepare(now);
+    if (this.#paused === undefined) return;
+    const length = Math.min(LONGEST_SLICE, Math.max(SLICE, SLICE_PER_PAUSE * (now - this.#paused)));
+    this.#end = this.#clock.now() + length;
+    this.#paused = undefined;
+  }
+
+  #finish({ began, started, isBlocked }: Turn, now: number): void {
+    const { size } = this.#work;
+    const { fewest, most } = CALLS_OF_TURN;
+    this.#callsOfTurn = size === 0 ? most : Math.min(most, Math.max(fewest, 2 * started));
+    const isProbe = now - this.#probed >= PROBE.every;
+    if (isProbe) this.#probed = now;
+    const hasMore = size > 0 && !isBlocked;
+    if (hasMore ? now >= this.#end : isProbe && now - began! >= PROBE.costly) {
+      this.#paused = now;
+      this.#read(READING_TURNS);
+    } else if (hasMore) {
+      this.#scheduleTurn();
+    } else {
+      this.#state = "idle";
+    }
+  }
+}

@@ -1,0 +1,145 @@
+/**
+ * The waiting calls of one method: which call starts next, and which calls are refused.
+ *
+ * Calls start in the order of their arrival, and none is refused, until a call has missed its deadline while it waited.
+ * From then until no call waits, the method is overloaded. Each call would now start just before its deadline and be
+ * answered just after it. So the newest calls start first, and the oldest are refused in time to try another node.
+ *
+ * Source of this "adaptive LIFO": Ben Maurer, {@link https://queue.acm.org/detail.cfm?id=2839461 | Fail at Scale}.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import type { IncomingCall } from "../../transport/transport.ts";
+import { type Link, LinkedList } from "../../util/linked_list.ts";
+
+/** Under overload, a call is refused when only this share of its timeout is left. */
+const RESERVE = 0.25;
+/** A caller's timer starts before the deadline here does. Leaving within this share of the timeout counts as a miss. */
+const HEAD_START = 0.1;
+/** How many newer calls start first for each oldest call that is lost. */
+export const OVERTAKERS = 8;
+/** Most calls that start before the oldest call does, so that no call waits for ever. */
+export const MOST_OVERTAKERS = 128;
+/**
+ * Time in ms after which a waiting call is dropped if its caller has left. Until then the handler runs as on an idle node:
+ * a program may send a call and exit. Over HTTP, watching a caller is also costly.
+ */
+export const WATCHED_AFTER = 100;
+
+/** A call that waits for the thread. */
+export interface WaitingCall {
+  /** The call. */
+  readonly call: IncomingCall;
+  /** When it arrived, in ms on the steady clock. */
+  readonly arrived: number;
+  /** Its place among the waiting calls of all methods. */
+  readonly number: number;
+  /** Starts its handler, or ends the call with an error. */
+  readonly proceed: (refusal?: MuonError) => void;
+}
+
+/** Receives a call that waits no longer, with an error if its handler must not run. */
+export type Release = (waiting: WaitingCall, refusal: MuonError | undefined) => void;
+
+/** The waiting calls of one method. All times are in ms on the steady clock. */
+export class WaitingCalls {
+  readonly #calls = new LinkedList<WaitingCall>();
+  readonly #release: Release;
+  /** The longest timeout of a call that has missed its deadline, in ms; 0 if the method is not overloaded. */
+  #missedTimeout = 0;
+  #overtakers = 0;
+
+  constructor(release: Release) {
+    this.#release = release;
+  }
+
+  /** Number of calls. */
+  get size(): number {
+    return this.#calls.size;
+  }
+
+  /** The call that has waited longest. */
+  get oldest(): WaitingCall | undefined {
+    return this.#calls.first?.value;
+  }
+
+  /** Whether a call has missed its deadline, and calls have waited ever since. */
+  get isOverloaded(): boolean {
+    return this.#missedTimeout > 0;
+  }
+
+  /** Adds a call. */
+  add(waiting: WaitingCall): void {
+    if (this.#calls.size === 0) this.#missedTimeout = this.#overtakers = 0;
+    this.#calls.add(waiting);
+  }
+
+  /** Releases the call whose turn it is. There must be a call. */
+  releaseNext(now: number): void {
+    const isOvertaken = this.#overtakers > 0;
+    if (isOvertaken) this.#overtakers--;
+    const link = isOvertaken ? this.#calls.last! : this.#calls.first!;
+    this.#remove(link, this.#judge(link, now));
+  }
+
+  /** Releases the oldest call to make room. Under overload, the call is refused if it has a deadline. */
+  releaseOldest(now: number): void {
+    const link = this.#calls.first!;
+    const isDoomed = this.isOverloaded && link.value.call.deadline !== undefined;
+    this.#remove(link, this.#judge(link, now) ?? (isDoomed ? overloaded() : undefined));
+  }
+
+  /** Refuses the calls that are over or will be too late: all of them, or those that have waited longest. */
+  sweep(now: number, which: "all" | "oldest"): void {
+    for (let link = this.#calls.first; link !== undefined;) {
+      const { next } = link;
+      const refusal = this.#judge(link, now);
+      if (refusal !== undefined) this.#remove(link, refusal);
+      else if (which === "oldest") return;
+      link = next;
+    }
+  }
+
+  /** Refuses all calls. */
+  refuseAll(refusal: MuonError): void {
+    while (this.#calls.first !== undefined) this.#remove(this.#calls.first, refusal);
+  }
+
+  /** Returns why a call must not start, if so. */
+  #judge(link: Link<WaitingCall>, now: number): MuonError | undefined {
+    const { call, arrived } = link.value;
+    const { deadline = Infinity } = call;
+    const timeout = deadline - arrived;
+    const isOver = now - arrived > WATCHED_AFTER && (call.over || call.signal.aborted);
+    const ending = isOver ? MuonError.from(call.signal.reason, { status: "canceled" }) : undefined;
+    const isLate = now >= deadline || (isOver && deadline - now < timeout * HEAD_START);
+    if (isLate || (ending?.status === "deadline_exceeded" && deadline !== Infinity)) {
+      this.#missedTimeout = Math.max(this.#missedTimeout, timeout);
+    } else if (!isOver && deadline - now >= Math.min(timeout, this.#missedTimeout) * RESERVE) {
+      return undefined;
+    }
+    // This also serves callers that name no deadline and leave after a time of their own, as HTTP clients do.
+    if (link === this.#calls.first) {
+      this.#overtakers = Math.min(MOST_OVERTAKERS, this.#overtakers + OVERTAKERS);
+    }
+    return ending ?? overloaded();
+  }
+
+  #remove(link: Link<WaitingCall>, refusal: MuonError | undefined): void {
+    this.#calls.delete(link);
+    this.#release(link.value, refusal);
+  }
+}
+
+let sharedError: MuonError | undefined;
+
+/** One error serves all calls, because creating an error can cost more than the rest of a refusal. */
+function overloaded(): MuonError {
+  return sharedError ??= new MuonError(
+    "resource_exhausted",
+    "This node is overloaded: the call would not be answered before its deadline",
+    { id: "muon.server", notProcessed: true },
+  );
+}
