@@ -21,7 +21,7 @@ export interface Candidate {
   readonly latency: number;
   /**
    * Time on the steady clock, in ms, until which the node is ejected because calls to it failed; 0 if it is not. After
-   * timeouts alone, that applies only to the endpoints that timed out.
+   * timeouts during which it answered other calls, that applies only to the endpoints that timed out.
    */
   readonly ejectedUntil: number;
   /** Why the node is not ready: the names of its failing checks. @default {it is ready} */

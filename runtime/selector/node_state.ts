@@ -62,8 +62,8 @@ export interface NodeGroup {
  * call probes it. While that call is in flight no other follows, and if it fails, the node is ejected for twice as long.
  * Any other response, a handler's error included, shows that the node is alive.
  *
- * A timeout may be the fault of one method, or of a caller who waits too briefly. So while all failures are timeouts, the
- * node is ejected only for the endpoints that have had one.
+ * If the node answers other calls while a call times out, the fault may be that of one method. While all failures are such
+ * timeouts, the node is ejected only for the endpoints that have had one.
  */
 export class NodeState implements Candidate {
   node: Node;
@@ -80,11 +80,13 @@ export class NodeState implements Candidate {
   readonly #group: NodeGroup;
   #failures = 0;
   #ejections = 0;
-  /** The endpoints of the failures in a row, if these were all timeouts. */
+  /** The endpoints of the failures in a row, if these were all timeouts of a node that answered other calls. */
   #slow: Set<string> | undefined = undefined;
   #latency = 0;
   #responses = 0;
   #respondedAt = -Infinity;
+  /** When the node last answered a call. Unlike `#respondedAt`, failures do not change it. */
+  #answeredAt = -Infinity;
 
   constructor(
     node: Node,
@@ -144,6 +146,7 @@ export class NodeState implements Candidate {
     if (error === undefined) {
       this.#alive();
       this.#observe(duration, at);
+      this.#answeredAt = this.#respondedAt;
       return;
     }
     const failed = isNodeFailure(error);
@@ -155,9 +158,11 @@ export class NodeState implements Candidate {
       // A node that fails fast must not look fast, or it would attract calls.
       const atLeast = this.#latency || (CALLER_ERRORS.has(error.status) ? 0 : FAILING);
       this.#observe(Math.max(duration, atLeast), at);
+      this.#answeredAt = this.#respondedAt;
       return;
     }
-    this.#blame(endpoint, error);
+    const began = (at ?? this.#group.clock.now()) - duration;
+    this.#blame(error.status === "deadline_exceeded" && this.#answeredAt > began ? endpoint : undefined);
     if (this.#ejections > 0) {
       // Calls that were in flight when the node was ejected say nothing new, unless a slow node is gone now.
       if (probe) this.#eject(error);
@@ -170,13 +175,12 @@ export class NodeState implements Candidate {
     }
   }
 
-  /** Notes which endpoints a failure concerns. */
-  #blame(endpoint: string, { status }: MuonError): void {
+  /** Notes that a failure concerns one endpoint, or the whole node. */
+  #blame(endpoint: string | undefined): void {
     if (this.#failures === 0) this.#slow = new Set();
     const slow = this.#slow;
-    const isTimeout = status === "deadline_exceeded";
-    if (slow === undefined || (isTimeout && slow.has(endpoint))) return;
-    if (isTimeout && slow.size < MAX_SLOW) slow.add(endpoint);
+    if (slow === undefined || (endpoint !== undefined && slow.has(endpoint))) return;
+    if (endpoint !== undefined && slow.size < MAX_SLOW) slow.add(endpoint);
     else this.#slow = undefined;
     if (this.#ejections > 0) this.#group.healthChanged();
   }
