@@ -2,6 +2,7 @@
 /** The calls of one method fill a connection, and the other methods of the node go on. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { system } from "../mod.ts";
 import { LIMITS } from "../runtime/model/policy.ts";
 import { createMemoryTransport } from "../runtime/transport/memory/memory.ts";
@@ -21,17 +22,18 @@ for (const transport of ["ws", "grpc"]) {
   });
 }
 
-test("so do the streams of a method that is not known to stream", async () => {
+test("so do the streams of a method that is not known to stream, once most of them have begun", async () => {
   await using feed = await startFeed("memory");
-  await openStreams(MANY, () => feed.call("Undeclared"));
+  for (let open = 0; open < MANY + 256; open += 256) await openStreams(256, () => feed.call("Undeclared"));
   assert.equal(await feed.call("Ping"), "pong");
 });
 
-test("calls that hang stop no other method", async () => {
+test("calls that hang wait at the caller beyond the limit of a connection, and stop no other method", async () => {
   await using feed = await startFeed("memory");
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
   await eventually(() => feed.state.hanging >= LIMITS.maxStreams);
   assert.equal(await feed.call("Ping"), "pong");
+  assert.equal(feed.state.mostHanging, LIMITS.maxStreams);
   feed.state.released.resolve();
   await calls;
 });
@@ -50,6 +52,9 @@ test("if a node accepts no further connection, calls wait on the one that it has
   await using feed = await startFeed(transport);
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
   await eventually(() => feed.state.hanging === LIMITS.maxStreams);
+  const ping = feed.call("Ping");
+  await sleep(100);
   feed.state.released.resolve();
+  assert.equal(await ping, "pong");
   await calls;
 });

@@ -24,7 +24,7 @@ import { encodingOf } from "./call_encoding.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
 import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
-import { type CalledMethod, isCrowded } from "./extra_connections.ts";
+import { type CalledMethod, countUnanswered, isCrowded } from "./extra_connections.ts";
 import { encodeInput, pump } from "./inputs.ts";
 import type { Answers } from "./pending_call.ts";
 import { knowsAnother } from "./pick_node.ts";
@@ -77,6 +77,8 @@ export class Attempt implements ReplySink, CalledMethod {
   /** Not part of the call's metadata, so that a retry does not send them to another node. */
   #credentials: Metadata | undefined = undefined;
   #handle: CallHandle | undefined = undefined;
+  /** Ends the count of this attempt among the calls that fill its connection. */
+  #uncount: (() => void) | undefined = undefined;
   /** Settles with the response, if `run` waits for it. */
   #response: PromiseWithResolvers<unknown> | undefined = undefined;
 
@@ -153,6 +155,8 @@ export class Attempt implements ReplySink, CalledMethod {
   send(connection: Connection, timeout: number): void {
     const head = this.#head(connection, timeout);
     const input = encodeInput(this.#marshal!, this.#call.input, this.#plan.target.endpoint);
+    this.#uncount?.();
+    this.#uncount = isCrowded(connection) ? countUnanswered(connection, this) : undefined;
     this.#handle = connection.unary(head, input, this);
   }
 
@@ -194,6 +198,8 @@ export class Attempt implements ReplySink, CalledMethod {
   end(error?: MuonError): void {
     const pick = this.#pick;
     this.#pick = undefined;
+    this.#uncount?.();
+    this.#uncount = undefined;
     const at = this.answered ??= this.#now();
     const duration = at - this.#began;
     if (error !== undefined || this.answers === undefined) return pick?.done({ error, duration, at });

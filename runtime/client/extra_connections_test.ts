@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import type { Connection, Transport } from "../transport/transport.ts";
 import { CONNECTION_IDLE, ConnectionPool, EXTRA_PAUSE } from "./connection_pool.ts";
-import { EXTRA_CONNECTIONS } from "./extra_connections.ts";
+import { countUnanswered, EXTRA_CONNECTIONS } from "./extra_connections.ts";
 
 const NODE = { id: "a", address: "a:1", metadata: { muon: "muon.v1" } };
 /** Calls that a connection has room for. */
@@ -73,6 +73,25 @@ test("a method that has all its extra connections waits on them, and another sti
   assert.equal(calls()[0], ROOM);
   await call("Ping");
   assert.equal(calls().at(-1), 1);
+});
+
+test("calls wait on the connection that the unanswered calls of their method have filled, until these are answered", async () => {
+  const { call, calls, connections } = createPool();
+  const count = (endpoint: string, connection: number) =>
+    countUnanswered(connections[connection], { service: "feed", endpoint, streams: false });
+  await call("Hang", { times: ROOM });
+  const answers = [count("Hang", 0), count("Hang", 0)];
+  await call("Hang", { times: 2 });
+  await call("Other", { times: ROOM });
+  count("Other", 1);
+  await call("Other");
+  assert.deepEqual(calls(), [ROOM + 2, ROOM + 1]);
+  answers.pop()();
+  await call("Hang", { times: 4 });
+  assert.deepEqual(calls(), [9, ROOM + 1, 1], "one call in nine has not filled it");
+  answers.pop()();
+  await call("Hang", { streams: true });
+  assert.deepEqual(calls(), [9, ROOM + 1, 2]);
 });
 
 test("methods that connect at once keep the limit of a node, and the rest use connections with room", async () => {
