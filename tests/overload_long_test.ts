@@ -87,7 +87,7 @@ test("retries add little to a peak, and most calls that fail are marked as not r
   await using busy = await startBusy(currentRuntime());
   const { errors, sent } = await peakOfCalls(busy, { load: 10, holds: 10 });
   const { endpoints } = await busy.mesh.call("busy", "Debug.Stats");
-  const { requests } = endpoints.find(({ name }) => name === "Busy.Work");
+  const { requests } = endpoints["Busy.Work"];
   assert.ok(requests > sent && requests < 1.15 * sent, `${requests} attempts for ${sent} calls`);
   const refused = errors.filter((error) => error.status === "resource_exhausted" && error.notProcessed);
   assert.ok(refused.length > 0.8 * errors.length, `${refused.length} of ${errors.length}`);

@@ -7,6 +7,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import { CallQueue } from "../../runtime/server/overload/call_queue.ts";
+import type { IncomingCall } from "../../runtime/transport/transport.ts";
 
 /** What a turn of the loop costs, and reading or refusing a call, in ms. */
 const OVERHEAD = 0.01;
@@ -65,9 +66,12 @@ export class ModelNode {
     const clock = {
       now: () => this.now,
       wall: () => this.now,
-      after: (ms, run) => (this.timersSet++, this.#after(ms, run)),
+      after: (ms: number, run: () => void) => (this.timersSet++, this.#after(ms, run)),
     };
-    this.queue = new CallQueue({ clock, platform: { endOfTurn: (run) => this.#immediates.push(run) } });
+    this.queue = new CallQueue({
+      clock,
+      platform: { endOfTurn: (run, ...args) => void this.#immediates.push(() => run(...args)) },
+    });
     if (!queue) this.queue.close();
   }
 
@@ -101,13 +105,13 @@ export class ModelNode {
     const result: Result = { ...plan, isAnswered: false };
     const method = this.#methods.get(endpoint) ?? { inflight: 0 };
     this.#methods.set(endpoint, method);
-    const signal = { aborted: false, reason: undefined };
+    const signal = { aborted: false, reason: undefined as MuonError | undefined };
     const call = { head: { endpoint, timeout: timeout ?? 0 }, body: { length: bytes }, over: false, signal };
     this.#socket.push({
       at,
       run: () => {
         Object.assign(call, { arrived: this.now, deadline: timeout && this.now + timeout });
-        this.queue.submit(call, method, (refusal) => {
+        this.queue.submit(call as unknown as IncomingCall, method, (refusal) => {
           this.now += OVERHEAD;
           if (refusal === undefined) return this.#handle(result, method);
           result.refusal = refusal;
@@ -155,7 +159,11 @@ export class ModelNode {
   #poll(): void {
     const { now } = this;
     this.#turnsSincePoll = 0;
-    for (let read = 0; read < this.#polling.readsPerTurn && this.#socket.at(-1)?.at <= now; read++) {
+    for (
+      let read = 0;
+      read < this.#polling.readsPerTurn && (this.#socket.at(-1)?.at ?? Infinity) <= now;
+      read++
+    ) {
       this.#socket.pop()!.run();
     }
   }
