@@ -82,6 +82,12 @@ test("a bundle imports only those of Node's modules that load quickly on Bun", a
   assert.deepEqual(slow, [], "use process.getBuiltinModule");
 });
 
+test("a bundle for the edge has no packed CBOR", async () => {
+  const bundled = [...await loadedWith(["edge.ts"], undefined, ALL_IMPORTS)];
+  assert.ok(bundled.includes("runtime/codec/cbor/cbor.ts"));
+  assert.deepEqual(bundled.filter((file) => file.startsWith("runtime/codec/packed/")), []);
+});
+
 test("the deprecated exports add only code that cannot be loaded later", async () => {
   const current = await loadedWith(DEFAULTS, "deprecated/mod.ts");
   const needed =

@@ -25,8 +25,8 @@ export class JsonOutput {
 export class Snapshot {
   readonly #maxMessage: number;
   readonly #copy: unknown;
-  /** Whether `JSON.stringify` writes the copy as a gateway would. Some old libraries give arrays a `toJSON`. */
-  #fitsJson = !("toJSON" in Array.prototype);
+  /** Whether `JSON.stringify` writes the copy as a gateway would. */
+  #fitsJson = true;
   /** How many bytes longer than the JSON the CBOR can be, apart from the heads of very long texts. */
   #cborExcess = 0;
   /** How many more items, fields and characters may be copied. A value may contain the same list again and again. */

@@ -20,6 +20,10 @@ test("random values arrive as with CBOR, and fit the same limits", () => compare
 
 test("rows are packed, and values for which that does not pay stay plain CBOR", () => {
   assert.equal(packed().encode(ROWS)[0], PACKED);
+  assert.equal(
+    packed().encode(ROWS.map(({ title }) => title).concat(Array(50).fill("x".repeat(128))))[0],
+    PACKED,
+  );
   assert.ok(packed().encode(ROWS).length < 0.75 * PLAIN.encode(ROWS).length);
   const many = (item: (i: number) => unknown) => Array.from({ length: 1_000 }, (_, i) => item(i));
   const values = {
@@ -27,6 +31,7 @@ test("rows are packed, and values for which that does not pay stay plain CBOR", 
     small: rowsOf(5),
     numbers: many((i) => i / 7),
     "differing keys": many((i) => ({ [`key${i}`]: i })),
+    "short texts": many(() => "x".repeat(10)),
     "long texts": many(() => "x".repeat(129)),
     "texts with escapes": many(() => '{"json":"in a text"}'),
     bytes: { data: new Uint8Array(1_000_000) },
@@ -49,6 +54,19 @@ test("values at the limits of shapes and of depth arrive as with CBOR", () => {
   const cycle: unknown[] = [ROWS];
   cycle.push(cycle);
   assertAsCbor(cycle);
+});
+
+test("lists and objects that are not plain keep their own rules beside a value that needs the library", () => {
+  class List extends Array {
+    toJSON = () => "a list";
+  }
+  const values = [
+    new List(),
+    Object.assign([1], { toJSON: () => "a list" }),
+    Object.defineProperty({ a: 1 }, "toJSON", { value: () => "an object" }),
+    Object.assign(Object.create({}), { a: 1, method() {} }),
+  ];
+  for (const value of values) assertAsCbor([value, new URL("http://a/")]);
 });
 
 test("a low maxDepth gives the error of CBOR", () => {
@@ -141,4 +159,9 @@ test("a schema's own codec reads and writes plain CBOR", () => {
   const marshal = createPacker(cbor().bind()).marshal(own, limits, "writes");
   assert.deepEqual(marshal.decode(packed().encode(ROWS)), PLAIN.encode(ROWS));
   assert.deepEqual([marshal.encode(ROWS), marshal.encodeToSend!(ROWS)], [Uint8Array.of(7), Uint8Array.of(7)]);
+  const sending = createPacker(cbor().bind()).marshal(
+    { ...own, encodeToSend: () => Uint8Array.of(8) },
+    limits,
+  );
+  assert.deepEqual(sending.encodeToSend!(ROWS), Uint8Array.of(8));
 });

@@ -120,6 +120,27 @@ test("a small message counts with the keys of all its objects", () => {
   assert.throws(() => packed().decode(bytes), tooLarge);
 });
 
+test("no list is allocated at a length that the message only announces", () => {
+  const bytes = message("9a 01000000 00");
+  const lengths: unknown[] = [];
+  const original = Array;
+  const allocate = (length: number): unknown[] => {
+    lengths.push(length);
+    return new original(length);
+  };
+  // Bun's transpiler drops the `new`.
+  globalThis.Array = new Proxy(original, {
+    construct: (_, [length]) => allocate(length),
+    apply: (_, _this, [length]) => allocate(length),
+  });
+  try {
+    assertRefused(bytes, /malformed/);
+  } finally {
+    globalThis.Array = original;
+  }
+  assert.ok(lengths.length > 0 && !lengths.includes(0x1000000));
+});
+
 test("no damaged message does harm", () => fuzzSeeds(0, 150));
 
 /** Returns the bytes in use after a full collection, for which it makes garbage. */
