@@ -6,13 +6,14 @@
  *
  * @module
  */
-import { writeFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { ROOT, type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { EarlierCommit } from "./earlier_commit.ts";
+import { HEADLINES, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
 import { SECTIONS } from "./page_sections.ts";
 import type { Question, Variant } from "./question.ts";
@@ -148,7 +149,7 @@ function show(question: Question, runtime: Runtime, result: RuntimeResult): void
   console.log();
 }
 
-/** Writes docs/project/performance.md from all that is kept. */
+/** Writes docs/project/performance.md and the README's table from all that is kept. */
 async function writePage(): Promise<void> {
   const answers = await Promise.all(
     (await questions()).map(async (question) => ({ question, result: await readResult(question.name) })),
@@ -156,7 +157,10 @@ async function writePage(): Promise<void> {
   const path = join(ROOT, "docs/project/performance.md");
   await writeFile(path, page(SECTIONS, answers));
   format(path);
-  console.log("Wrote docs/project/performance.md");
+  const readme = join(ROOT, "README.md");
+  await writeFile(readme, withHeadlines(await readFile(readme, "utf8"), HEADLINES, answers));
+  format(readme);
+  console.log("Wrote docs/project/performance.md, and the figures of README.md");
 }
 
 function asRuntime(name: string): Runtime {

@@ -17,6 +17,8 @@ export interface Row {
   readonly of: Who;
   /** What the figure is compared with. */
   readonly by?: Who | undefined;
+  /** Whether the ratio names the variant that was the best of `by`. @default {false} */
+  readonly namesBest?: boolean;
 }
 
 /** A table whose columns are the runtimes. */
@@ -48,8 +50,8 @@ This page compares muon with other libraries, and with bare code that does the s
 \`deno task bench --write\` measures all figures and writes this page, which takes about three hours. The folder \`bench\` has
 the programs, the goals, the figures of each round, and the commit that was measured.
 
-The server and the client run in separate processes, each on its own core, and the client checks every response. The
-compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
+The server and the client run in separate processes, and the client checks every response. Unless the text says otherwise,
+each process has its own core. The compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
 is the figure divided by the table's first row, unless the text names another comparison. Rely on the ratios, because
 absolute times differ between machines. A dash means that the program does not run on that runtime, or was not measured.`;
 
@@ -92,7 +94,12 @@ function table({ head, rows, onWorkerd }: Table, answers: readonly Answer[]): st
   return lines.map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }
 
-function answerTo(row: Row, answers: readonly Answer[]): Answer {
+/**
+ * Returns the question of a row, with its result.
+ *
+ * @throws {TypeError} If the row names a question or a variant that does not exist.
+ */
+export function answerTo(row: Row, answers: readonly Answer[]): Answer {
   const answer = answers.find(({ question }) => question.name === row.question);
   if (answer === undefined) throw new TypeError(`Row "${row.title}": there is no question "${row.question}"`);
   for (const who of [row.of, row.by ?? []].flat()) {
@@ -116,7 +123,8 @@ function cell(row: Row, { question, result: all }: Answer, runtime: Runtime): st
   if (figure === undefined) return "–";
   const other = row.by && best(row.by, of);
   const text = number(figure.value, measure.digits) + (result.rounds === 1 ? " †" : "");
-  return other ? `${text} (${number(figure.value / other.value)} ×)` : text;
+  if (!other) return text;
+  return `${text} (${number(figure.value / other.value)} ×${row.namesBest ? ` ${other.name}` : ""})`;
 }
 
 function conditions(answers: readonly Answer[]): string[] {

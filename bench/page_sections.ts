@@ -36,25 +36,43 @@ function engines(group: string, measure: string, titles: Readonly<Record<string,
   );
 }
 
-/** Returns a row for each of muon's workloads, compared with the best peer. */
+/** Returns a row for each question about a workload: muon, compared with the cheapest peer. */
 function workloads(titles: Readonly<Record<string, string>>): Row[] {
-  return Object.entries(titles).flatMap(([question, title]) =>
-    rows(question, "cpu", { [title]: [OWN, PEER] })
-  );
+  return Object.entries(titles).map(([question, title]) => (
+    { title, question, measure: "cpu", of: OWN, by: PEER, namesBest: true }
+  ));
 }
 
 const data: Section = {
-  title: "Calls with an application's data",
+  title: "Calls with real data",
   tables: [{
-    text: "muon, compared with the cheapest of NestJS, Moleculer and Hono.",
-    head: "CPU for a call, µs",
-    rows: workloads(Object.fromEntries([
-      ...["hello", "order", "alone", "page", "text", "rows", "token", "traced", "gateway"].map((
-        row,
-      ) => [`workload_${row}`, row]),
-      ["many_users", "20,000 users"],
-      ...["unicode", "keys", "tree", "bytes"].map((row) => [`shapes_${row}`, row]),
-    ])).map((row) => row.question === "shapes_bytes" ? { ...row, by: undefined } : row),
+    text:
+      `muon with its defaults, compared with the cheapest of NestJS over TCP, Moleculer over TCP and Hono over HTTP. All run the
+same handlers, and check input and output with the same zod schemas. The figure is the CPU time of all processes, which share
+one core. 16 calls run at a time, unless a row says otherwise.
+
+The peers cache every verified token, and create a span in the client and a span in the server. Their clients get dates as
+text, and muon's client gets \`Date\`s. Hono's gateway passes the service's bytes on. The gateway of NestJS and Moleculer is Hono
+with their client. The peers send JSON, which has no type for bytes.`,
+    head: "muon's CPU for a call, µs",
+    rows: [
+      ...workloads({
+        workload_hello: "the greeter, 64 at a time",
+        workload_order: "an order, 1 kB each way",
+        workload_alone: "the order, one at a time",
+        workload_traced: "the order, sampled by OpenTelemetry",
+        workload_page: "a page of 50 rows with dates, 19 kB",
+        workload_text: "the page, with dates as text",
+        workload_gateway: "the page, through `muon api`",
+        workload_rows: "5,000 rows, one call at a time",
+        workload_token: "the greeter with `allow`, 200 users",
+        many_users: "the same with 20,000 users",
+        shapes_unicode: "50 rows of non-ASCII text",
+        shapes_keys: "100 rows with differing keys",
+        shapes_tree: "a tree that is 18 nodes deep",
+      }),
+      ...rows("shapes_bytes", "cpu", { "1 MB of bytes, one call at a time": [OWN] }),
+    ],
   }],
 };
 
@@ -64,7 +82,7 @@ const calls: Section = {
     text:
       `A call is \`{name}\` → \`{greeting}\`, 64 at a time on one connection. The figure is the CPU time of client and
 server together. Here muon validates input and output, and has three interceptors on each side, a deadline and metadata.
-The other libraries run with the fastest settings that were found. The bare loop sends batches of CBOR frames over a WebSocket, and has no
+The other libraries run with the fastest settings that were found, and check at most the input. The bare loop sends batches of CBOR frames over a WebSocket, and has no
 deadlines, validation or errors. The Go programs have one core each, as the others do.`,
     head: "CPU for a call, µs",
     rows: beside("unary", "cpu", {
@@ -76,7 +94,7 @@ deadlines, validation or errors. The Go programs have one core each, as the othe
       "Cap'n Web over WebSocket": "Cap'n Web ws",
       "tRPC over WebSocket": "tRPC ws",
       "NATS request and reply": "NATS request/reply",
-      "Hono, JSON over HTTP": "Hono, JSON over HTTP",
+      "Hono, called by `fetch`": "Hono, JSON over HTTP",
       "grpc-js": "grpc-js",
       "grpc-go": GO.grpc,
       "Go Micro": GO.micro,
@@ -103,7 +121,7 @@ muon's extra time pays for encoding, validation, the deadline and the choice of 
     }),
   }, {
     text:
-      `JSON over HTTP/1.1, on 64 connections. Bare Hono checks no input. muon checks input and output, reads all
+      `JSON over HTTP/1.1, on 64 connections. Hono with zod checks only the input, and bare Hono checks nothing. muon checks input and output, reads all
 headers as metadata, and finds out which protocol the request uses.`,
     head: "the server's CPU for a request, µs",
     rows: [
@@ -128,14 +146,16 @@ const startUp: Section = {
       `The CPU time of a new process until its first response, divided by that of Hono in the same form. Each program has
 one method, and checks its input and output with zod. Moleculer checks only the input, with its own validator. NestJS runs as
 a TCP microservice. Most of muon's extra time is the compilation of its code for flags, discovery and several protocols. The
-\`build\` script of \`muon new\` creates a binary with bytecode, which avoids that compilation.`,
+\`build\` script of \`muon new\` creates a binary with bytecode, which avoids that compilation. Moleculer and NestJS were not measured as one file or as a binary.`,
     head: "CPU until the first response, ms",
     rows: rows("cold_start", "cpu", {
       "Hono": ["Hono"],
       "muon": ["muon", "Hono"],
       "Moleculer": ["Moleculer", "Hono"],
       "NestJS": ["NestJS", "Hono"],
+      "Hono, bundled into one file": ["Hono, one file"],
       "muon, bundled into one file": ["muon, one file", "Hono, one file"],
+      "Hono, a binary with bytecode": ["Hono, a binary"],
       "muon, a binary with bytecode": ["muon, a binary", "Hono, a binary"],
       "muon, a binary without bytecode": ["muon, a binary without bytecode"],
     }),
@@ -296,15 +316,15 @@ runs together.`,
 };
 
 /** Returns a row for each measure of a Worker, compared with Hono. */
-function worker(question: string, titles: Readonly<Record<string, string>>): Row[] {
+function worker(question: string, titles: Readonly<Record<string, string>>, of = "muon"): Row[] {
   return Object.entries(titles).flatMap(([measure, title]) =>
-    rows(question, measure, { [title]: [OWN, PEER] })
+    rows(question, measure, { [title]: [of, PEER] })
   );
 }
 
 const ISOLATE = {
-  global: "parsing and running the global scope, ms",
-  first: "an isolate's first request, ms",
+  cold: "the global scope and the first request, ms",
+  first: "the first request alone, ms",
 };
 
 const edge: Section = {
@@ -312,10 +332,17 @@ const edge: Section = {
   tables: [{
     text:
       `The CPU time of workerd's main thread, with its HTTP server, compared with Hono with the same zod schemas. A new isolate
-starts in a warm process. muon compiles its code in the global scope, so a client may wait for both of the first rows.`,
+starts in a warm process. muon compiles its code in the global scope, and the first client of an isolate may wait for that, too.`,
     head: "one route",
     onWorkerd: true,
-    rows: worker("edge_route", { ...ISOLATE, read: "a later request, µs" }),
+    rows: [
+      ...worker("edge_route", { ...ISOLATE, read: "a later request, µs" }),
+      ...worker(
+        "edge_route",
+        { cold: "`leanEdge`: the global scope and the first request, ms" },
+        "muon, leanEdge",
+      ),
+    ],
   }, {
     text:
       `This includes the CPU time of a Durable Object. All requests have the same token. Hono verifies its signature each time.

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { describe, test } from "node:test";
+import { HEADLINES, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
 import { SECTIONS } from "./page_sections.ts";
 import { perCall, type Question } from "./question.ts";
@@ -193,6 +194,61 @@ describe("what figures come to", () => {
     const words = (text) => text.match(/[\p{L}\d.]+/gu);
     assert.deepEqual(words(written), words(page(SECTIONS, answers)), "run `deno task bench --report`");
     assert.ok(written.split("\n").length < 380);
+  });
+
+  test("a ratio can name the best of the peers", () => {
+    const row = {
+      title: "muon",
+      question: "toy",
+      measure: "cpu",
+      of: "muon",
+      by: { kind: "peer" },
+      namesBest: true,
+    };
+    const text = page([{ title: "Toys", tables: [{ head: "µs", rows: [row] }] }], [{
+      question,
+      result: { bun: result },
+    }]);
+    assert.ok(text.includes("| 2.50 (0.21 × peer x) |"), text);
+  });
+
+  test("the README's table is replaced, and needs a stored result for each figure", () => {
+    const headline = {
+      title: "a call",
+      question: "toy",
+      measure: "cpu",
+      runtime: "bun",
+      of: "muon",
+      beside: { X: "peer x" },
+    };
+    const answers = [{ question, result: { bun: result } }];
+    const readme = "| other |\n\n## Speed\n\n| old |\n| --- |\n\nText.\n";
+    assert.equal(
+      withHeadlines(readme, [headline], answers),
+      "| other |\n\n## Speed\n\n| what | muon | compared |\n| --- | --- | --- |\n| a call | 2.5 µs | X 12 µs |\n\nText.\n",
+    );
+    assert.throws(() => withHeadlines("# muon\n", [headline], answers), /no table/);
+    assert.throws(
+      () => withHeadlines(readme, [{ ...headline, runtime: "node" }], answers),
+      /bench toy --runtime node/,
+    );
+    assert.throws(
+      () => withHeadlines(readme, [{ ...headline, beside: { Z: "peer z" } }], answers),
+      /a result of "peer z"/,
+    );
+  });
+
+  test("the README shows the stored results", async () => {
+    const answers = await Promise.all(
+      (await questions()).map(async (one) => ({ question: one, result: await readResult(one.name) })),
+    );
+    const written = await readFile(new URL("../README.md", import.meta.url), "utf8");
+    const words = (text) => text.match(/[\p{L}\d.]+/gu);
+    assert.deepEqual(
+      words(written),
+      words(withHeadlines(written, HEADLINES, answers)),
+      "run `deno task bench --report`",
+    );
   });
 
   test("a section's command measures all that the section shows", async () => {

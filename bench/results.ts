@@ -122,6 +122,7 @@ export function commit(): string {
       ".",
       ":!bench/results",
       ":!docs",
+      ":!README.md",
     );
     return git("rev-parse", "--short=10", "HEAD") + (changed === "" ? "" : "+");
   } catch {

@@ -54,6 +54,23 @@ describe("running a question", () => {
     }
   });
 
+  test("with a warm-up in rounds, the processes stay, and the order is never reversed", async () => {
+    const order: string[] = [];
+    const asked = question([variant("a", "limit", "counts"), variant("b", "muon", "counts")], {
+      warmupRounds: 3,
+      measures: [{ key: "made", title: "calls so far", unit: "" }],
+      figures: ({ load }) => ({ made: load.made! }),
+    });
+    const outcome = await run(asked, {
+      runtime,
+      rounds: 2,
+      pinned: false,
+      progress: (text) => order.push(text.split(": ")[1]!),
+    });
+    assert.deepEqual(order, ["a", "b", "a", "b"]);
+    assert.deepEqual(outcome.b!.rounds, [{ made: 80 }, { made: 100 }]);
+  });
+
   test("a wrong response fails the benchmark, and is shown", async () => {
     await assert.rejects(
       run(question([variant("a", "muon", "wrong")]), { runtime, rounds: 1, pinned: false }),

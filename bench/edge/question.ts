@@ -29,14 +29,13 @@ function goal(measure: string, what: string, atMost: number, divide = MUON): Goa
 function question(
   worker: string,
   names: readonly string[],
-  own: Pick<Question, "asks" | "measures" | "goals">,
+  own: Pick<Question, "asks" | "rounds" | "measures" | "goals">,
 ): Question {
   return {
     ...own,
     name: `edge_${worker}`,
     calls: 3_000,
     quickCalls: 5,
-    rounds: 5,
     variants: names.map((name) => ({
       name,
       kind: name === HONO ? "peer" : "muon",
@@ -59,6 +58,7 @@ function question(
 const questions: readonly Question[] = [
   question("route", [HONO, MUON, LEAN], {
     asks: "How much CPU time does a Worker with one route take?",
+    rounds: 5,
     measures: MEASURES,
     goals: [
       goal("cold", "global scope and first request", 3.6),

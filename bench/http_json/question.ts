@@ -29,7 +29,7 @@ const question: Question = {
   inflight: 64,
   variants: [
     { name: HONO, kind: "peer", ...hono("unchecked") },
-    { name: CHECKED, kind: "peer", ...hono("hello") },
+    { name: CHECKED, kind: "peer", ...hono("inputChecked") },
     { name: MUON.plain, kind: "muon", ...muon("plain") },
     { name: MUON.full, kind: "muon", ...muon("full") },
   ],

@@ -48,7 +48,7 @@ const variants: readonly Variant[] = [
   { name: "Cap'n Web ws", kind: "peer", share: 0.5, ...pair("peers/capnweb.ts") },
   { name: "tRPC ws", kind: "peer", share: 0.5, ...pair("peers/trpc.ts") },
   { name: "NATS request/reply", kind: "peer", share: 0.25, ...pair("peers/nats.ts") },
-  { name: "Hono, JSON over HTTP", kind: "peer", share: 0.25, ...pair("peers/hono.ts", "unchecked") },
+  { name: "Hono, JSON over HTTP", kind: "peer", share: 0.25, ...pair("peers/hono.ts", "unchecked", "fetch") },
   { name: "grpc-js", kind: "peer", share: 0.25, ...pair("peers/grpc_js.ts") },
   { name: GO.grpc, kind: "go", share: 0.5, ...goPair("grpc") },
   { name: GO.micro, kind: "go", share: 0.1, ...goPair("micro") },

@@ -50,7 +50,10 @@ export function askAbout(name: string, asked: WorkloadQuestion): Question {
     warmupRounds: asked.warmupRounds ?? 6,
     sharesCore: true,
     variants: [{ name: LIBRARIES.muon, kind: "muon", ...ends("workload/muon.ts") }, ...hasPeers ? peers : []],
-    measures: PER_CALL.filter(({ key }) => ["client", "server", "cpu"].includes(key)),
+    measures: PER_CALL.filter(({ key }) => ["client", "server", "cpu"].includes(key)).map((measure) => ({
+      ...measure,
+      digits: calls < 10 ? 0 : 1,
+    })),
     baseline: hasPeers ? { kind: "peer" } : LIBRARIES.muon,
     figures: perCall,
     goals: atMost === undefined ? [] : [{

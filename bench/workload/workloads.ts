@@ -64,6 +64,7 @@ function page(rows: number, options: data.PageOptions): Workload {
 
 const WORKLOADS = {
   unchecked: () => unchecked,
+  inputChecked: () => ({ ...unchecked, schemas: { input: Name, output: z.unknown() } }),
   hello: () => hello,
   order,
   page: () => page(50, { hasDates: true }),

@@ -1,0 +1,46 @@
+// test: once
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { hasCommit, LAST_RELEASE } from "../tools/releases.ts";
+import { currentRuntime } from "../tools/runtimes.ts";
+import { EarlierCommit } from "./earlier_commit.ts";
+import { questions } from "./questions.ts";
+import { run } from "./run.ts";
+
+const skip = !hasCommit(LAST_RELEASE) && "git lacks the last release";
+
+test(
+  "an earlier commit runs the checkout's benchmark on its own sources",
+  { skip, timeout: 300_000 },
+  async () => {
+    const [page] = await questions(["workload_page"]);
+    let root: string;
+    {
+      using earlier = new EarlierCommit(LAST_RELEASE);
+      const question = earlier.addTo(page!);
+      root = question.variants[0]!.load.root!;
+      const options = {
+        runtime: currentRuntime(),
+        rounds: 1,
+        calls: 5,
+        pinned: false,
+        only: ({ kind }) => kind !== "peer",
+      };
+      assert.deepEqual(Object.keys(await run(question, options)), [`muon at ${LAST_RELEASE}`, "muon"]);
+
+      const entry = join(root, "mod.ts");
+      writeFileSync(entry, `${readFileSync(entry, "utf8")}\nthrow new Error("the earlier sources");`);
+      await assert.rejects(run(question, options), /the earlier sources/);
+    }
+    assert.equal(existsSync(root), false);
+  },
+);
+
+test("a commit that git does not have is refused", () => {
+  assert.throws(
+    () => new EarlierCommit("no-such-commit"),
+    /--against=no-such-commit: git has no such commit/,
+  );
+});

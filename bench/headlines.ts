@@ -1,0 +1,91 @@
+/**
+ * Writes the table of the README's section "Speed" from the stored results.
+ *
+ * @module
+ */
+import type { Runtime } from "../tools/runtimes.ts";
+import { type Answer, answerTo } from "./page.ts";
+import { best, measureOf } from "./report.ts";
+
+/** A row of the table. All its figures are from one run of one question. */
+export interface Headline {
+  readonly title: string;
+  readonly question: string;
+  /** The key of one of the question's measures. */
+  readonly measure: string;
+  readonly runtime: Runtime;
+  /** muon's variant. */
+  readonly of: string;
+  /** The variants that do the same work in the same form, by their names in the table. */
+  readonly beside: Readonly<Record<string, string>>;
+}
+
+const PEERS = { NestJS: "NestJS", Moleculer: "Moleculer", Hono: "Hono" } as const;
+
+function cpu(question: string, title: string): Headline {
+  return { title, question, measure: "cpu", runtime: "bun", of: "muon", beside: PEERS };
+}
+
+/** The rows of the table. */
+export const HEADLINES: readonly Headline[] = [
+  cpu("workload_hello", "CPU for a call of the greeter"),
+  cpu("workload_order", "CPU for a call with an order, 1 kB each way"),
+  cpu("workload_page", "CPU for a call that returns a page of 50 rows, 19 kB"),
+  cpu("workload_gateway", "CPU for that page through an HTTP gateway"),
+  cpu("cold_start", "CPU from the start to the first response"),
+  {
+    ...cpu("cold_start", "the same, as a binary with bytecode"),
+    of: "muon, a binary",
+    beside: { Hono: "Hono, a binary" },
+  },
+  {
+    title: "events stored in Redis and handled, on Node",
+    question: "publish_redis",
+    measure: "rate",
+    runtime: "node",
+    of: "muon, redis broker",
+    beside: { "BullMQ": "BullMQ", "`ioredis` alone": "ioredis alone" },
+  },
+];
+
+/** The heading of the section, and the table that follows it. */
+const TABLE = /(?<=^## Speed\n\n)(?:\|.*\n)+/m;
+
+/**
+ * Returns the README with the table made anew.
+ *
+ * @throws {TypeError} If the README has no such table, or a row names a figure that is not stored.
+ */
+export function withHeadlines(
+  readme: string,
+  headlines: readonly Headline[],
+  answers: readonly Answer[],
+): string {
+  if (!TABLE.test(readme)) throw new TypeError('The README has no table below the heading "Speed"');
+  const rows = headlines.map((headline) => {
+    const others = Object.entries(headline.beside).map(([name, of]) =>
+      `${name} ${figure({ ...headline, of }, answers)}`
+    );
+    return [headline.title, figure(headline, answers), others.join(", ")];
+  });
+  const lines = [["what", "muon", "compared"], ["---", "---", "---"], ...rows];
+  return readme.replace(TABLE, () => lines.map((cells) => `| ${cells.join(" | ")} |\n`).join(""));
+}
+
+/** Returns a figure with its unit, rounded to two digits, because a third would differ from run to run. */
+function figure(headline: Headline, answers: readonly Answer[]): string {
+  const { question, result: all } = answerTo(headline, answers);
+  const measure = measureOf(question, headline.measure);
+  const result = all[headline.runtime];
+  const found = result && best(headline.of, { question, result, measure });
+  if (found === undefined) {
+    throw new TypeError(
+      `The README needs a result of "${headline.of}": run deno task bench ${question.name} --runtime ${headline.runtime} --write`,
+    );
+  }
+  const value = found.value.toLocaleString("en-GB", {
+    minimumSignificantDigits: 2,
+    maximumSignificantDigits: 2,
+  });
+  return measure.unit.startsWith("/") ? value + measure.unit : `${value} ${measure.unit}`;
+}
