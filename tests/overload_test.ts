@@ -25,6 +25,13 @@ async function start({ transport = "ws", stopTimeout = 10_000 } = {}) {
       return id;
     }
 
+    /** Returns the values that the bytes have. */
+    @Method({ input: z.instanceof(Uint8Array), output: z.array(z.number()) })
+    values(bytes: Uint8Array) {
+      hold(10);
+      return [...new Set(bytes)];
+    }
+
     @Method({ output: z.number() })
     async meet(_: void, { signal }: Context) {
       started.push(started.length);
@@ -56,6 +63,14 @@ for (const transport of ["ws", "grpc", "http", "mucp", "memory"]) {
     assert.equal(await node.busy.work({ id: 100, holds: 0 }), 100);
     assert.ok(results.some(({ status }) => status === "rejected"));
     assert.ok(node.started.length < 50, `${node.started.length} handlers have run`);
+  });
+
+  test(`${transport}: calls keep their inputs while they wait`, async () => {
+    await using node = await start({ transport });
+    const results = ids(20).map((id) =>
+      node.busy.values(new Uint8Array(id % 2 === 0 ? 5_000 : 100_000).fill(id))
+    );
+    assert.deepEqual(await Promise.all(results), ids(20).map((id) => [id]));
   });
 
   test(`${transport}: a burst that fits into its timeout is answered whole`, async () => {
