@@ -189,8 +189,10 @@ export class Outgoing {
     const waiting = this.#waiting;
     if (waiting === undefined) return;
     let unfit: { readonly call: Outbound; readonly error: MuonError }[] | undefined;
+    // Unfit calls take no room. Otherwise the end of each would find the next one, in a recursion as deep as the queue.
     while (
-      waiting.size > 0 && this.size - waiting.size < maxStreams && this.#session.accepting &&
+      waiting.size > 0 && this.size - waiting.size - (unfit?.length ?? 0) < maxStreams &&
+      this.#session.accepting &&
       !this.#session.doubted
     ) {
       const { id, input } = waiting.take();

@@ -140,6 +140,17 @@ describe("calls beyond the peer's limit", () => {
     assert.deepEqual(last.body, hex("03"));
   });
 
+  test("any number of queued calls can be past their deadlines when there is room", async () => {
+    const pair = await met(1);
+    pair.dialler.call(hex("01"));
+    let failed = 0;
+    const sink = { deadline: pair.clock.now() - 1, timed: true, reply: () => {}, fail: () => failed++ };
+    for (let i = 0; i < 30_000; i++) pair.dialler.session.unary(testHead({ timeout: 5 }), hex("02"), sink);
+    pair.dialler.call(hex("03"));
+    assert.deepEqual(await answerAll(pair), [1, 3]);
+    assert.equal(failed, 30_000);
+  });
+
   test("a queued call whose deadline has passed is not sent, even if its timer has not fired yet", async () => {
     const pair = await met(1);
     const first = pair.dialler.call(hex("01"));
