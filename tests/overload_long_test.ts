@@ -22,7 +22,7 @@ function check(name: string, { useful, recovered, probes }): void {
 function peakOfCalls({ mesh }, { load, ...work }) {
   const call = (endpoint: string, input?: unknown, timeout = 1_000) =>
     mesh.call("busy", endpoint, input, { timeout });
-  return sendPeak(() => call("Busy.Work", { ...work, text }, TIMEOUT), {
+  return sendPeak(() => call("Busy.Work", { text, ...work }, TIMEOUT), {
     holds: work.holds,
     load,
     probes: { health: () => call("Debug.Health"), "another method": () => call("Busy.Ping") },
@@ -82,6 +82,11 @@ for (const load of [2, 10]) {
     );
   });
 }
+
+test("large inputs, which wait at their sender", long, async () => {
+  await using busy = await startBusy(currentRuntime());
+  check("large inputs", await peakOfCalls(busy, { load: 2, holds: 50, text: "x".repeat(2_000_000) }));
+});
 
 test("retries add little to a peak, and most calls that fail are marked as not run", long, async () => {
   await using busy = await startBusy(currentRuntime());

@@ -22,6 +22,8 @@ export interface Plan {
   /** When the caller leaves, from `at`. @default {timeout} */
   readonly leavesAfter?: number;
   readonly bytes?: number;
+  /** How long its input waits at the sender, after the node has learnt of the call. */
+  readonly upload?: number;
   /** The handler waits for `before` (0: for a microtask), holds the thread for `holds`, and waits for `after`. */
   readonly before?: number;
   readonly holds?: number;
@@ -54,15 +56,19 @@ export class ModelNode {
   #microtasks: (() => void)[] = [];
   #responses: Result[] = [];
 
-  readonly #polling: { readonly readsPerTurn: number; readonly turnsPerPoll: number };
+  readonly #polling: {
+    readonly readsPerTurn: number;
+    readonly turnsPerPoll: number;
+    readonly readCost: number;
+  };
   #turnsSincePoll = 0;
 
   /**
    * @param options `queue: false` starts each call when it is read, for comparison. `readsPerTurn`: how many messages a
-   * turn reads. `turnsPerPoll`: how rarely a loop that is never idle reads at all.
+   * turn reads. `turnsPerPoll`: how rarely a loop that is never idle reads at all. `readCost`: the time of a message.
    */
-  constructor({ queue = true, readsPerTurn = Infinity, turnsPerPoll = 1 } = {}) {
-    this.#polling = { readsPerTurn, turnsPerPoll };
+  constructor({ queue = true, readsPerTurn = Infinity, turnsPerPoll = 1, readCost = 0 } = {}) {
+    this.#polling = { readsPerTurn, turnsPerPoll, readCost };
     const clock = {
       now: () => this.now,
       wall: () => this.now,
@@ -101,16 +107,17 @@ export class ModelNode {
   }
 
   #send(plan: Plan): Result {
-    const { at, method: endpoint = "work", timeout, leavesAfter = timeout, bytes = 0 } = plan;
+    const { at, method: endpoint = "work", timeout, leavesAfter = timeout, bytes = 0, upload = 0 } = plan;
     const result: Result = { ...plan, isAnswered: false };
     const method = this.#methods.get(endpoint) ?? { inflight: 0 };
     this.#methods.set(endpoint, method);
     const signal = { aborted: false, reason: undefined as MuonError | undefined };
     const call = { head: { endpoint, timeout: timeout ?? 0 }, body: { length: bytes }, over: false, signal };
     this.#socket.push({
-      at,
+      at: at + upload,
       run: () => {
-        Object.assign(call, { arrived: this.now, deadline: timeout && this.now + timeout });
+        const arrived = upload > 0 ? at : this.now;
+        Object.assign(call, { arrived, deadline: timeout && arrived + timeout });
         this.queue.submit(call as unknown as IncomingCall, method, (refusal) => {
           this.now += OVERHEAD;
           if (refusal === undefined) return this.#handle(result, method);
@@ -164,6 +171,7 @@ export class ModelNode {
       read < this.#polling.readsPerTurn && (this.#socket.at(-1)?.at ?? Infinity) <= now;
       read++
     ) {
+      this.now += this.#polling.readCost;
       this.#socket.pop()!.run();
     }
   }

@@ -86,7 +86,7 @@ export class CallQueue implements SlicedWork {
     if (this.#isClosed) return proceed();
     const lane = this.#lanes.get(method) ?? this.#addLane(method);
     const now = this.#lastArrival = this.#clock.now();
-    const mustWait = this.#slices.arrived(now, this.#watch.delay(now));
+    const mustWait = this.#slices.arrived(now, this.#watch.delay(now)) || lane.waiting.isOverloaded;
     lane.pacer.arrived(call.head.timeout);
     if (this.size === 0 && !mustWait && lane.pacer.isWithinBatch) {
       return this.#atOnce(now, () => {
@@ -146,6 +146,7 @@ export class CallQueue implements SlicedWork {
   returned(began: number, now: number): void {
     this.#isStarting = false;
     this.#watch.excuse(began, now);
+    this.#last!.waiting.returned(began, now);
     if (this.#isSharing) this.#last!.served += now - began;
   }
 
@@ -163,7 +164,7 @@ export class CallQueue implements SlicedWork {
     // A method saves up no time while it has no calls.
     if (!this.#busy.has(lane)) lane.served = Math.max(lane.served, this.#last?.served ?? 0);
     this.#busy.add(lane);
-    lane.waiting.add(waiting);
+    lane.waiting.add(waiting, this.#clock.now());
     this.size++;
     this.#bytes += bytesOf(waiting);
     // Running handlers here keeps the node from reading, so the transport's flow control slows the callers down.

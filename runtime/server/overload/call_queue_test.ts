@@ -96,6 +96,19 @@ describe("a peak", () => {
     assert.ok(lost.every(({ at, endedAt }) => endedAt - at >= 750));
   });
 
+  test("of large inputs, which wait at their sender, has late calls refused while the thread is busy", () => {
+    /** Returns which calls are answered. Each is given as the time at which its input is complete, and its age then. */
+    const answered = (...calls: [number, number][]) => {
+      // The first call makes the loop late. The second starts in time, and ends too late.
+      const plans = [[1_920, 1_920], [1_920, 1_920], ...calls]
+        .map(([complete, upload]) => ({ at: complete - upload, upload, holds: 50, timeout }));
+      return new ModelNode().run(plans).slice(2).map(({ isAnswered }) => isAnswered);
+    };
+    assert.deepEqual(answered([2_100, 1_600], [2_400, 1_400], [2_800, 1_600]), [false, true, false]);
+    assert.deepEqual(answered([2_100, 400], [2_200, 1_600]), [true, true], "a fresh call ends the overload");
+    assert.deepEqual(answered([2_300, 1_600], [2_600, 1_600]), [false, true], "so does an idle thread");
+  });
+
   test("is served if its callers name no deadline, and leave after a time of their own", () => {
     const node = new ModelNode();
     const results = node.run(peak(2, { holds: 10, leavesAfter: timeout }));
@@ -345,6 +358,11 @@ describe("the queue", () => {
   test("finds callers that pile up at a runtime which accepts one connection in a turn", () => {
     const results = new ModelNode({ readsPerTurn: 1 }).run(peak(2, { holds: 7, timeout }));
     assert.ok(usefulShare(results) > 0.8);
+  });
+
+  test("goes on reading there while calls arrive, even if that takes a third of the thread", () => {
+    const results = new ModelNode({ readsPerTurn: 1, readCost: 0.17 }).run(peak(10, { holds: 10, timeout }));
+    assert.ok(usefulShare(results) > 0.55);
   });
 
   test("leaves enough turns to a runtime that polls its sockets rarely", () => {

@@ -10,12 +10,16 @@
 import type { Clock } from "../../system/clock.ts";
 import type { Platform } from "../../system/platform.ts";
 
-/** How long handlers have the thread before the node reads its sockets again, in ms. Reading gets at most as long. */
+/** How long handlers have the thread before the node reads its sockets again, in ms. */
 export const SLICE = 20;
-/** If other work takes long between two slices, the next slice is this many times as long as that work. */
-const SLICE_PER_PAUSE = 4;
+/** A turn between two slices that takes this long counts as other work of the program, in ms. */
+const OTHER_WORK = 5;
+/** The next slice is this many times as long as such work, so that handlers keep most of the thread. */
+const SLICE_PER_WORK = 4;
 /** Longest slice, in ms. */
 export const LONGEST_SLICE = 400;
+/** Longest time between two slices while calls arrive, in ms. */
+const LONGEST_READING = 100;
 /** Turns of the event loop between two slices. While it has other work, Deno polls its sockets only in every 61st turn. */
 const READING_TURNS = 64;
 /**
@@ -59,8 +63,8 @@ export class Slices {
   #state: "idle" | "reading" | Turn = "idle";
   /** When the slice ends. */
   #end = -Infinity;
-  /** Since when calls have waited for the next slice; `undefined` during a slice. */
-  #paused: number | undefined;
+  /** Between two slices: when the last turn ended, and the time of other work since the last slice. */
+  #pause: { turnEnded: number; otherWork: number } | undefined;
   #callsOfTurn = CALLS_OF_TURN.most;
   #arrivals = 0;
   #lastArrival = -Infinity;
@@ -88,19 +92,28 @@ export class Slices {
     if (this.#state === "reading" || this.#work.size === 0) return;
     if (this.#state !== "idle") return this.#addTasks(this.#state);
     const now = this.#clock.now();
-    if (now >= this.#end) this.#paused = now;
+    if (now >= this.#end) this.#pause = { turnEnded: now, otherWork: 0 };
     this.#scheduleTurn();
   }
 
   /** Leaves turns to the sockets: the given number, and those in which calls arrive. */
-  #read(turns: number): void {
+  #read(turns: number, until: number): void {
     const arrivals = this.#arrivals;
     this.#state = "reading";
     this.#platform.endOfTurn(() => {
+      const now = this.#clock.now();
       const left = this.#arrivals > arrivals ? turns : turns - 1;
-      if (left > 0 && this.#clock.now() - this.#paused! < SLICE) this.#read(left);
+      if (this.#otherWork(now) < SLICE && left > 0 && now < until) this.#read(left, until);
       else this.#scheduleTurn();
     });
+  }
+
+  /** Reports the end of a turn between two slices. Returns the time of other work since the last slice. */
+  #otherWork(now: number): number {
+    const pause = this.#pause!;
+    if (now - pause.turnEnded >= OTHER_WORK) pause.otherWork += now - pause.turnEnded;
+    pause.turnEnded = now;
+    return pause.otherWork;
   }
 
   #scheduleTurn(): void {
@@ -132,10 +145,10 @@ export class Slices {
   #begin(turn: Turn): void {
     const now = turn.began = this.#clock.now();
     this.#work.prepare(now);
-    if (this.#paused === undefined) return;
-    const length = Math.min(LONGEST_SLICE, Math.max(SLICE, SLICE_PER_PAUSE * (now - this.#paused)));
+    if (this.#pause === undefined) return;
+    const length = Math.min(LONGEST_SLICE, Math.max(SLICE, SLICE_PER_WORK * this.#otherWork(now)));
     this.#end = this.#clock.now() + length;
-    this.#paused = undefined;
+    this.#pause = undefined;
   }
 
   #finish({ began, started, isBlocked }: Turn, now: number): void {
@@ -146,8 +159,8 @@ export class Slices {
     if (isProbe) this.#probed = now;
     const hasMore = size > 0 && !isBlocked;
     if (hasMore ? now >= this.#end : isProbe && now - began! >= PROBE.costly) {
-      this.#paused = now;
-      this.#read(READING_TURNS);
+      this.#pause = { turnEnded: now, otherWork: 0 };
+      this.#read(READING_TURNS, now + LONGEST_READING);
     } else if (hasMore) {
       this.#scheduleTurn();
     } else {

@@ -50,6 +50,8 @@ export class WaitingCalls {
   /** The longest timeout of a call that has missed its deadline, in ms; 0 if the method is not overloaded. */
   #missedTimeout = 0;
   #overtakers = 0;
+  #lastReleased: WaitingCall | undefined;
+  #lastReturned = -Infinity;
 
   constructor(release: Release) {
     this.#release = release;
@@ -65,14 +67,19 @@ export class WaitingCalls {
     return this.#calls.first?.value;
   }
 
-  /** Whether a call has missed its deadline, and calls have waited ever since. */
+  /** Whether a call has missed its deadline, and the method has not caught up since. */
   get isOverloaded(): boolean {
     return this.#missedTimeout > 0;
   }
 
   /** Adds a call. */
-  add(waiting: WaitingCall): void {
-    if (this.#calls.size === 0) this.#missedTimeout = this.#overtakers = 0;
+  add(waiting: WaitingCall, now: number): void {
+    if (this.#calls.size === 0) {
+      this.#overtakers = 0;
+      // Large inputs wait at their sender. So the overload goes on if calls arrive late while the thread is busy.
+      const margin = this.#missedTimeout * RESERVE;
+      if (now - waiting.arrived <= margin || now - this.#lastReturned > margin) this.#missedTimeout = 0;
+    }
     this.#calls.add(waiting);
   }
 
@@ -81,7 +88,19 @@ export class WaitingCalls {
     const isOvertaken = this.#overtakers > 0;
     if (isOvertaken) this.#overtakers--;
     const link = isOvertaken ? this.#calls.last! : this.#calls.first!;
+    this.#lastReleased = link.value;
     this.#remove(link, this.#judge(link, now));
+  }
+
+  /** Reports that this call has given the thread back. If it is too late now because it has waited, that is a miss. */
+  returned(began: number, now: number): void {
+    const { call: { deadline = Infinity }, arrived } = this.#lastReleased!;
+    this.#lastReleased = undefined;
+    this.#lastReturned = now;
+    const timeout = deadline - arrived;
+    if (now >= deadline && deadline - began < timeout * RESERVE) {
+      this.#missedTimeout = Math.max(this.#missedTimeout, timeout);
+    }
   }
 
   /** Releases the oldest call to make room. Under overload, the call is refused if it has a deadline. */
