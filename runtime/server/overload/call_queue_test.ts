@@ -106,7 +106,7 @@ describe("a peak", () => {
     };
     assert.deepEqual(answered([2_100, 1_600], [2_400, 1_400], [2_800, 1_600]), [false, true, false]);
     assert.deepEqual(answered([2_100, 400], [2_200, 1_600]), [true, true], "a fresh call ends the overload");
-    assert.deepEqual(answered([2_300, 1_600], [2_600, 1_600]), [false, true], "so does an idle thread");
+    assert.deepEqual(answered([3_900, 1_600], [4_100, 1_600]), [false, true], "so does an idle thread");
   });
 
   test("is served if its callers name no deadline, and leave after a time of their own", () => {

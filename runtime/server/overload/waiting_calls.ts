@@ -77,8 +77,8 @@ export class WaitingCalls {
     if (this.#calls.size === 0) {
       this.#overtakers = 0;
       // Large inputs wait at their sender. So the overload goes on if calls arrive late while the thread is busy.
-      const margin = this.#missedTimeout * RESERVE;
-      if (now - waiting.arrived <= margin || now - this.#lastReturned > margin) this.#missedTimeout = 0;
+      const isFresh = now - waiting.arrived <= this.#missedTimeout * RESERVE;
+      if (isFresh || now - this.#lastReturned > this.#missedTimeout) this.#missedTimeout = 0;
     }
     this.#calls.add(waiting);
   }
@@ -88,13 +88,15 @@ export class WaitingCalls {
     const isOvertaken = this.#overtakers > 0;
     if (isOvertaken) this.#overtakers--;
     const link = isOvertaken ? this.#calls.last! : this.#calls.first!;
-    this.#lastReleased = link.value;
-    this.#remove(link, this.#judge(link, now));
+    const refusal = this.#judge(link, now);
+    this.#lastReleased = refusal === undefined ? link.value : undefined;
+    this.#remove(link, refusal);
   }
 
   /** Reports that this call has given the thread back. If it is too late now because it has waited, that is a miss. */
   returned(began: number, now: number): void {
-    const { call: { deadline = Infinity }, arrived } = this.#lastReleased!;
+    if (this.#lastReleased === undefined) return;
+    const { call: { deadline = Infinity }, arrived } = this.#lastReleased;
     this.#lastReleased = undefined;
     this.#lastReturned = now;
     const timeout = deadline - arrived;
