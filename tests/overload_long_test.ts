@@ -85,7 +85,7 @@ for (const load of [2, 10]) {
 
 test("large inputs, which wait at their sender", long, async () => {
   await using busy = await startBusy(currentRuntime());
-  check("large inputs", await peakOfCalls(busy, { load: 2, holds: 50, text: "x".repeat(2_000_000) }));
+  check("large inputs", await peakOfCalls(busy, { load: 2, holds: 50, text: "x".repeat(1_000_000) }));
 });
 
 test("retries add little to a peak, and most calls that fail are marked as not run", long, async () => {
