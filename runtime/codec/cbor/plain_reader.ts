@@ -188,12 +188,23 @@ export function readKey(): string | undefined {
   const initial = source[from++]!;
   if (initial >> 5 !== 3) return undefined;
   const length = readArgument(initial & 31);
-  const key = length === -1 ? NOT_PLAIN : readCachedText(length, known);
-  return key === NOT_PLAIN || key === "__proto__" ? undefined : key;
+  if (length === -1 || length > end - from) return undefined;
+  const place = (length * 37 + source[from]! * 7 + source[from + length - 1]!) & 511;
+  const guess = known[place]!;
+  if (length > 0 && guess.length === length && isNext(guess)) {
+    from += length;
+    return guess;
+  }
+  const key = readText(length);
+  if (key === NOT_PLAIN || key === "__proto__") return undefined;
+  // Only ASCII: other texts have fewer characters than bytes.
+  if (key.length === length) known[place] = key;
+  return key;
 }
 
 /**
- * Reads the bytes of a text that may have been read before.
+ * Reads the bytes of a text that may have been read before. {@link readKey} does the same itself, because a call of this
+ * function makes reading objects a tenth slower on V8.
  *
  * @param cache Has earlier texts. Its length is a power of two.
  */
