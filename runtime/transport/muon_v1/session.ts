@@ -6,14 +6,13 @@
  */
 
 import { toHex } from "../../util/bytes.ts";
-import { MuonError, type Where } from "../../model/errors.ts";
+import type { MuonError, Where } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
-import { Metadata } from "../../model/metadata.ts";
 import { LIMITS, limitsCaller } from "../../model/policy.ts";
 import type { Backlog, Holder } from "../../util/backlog.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
-import { callTraceparent, MIXED, readTrace, TRACE_BYTES, TRACEPARENT } from "../../model/trace.ts";
+import { callTraceparent, MIXED } from "../../model/trace.ts";
 import type {
   CallHandle,
   CallHandler,
@@ -22,19 +21,18 @@ import type {
   ReplySink,
   RequestHeader,
 } from "../transport.ts";
-import { STOPPED, tooLarge, tooMany, unavailable, unrun } from "./errors.ts";
+import { STOPPED, unavailable } from "./errors.ts";
 import * as frames from "./frames.ts";
 import { InboundCall } from "./server_stream.ts";
 import { Holdings, type InboxContext } from "./receive_stream.ts";
-import { tooMuchMetadata } from "../metadata_limit.ts";
-import { KeysIn, RoutesIn } from "./header_table.ts";
 import { Keepalive, type KeepaliveContext } from "./keepalive.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
-import { SLACK, type WireOptions } from "./limits.ts";
+import type { WireOptions } from "./limits.ts";
 import type { Outbound } from "./client_stream.ts";
 import { Outgoing } from "./client_calls.ts";
 import { packingFeatures } from "./packing.ts";
 import { ProtocolError, Reader } from "./reader.ts";
+import { Receiver } from "./receiver.ts";
 import { Sender, type Traffic, type Wire } from "./sender.ts";
 import { Serving } from "./server_calls.ts";
 
@@ -99,6 +97,8 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   readonly first: 1 | 2;
   /** As {@link SessionOptions.prompt}. */
   readonly prompt: boolean;
+  /** Whether this side accepts no more calls. */
+  leaving = false;
   /** Whether the peer's HELLO has arrived. */
   greeted = false;
   /** Seed of the traces of the connection's calls, for `callTraceparent`; empty until it is known. */
@@ -106,19 +106,14 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   readonly #wire: Wire;
   readonly #keepalive: Keepalive;
   readonly #served: Serving;
+  readonly #receiver: Receiver;
   readonly #backlog: Backlog | undefined;
   // The following fields are created on first use, because a process may have thousands of idle connections.
   #outgoing: Outgoing | undefined;
-  #routes: RoutesIn | undefined;
-  #keys: KeysIn | undefined;
   #holdings: Holdings | undefined;
   #greeting: LazyPromise<void> | undefined;
   #closed: LazyPromise<MuonError | undefined> | undefined;
   #drained: LazyPromise<void> | undefined;
-  /** Id of the last CALL received. */
-  #lastIn = 0;
-  /** Whether this side accepts no more calls. */
-  #leaving = false;
   #over: MuonError | undefined;
   /** Whether the connection was closed on purpose: by this side, or by the peer in an orderly shutdown. */
   #asked = false;
@@ -147,6 +142,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#backlog = from.backlog;
     this.#served = new Serving(from.accept, options.maxStreams, this);
     this.#keepalive = new Keepalive(this);
+    this.#receiver = new Receiver(this, { served: this.#served, keepalive: this.#keepalive });
     this.trace = from.trace === undefined ? "" : toHex(from.trace) + MIXED;
     this.sender.hello(
       {
@@ -231,7 +227,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
 
   /** Whether new calls can be made. */
   get accepting(): boolean {
-    return this.#farewell === undefined && !this.#leaving && this.#over === undefined;
+    return this.#farewell === undefined && !this.leaving && this.#over === undefined;
   }
 
   /** Whether the connection is over. */
@@ -248,7 +244,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   get refusing(): MuonError | undefined {
     if (this.accepting) return undefined;
     if (this.#over !== undefined) return this.#over;
-    const why = this.#leaving
+    const why = this.leaving
       ? "this end stops"
       : this.#farewell?.orderly === false
       ? this.#farewell.text
@@ -269,12 +265,12 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
 
   /** Makes a call with one input. */
   unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
-    return this.#calls.unary(head, body, sink);
+    return this.outgoing.unary(head, body, sink);
   }
 
   /** Makes a call with a stream of inputs. */
   open(head: RequestHeader, signal?: AbortSignal): ClientStream {
-    return this.#calls.open(head, signal);
+    return this.outgoing.open(head, signal);
   }
 
   /** Processes a message from the peer. */
@@ -293,7 +289,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     let fault: { readonly thrown: unknown } | undefined;
     while (reader.at < message.length && this.#over === undefined) {
       try {
-        this.#frame(reader, message.length);
+        this.#receiver.read(reader, message.length);
       } catch (thrown) {
         if (thrown instanceof ProtocolError) return this.#break(thrown.message);
         // A sink threw, which it must not do. The frames of other calls are still processed.
@@ -341,11 +337,11 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   /** Ends every call with `unavailable` and closes the connection. */
   close(): void {
     if (this.#over !== undefined) return;
-    if (!this.#leaving) this.sender.goaway(this.#lastIn, 0, "closes");
+    if (!this.leaving) this.sender.goaway(this.#receiver.lastCall, 0, "closes");
     this.#served.stop(unavailable(STOPPED));
     this.sender.flush();
     this.#end(unavailable(`the connection to ${this.peer.address} was closed by this end`), true);
-    this.#wire.end(this.#leaving ? AWAY : NORMAL, "");
+    this.#wire.end(this.leaving ? AWAY : NORMAL, "");
   }
 
   /**
@@ -357,9 +353,9 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   drain(why = { status: 0, text: "stops" }): Promise<void> {
     const drained = this.#drained ??= new LazyPromise();
     if (this.#over !== undefined) drained.resolve();
-    else if (!this.#leaving) {
-      this.sender.goaway(this.#lastIn, why.status, why.text);
-      this.#leaving = true;
+    else if (!this.leaving) {
+      this.sender.goaway(this.#receiver.lastCall, why.status, why.text);
+      this.leaving = true;
       this.#outgoing?.refuse(this.refusing!, Infinity);
     }
     return drained.promise;
@@ -394,13 +390,13 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   leave(call: Outbound | InboundCall): void {
     this.wheel.cancel(call);
     if (call instanceof InboundCall) this.#served.remove(call);
-    else this.#calls.remove(call);
+    else this.outgoing.remove(call);
   }
 
   /** Replaces the object of a call whose response has begun. The deadline no longer applies. */
   replace(call: Outbound, by: Outbound): void {
     this.wheel.cancel(call);
-    this.#calls.replace(call, by);
+    this.outgoing.replace(call, by);
   }
 
   /**
@@ -409,7 +405,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
    */
   dead(detail: string): void {
     if (this.#over !== undefined) return;
-    if (!this.#leaving) this.sender.goaway(this.#lastIn, UNAVAILABLE, detail);
+    if (!this.leaving) this.sender.goaway(this.#receiver.lastCall, UNAVAILABLE, detail);
     this.sender.flush();
     this.#end(unavailable(`the connection to ${this.peer.address} is dead: ${detail}`), false);
     this.#wire.end(AWAY, "");
@@ -437,61 +433,13 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     };
   }
 
-  get #calls(): Outgoing {
+  /** The calls that this side made. */
+  get outgoing(): Outgoing {
     return this.#outgoing ??= new Outgoing(this);
   }
 
-  #frame(reader: Reader, size: number): void {
-    const { bytes, at } = reader;
-    if (at + 5 > size) throw new ProtocolError("a frame's head is cut short");
-    const kind = bytes[at]!;
-    const length = (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
-    const { fragment, maxMetadata } = this.options;
-    const most = fragment + maxMetadata + SLACK;
-    if (length > most) throw new ProtocolError(`a frame has ${length} bytes, more than ${most}`);
-    if (at + 4 + length > size) throw new ProtocolError("a frame is cut short");
-    reader.at = at + 4;
-    reader.end = at + 4 + length;
-    const id = reader.varint();
-    const type = kind & 15;
-    if (!this.greeted && type !== frames.HELLO) throw new ProtocolError("the first frame is no HELLO");
-    switch (type) {
-      case frames.CALL:
-        return this.#onCall(id, kind, reader);
-      case frames.REPLY:
-        return this.#onReply(id, kind, reader);
-      case frames.DATA:
-        return this.#stream(id)?.onData(reader.rest(), (kind & frames.MORE) !== 0);
-      case frames.CREDIT:
-        return this.#stream(id)?.onCredit(reader.varint());
-      case frames.END: {
-        const stream = this.#stream(id);
-        const trailer = this.#metadata(reader);
-        return trailer instanceof MuonError ? stream?.refuse(trailer) : stream?.onEnd(trailer);
-      }
-      case frames.HEADER: {
-        const metadata = this.#metadata(reader);
-        const call = this.#calls.get(id);
-        return metadata instanceof MuonError ? call?.refuse(metadata) : call?.onHeader(metadata);
-      }
-      case frames.ERROR:
-        return this.#onError(id, kind, reader);
-      case frames.CANCEL:
-        return this.#onCancel(id, reader);
-      case frames.HELLO:
-        return this.#onHello(id, reader);
-      case frames.PING:
-        // A peer that does not read gets no PONG, because the PONGs would fill the memory.
-        if (!this.sender.congested) this.sender.ping(frames.readPing(reader), true);
-        return;
-      case frames.PONG:
-        return this.#keepalive.pong(frames.readPing(reader), this.now);
-      case frames.GOAWAY:
-        return this.#onGoaway(reader);
-    }
-  }
-
-  #onHello(id: number, reader: Reader): void {
+  /** Handles the peer's HELLO. */
+  onHello(id: number, reader: Reader): void {
     if (this.greeted) throw new ProtocolError("a second HELLO came");
     if (id !== 0) throw new ProtocolError(`HELLO came on stream ${id}`);
     const before = this.sender.peer.window;
@@ -507,66 +455,8 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#greeting?.resolve();
   }
 
-  #onCall(id: number, kind: number, reader: Reader): void {
-    if (id === 0 || this.owns(id) || id <= this.#lastIn) {
-      throw new ProtocolError(`call ${id} came behind call ${this.#lastIn}, or has this end's parity`);
-    }
-    this.#lastIn = id;
-    // Read the route and the metadata keys even if the call is refused, because later calls refer to them.
-    const routes = this.#routes ??= new RoutesIn();
-    const route = routes.read(reader, this.options.routes);
-    const timeout = reader.varint();
-    const trace = (kind & frames.TRACED) === 0 ? -1 : reader.skip(TRACE_BYTES);
-    const metadata = this.#metadata(reader);
-    if (this.#leaving) return;
-    const body = (kind & frames.STREAM) === 0 ? reader.rest() : undefined;
-    const refusal = metadata instanceof MuonError ? metadata : this.#refusal(body);
-    if (metadata instanceof MuonError || refusal !== undefined) {
-      this.sender.error(id, unrun(refusal!), Metadata.EMPTY);
-      const own = metadata instanceof MuonError ? undefined : metadata.get(TRACEPARENT);
-      const traceparent = own ?? (trace < 0 ? this.traceparent(id) : readTrace(reader.bytes, trace));
-      return this.refused({ service: route.service, endpoint: route.endpoint, traceparent }, refusal!);
-    }
-    const more = body !== undefined && (kind & frames.MORE) !== 0;
-    const call = new InboundCall(this, id, {
-      head: routes.head(route, { metadata, timeout, idempotent: (kind & frames.IDEMPOTENT) !== 0 }),
-      arrived: this.now,
-      body: more ? undefined : body,
-      more,
-    });
-    if (trace >= 0) call.traced(reader.bytes, trace);
-    this.#served.add(call);
-    if (more) call.onData(body!, true);
-    else this.accept(call);
-    // Most calls already have a response here and need no timer.
-    if (!call.over && call.deadline !== undefined) this.wheel.set(call, call.deadline);
-  }
-
-  #onReply(id: number, kind: number, reader: Reader): void {
-    const trailer = (kind & frames.TRAILER) === 0 ? Metadata.EMPTY : this.#metadata(reader);
-    const call = this.#calls.get(id);
-    if (call === undefined) return;
-    if (trailer instanceof MuonError) call.refuse(trailer);
-    else call.onReply(reader.rest(), (kind & frames.MORE) !== 0, trailer);
-  }
-
-  #onError(id: number, kind: number, reader: Reader): void {
-    const call = this.#calls.get(id);
-    const where = call === undefined ? {} : call.where;
-    const error = frames.readError(reader, (kind & frames.NOT_RUN) !== 0, where);
-    const trailer = this.#metadata(reader);
-    call?.onError(error, trailer instanceof MuonError ? Metadata.EMPTY : trailer);
-  }
-
-  #onCancel(id: number, reader: Reader): void {
-    if (this.owns(id)) throw new ProtocolError(`CANCEL came on call ${id}, which this end made`);
-    const call = this.#stream(id) as InboundCall | undefined;
-    const status = frames.statusAt(reader.byte());
-    const reason = reader.text(Infinity, "a reason");
-    call?.abort(new MuonError(status, reason, { id: "muon.wire" }));
-  }
-
-  #onGoaway(reader: Reader): void {
+  /** Handles the peer's GOAWAY. */
+  onGoaway(reader: Reader): void {
     const last = reader.varint();
     const status = reader.byte();
     const text = reader.text(Infinity, "a reason");
@@ -575,37 +465,14 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#outgoing?.refuse(error, last);
   }
 
-  /** Returns the metadata, or an error if it is too large. */
-  #metadata(reader: Reader): Metadata | MuonError {
-    if (reader.skips(0)) return Metadata.EMPTY;
-    const metadata = (this.#keys ??= new KeysIn()).read(reader, this.options);
-    if (typeof metadata !== "number") return metadata;
-    return tooMuchMetadata(metadata, { limit: this.options.maxMetadata, id: "muon.wire" });
-  }
-
-  /** Returns an error if the call must be refused. */
-  #refusal(body: Uint8Array | undefined): MuonError | undefined {
-    const { maxStreams, maxMessage } = this.options;
-    if (this.#served.full) return tooMany(maxStreams);
-    if (body === undefined || body.length <= maxMessage) return undefined;
-    return tooLarge("input", body.length, maxMessage);
-  }
-
   /** Reports a call that ended before its handler got it. */
   refused(call: Omit<RefusedCall, "peer" | "error">, error: MuonError): void {
     this.#served.refused({ ...call, peer: this.peer, error });
   }
 
-  /** Returns the stream with this id; `undefined` if it is over. */
-  #stream(id: number): Outbound | InboundCall | undefined {
-    if (this.owns(id) && id !== 0) return this.#calls.get(id);
-    if (id === 0 || id > this.#lastIn) throw new ProtocolError(`a frame came on stream ${id}, never opened`);
-    return this.#served.get(id);
-  }
-
   /** Closes the connection after a protocol error of the peer. */
   #break(detail: string): void {
-    this.sender.goaway(this.#lastIn, INTERNAL, detail);
+    this.sender.goaway(this.#receiver.lastCall, INTERNAL, detail);
     this.sender.flush();
     this.#end(unavailable(`the peer ${this.peer.address} broke muon.v1: ${detail}`), false);
     // A close reason must be short, and valid UTF-8.
@@ -627,7 +494,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
 
   #settle(): void {
     this.#served.advance();
-    if (!this.#leaving || this.inflight > 0 || this.#served.size > 0 || !this.sender.idle) return;
+    if (!this.leaving || this.inflight > 0 || this.#served.size > 0 || !this.sender.idle) return;
     this.#drained?.resolve();
   }
 }

@@ -1,0 +1,200 @@
+/**
+ * Reads the frames of one muon.v1 connection, and passes each to its call or to the connection.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../model/errors.ts";
+import { Metadata } from "../../model/metadata.ts";
+import { readTrace, TRACE_BYTES, TRACEPARENT } from "../../model/trace.ts";
+import { tooMuchMetadata } from "../metadata_limit.ts";
+import type { Outgoing } from "./client_calls.ts";
+import type { Outbound } from "./client_stream.ts";
+import { tooLarge, tooMany, unrun } from "./errors.ts";
+import * as frames from "./frames.ts";
+import { KeysIn, RoutesIn } from "./header_table.ts";
+import type { Keepalive } from "./keepalive.ts";
+import { SLACK, type WireOptions } from "./limits.ts";
+import { ProtocolError, type Reader } from "./reader.ts";
+import type { Serving } from "./server_calls.ts";
+import { InboundCall, type ServingSession } from "./server_stream.ts";
+
+/** The connection, as its {@link Receiver} uses it. */
+export interface ReceivingSession extends ServingSession {
+  /** Limits of this side. */
+  readonly options: WireOptions;
+  /** The calls that this side made. */
+  readonly outgoing: Outgoing;
+  /** Whether the peer's HELLO has arrived. */
+  readonly greeted: boolean;
+  /** Whether this side accepts no more calls. */
+  readonly leaving: boolean;
+  /** When the last message arrived, in ms on the steady clock. */
+  readonly now: number;
+  /** Whether an id belongs to a call that this side made. */
+  owns(id: number): boolean;
+  /** Handles HELLO. */
+  onHello(id: number, reader: Reader): void;
+  /** Handles GOAWAY. */
+  onGoaway(reader: Reader): void;
+}
+
+/** Reads the frames of a connection. */
+export class Receiver {
+  /** Id of the last CALL received. */
+  lastCall = 0;
+  readonly #session: ReceivingSession;
+  readonly #served: Serving;
+  readonly #keepalive: Keepalive;
+  // The tables are created on first use, because a process may have thousands of idle connections.
+  #routes: RoutesIn | undefined;
+  #keys: KeysIn | undefined;
+
+  constructor(session: ReceivingSession, parts: { readonly served: Serving; readonly keepalive: Keepalive }) {
+    this.#session = session;
+    this.#served = parts.served;
+    this.#keepalive = parts.keepalive;
+  }
+
+  /**
+   * Reads and handles the next frame of a message that has `size` bytes.
+   *
+   * @throws {ProtocolError} If the frame breaks the protocol.
+   */
+  read(reader: Reader, size: number): void {
+    const { bytes, at } = reader;
+    if (at + 5 > size) throw new ProtocolError("a frame's head is cut short");
+    const kind = bytes[at]!;
+    const length = (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
+    const { fragment, maxMetadata } = this.#session.options;
+    const most = fragment + maxMetadata + SLACK;
+    if (length > most) throw new ProtocolError(`a frame has ${length} bytes, more than ${most}`);
+    if (at + 4 + length > size) throw new ProtocolError("a frame is cut short");
+    reader.at = at + 4;
+    reader.end = at + 4 + length;
+    const id = reader.varint();
+    const type = kind & 15;
+    if (!this.#session.greeted && type !== frames.HELLO) {
+      throw new ProtocolError("the first frame is no HELLO");
+    }
+    switch (type) {
+      case frames.CALL:
+        return this.#onCall(id, kind, reader);
+      case frames.REPLY:
+        return this.#onReply(id, kind, reader);
+      case frames.DATA:
+        return this.#stream(id)?.onData(reader.rest(), (kind & frames.MORE) !== 0);
+      case frames.CREDIT:
+        return this.#stream(id)?.onCredit(reader.varint());
+      case frames.END: {
+        const stream = this.#stream(id);
+        const trailer = this.#metadata(reader);
+        return trailer instanceof MuonError ? stream?.refuse(trailer) : stream?.onEnd(trailer);
+      }
+      case frames.HEADER: {
+        const metadata = this.#metadata(reader);
+        const call = this.#session.outgoing.get(id);
+        return metadata instanceof MuonError ? call?.refuse(metadata) : call?.onHeader(metadata);
+      }
+      case frames.ERROR:
+        return this.#onError(id, kind, reader);
+      case frames.CANCEL:
+        return this.#onCancel(id, reader);
+      case frames.HELLO:
+        return this.#session.onHello(id, reader);
+      case frames.PING:
+        // A peer that does not read gets no PONG, because the PONGs would fill the memory.
+        if (!this.#session.sender.congested) this.#session.sender.ping(frames.readPing(reader), true);
+        return;
+      case frames.PONG:
+        return this.#keepalive.pong(frames.readPing(reader), this.#session.now);
+      case frames.GOAWAY:
+        return this.#session.onGoaway(reader);
+    }
+  }
+
+  #onCall(id: number, kind: number, reader: Reader): void {
+    if (id === 0 || this.#session.owns(id) || id <= this.lastCall) {
+      throw new ProtocolError(`call ${id} came behind call ${this.lastCall}, or has this end's parity`);
+    }
+    this.lastCall = id;
+    // Read the route and the metadata keys even if the call is refused, because later calls refer to them.
+    const routes = this.#routes ??= new RoutesIn();
+    const route = routes.read(reader, this.#session.options.routes);
+    const timeout = reader.varint();
+    const trace = (kind & frames.TRACED) === 0 ? -1 : reader.skip(TRACE_BYTES);
+    const metadata = this.#metadata(reader);
+    if (this.#session.leaving) return;
+    const body = (kind & frames.STREAM) === 0 ? reader.rest() : undefined;
+    const refusal = metadata instanceof MuonError ? metadata : this.#refusal(body);
+    if (metadata instanceof MuonError || refusal !== undefined) {
+      this.#session.sender.error(id, unrun(refusal!), Metadata.EMPTY);
+      const own = metadata instanceof MuonError ? undefined : metadata.get(TRACEPARENT);
+      const traceparent = own ?? (trace < 0 ? this.#session.traceparent(id) : readTrace(reader.bytes, trace));
+      return this.#session.refused(
+        { service: route.service, endpoint: route.endpoint, traceparent },
+        refusal!,
+      );
+    }
+    const more = body !== undefined && (kind & frames.MORE) !== 0;
+    const call = new InboundCall(this.#session, id, {
+      head: routes.head(route, { metadata, timeout, idempotent: (kind & frames.IDEMPOTENT) !== 0 }),
+      arrived: this.#session.now,
+      body: more ? undefined : body,
+      more,
+    });
+    if (trace >= 0) call.traced(reader.bytes, trace);
+    this.#served.add(call);
+    if (more) call.onData(body!, true);
+    else this.#session.accept(call);
+    // Most calls already have a response here and need no timer.
+    if (!call.over && call.deadline !== undefined) this.#session.wheel.set(call, call.deadline);
+  }
+
+  #onReply(id: number, kind: number, reader: Reader): void {
+    const trailer = (kind & frames.TRAILER) === 0 ? Metadata.EMPTY : this.#metadata(reader);
+    const call = this.#session.outgoing.get(id);
+    if (call === undefined) return;
+    if (trailer instanceof MuonError) call.refuse(trailer);
+    else call.onReply(reader.rest(), (kind & frames.MORE) !== 0, trailer);
+  }
+
+  #onError(id: number, kind: number, reader: Reader): void {
+    const call = this.#session.outgoing.get(id);
+    const where = call === undefined ? {} : call.where;
+    const error = frames.readError(reader, (kind & frames.NOT_RUN) !== 0, where);
+    const trailer = this.#metadata(reader);
+    call?.onError(error, trailer instanceof MuonError ? Metadata.EMPTY : trailer);
+  }
+
+  #onCancel(id: number, reader: Reader): void {
+    if (this.#session.owns(id)) throw new ProtocolError(`CANCEL came on call ${id}, which this end made`);
+    const call = this.#stream(id) as InboundCall | undefined;
+    const status = frames.statusAt(reader.byte());
+    const reason = reader.text(Infinity, "a reason");
+    call?.abort(new MuonError(status, reason, { id: "muon.wire" }));
+  }
+
+  /** Returns the metadata, or an error if it is too large. */
+  #metadata(reader: Reader): Metadata | MuonError {
+    if (reader.skips(0)) return Metadata.EMPTY;
+    const metadata = (this.#keys ??= new KeysIn()).read(reader, this.#session.options);
+    if (typeof metadata !== "number") return metadata;
+    return tooMuchMetadata(metadata, { limit: this.#session.options.maxMetadata, id: "muon.wire" });
+  }
+
+  /** Returns an error if the call must be refused. */
+  #refusal(body: Uint8Array | undefined): MuonError | undefined {
+    const { maxStreams, maxMessage } = this.#session.options;
+    if (this.#served.full) return tooMany(maxStreams);
+    if (body === undefined || body.length <= maxMessage) return undefined;
+    return tooLarge("input", body.length, maxMessage);
+  }
+
+  /** Returns the stream with this id; `undefined` if it is over. */
+  #stream(id: number): Outbound | InboundCall | undefined {
+    if (this.#session.owns(id) && id !== 0) return this.#session.outgoing.get(id);
+    if (id === 0 || id > this.lastCall) throw new ProtocolError(`a frame came on stream ${id}, never opened`);
+    return this.#served.get(id);
+  }
+}
