@@ -99,6 +99,7 @@ export class CallQueue implements SlicedWork {
       call,
       arrived: call.arrived ?? now,
       number: ++this.added,
+      bytes: BYTES_OF_CALL + (call.body?.length ?? 0),
       proceed: (refusal) => inContext(proceed, refusal),
     });
   }
@@ -166,7 +167,7 @@ export class CallQueue implements SlicedWork {
     this.#busy.add(lane);
     lane.waiting.add(waiting, this.#clock.now());
     this.size++;
-    this.#bytes += bytesOf(waiting);
+    this.#bytes += waiting.bytes;
     // Running handlers here keeps the node from reading, so the transport's flow control slows the callers down.
     while (this.#bytes > MAX_WAITING_BYTES) {
       const now = this.#clock.now();
@@ -176,7 +177,7 @@ export class CallQueue implements SlicedWork {
   }
 
   #release(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
-    this.#bytes -= bytesOf(waiting);
+    this.#bytes -= waiting.bytes;
     this.size--;
     this.#isSharing = this.size > 0 && (this.#isSharing || refusal !== undefined);
     if (lane.waiting.size === 0) this.#busy.delete(lane);
@@ -224,8 +225,4 @@ export class CallQueue implements SlicedWork {
     }
     return first;
   }
-}
-
-function bytesOf({ call }: WaitingCall): number {
-  return BYTES_OF_CALL + (call.body?.length ?? 0);
 }

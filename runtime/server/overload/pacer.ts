@@ -11,9 +11,9 @@
 import { type CostSample, ThreadCost } from "./thread_cost.ts";
 
 /** How many calls of a method may run before further ones wait for a slice, unless more have run just before. */
-export const FIRST_BATCH = 16;
+const FIRST_BATCH = 16;
 /** The timeout that is assumed for calls without a deadline, in ms. */
-export const ASSUMED_TIMEOUT = 2_000;
+const ASSUMED_TIMEOUT = 2_000;
 /** Most work that is started in advance, in ms. */
 const WORK_AHEAD = 60;
 /** Most work that is started at once to make up for a long turn, in ms. */
@@ -93,10 +93,7 @@ export class Pacer {
   }
 
   /** Adapts to the event loop. */
-  observe(
-    loop: Pick<CostSample, "blocked" | "certain" | "idle">,
-    waiting: number,
-  ): void {
+  observe(loop: Pick<CostSample, "blocked" | "certain" | "idle">, waiting: number): void {
     if (this.#longestTimeout > 0) this.#timeout = this.#longestTimeout;
     this.#cost.observe({ ...loop, running: this.#running, ended: this.#ended, timeout: this.#timeout });
     if (this.#cost.evidence === "none" || waiting === 0) this.#doneAt = undefined;

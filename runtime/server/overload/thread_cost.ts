@@ -8,9 +8,9 @@
  */
 
 /** The event loop counts as blocked from this delay on, in ms. Timers on Windows are up to 16 ms late anyway. */
-export const LONG_TURN = 20;
+const LONG_TURN = 20;
 /** Most idle time for which long turns are remembered, in ms. */
-export const MOST_MEMORY = 1_000;
+const MOST_MEMORY = 1_000;
 /** Time after which a measurement has half of its weight, in ms. */
 const HALF_LIFE = 500;
 /** By how much a turn and its calls must both grow to show that the calls cause the turn. */

@@ -2,7 +2,7 @@
  * The waiting calls of one method: which call starts next, and which calls are refused.
  *
  * Calls start in the order of their arrival, and none is refused, until a call has missed its deadline while it waited.
- * From then until no call waits, the method is overloaded. Each call would now start just before its deadline and be
+ * From then until it has caught up, the method is overloaded. Each call would now start just before its deadline and be
  * answered just after it. So the newest calls start first, and the oldest are refused in time to try another node.
  *
  * Source of this "adaptive LIFO": Ben Maurer, {@link https://queue.acm.org/detail.cfm?id=2839461 | Fail at Scale}.
@@ -26,7 +26,7 @@ export const MOST_OVERTAKERS = 128;
  * Time in ms after which a waiting call is dropped if its caller has left. Until then the handler runs as on an idle node:
  * a program may send a call and exit. Over HTTP, watching a caller is also costly.
  */
-export const WATCHED_AFTER = 100;
+const WATCHED_AFTER = 100;
 
 /** A call that waits for the thread. */
 export interface WaitingCall {
@@ -36,6 +36,8 @@ export interface WaitingCall {
   readonly arrived: number;
   /** Its place among the waiting calls of all methods. */
   readonly number: number;
+  /** The memory that it counts, in bytes. */
+  readonly bytes: number;
   /** Starts its handler, or ends the call with an error. */
   readonly proceed: (refusal?: MuonError) => void;
 }
@@ -93,7 +95,7 @@ export class WaitingCalls {
     this.#remove(link, refusal);
   }
 
-  /** Reports that this call has given the thread back. If it is too late now because it has waited, that is a miss. */
+  /** Reports that the released call has given the thread back. If its wait has made it too late, that is a miss. */
   returned(began: number, now: number): void {
     if (this.#lastReleased === undefined) return;
     const { call: { deadline = Infinity }, arrived } = this.#lastReleased;
