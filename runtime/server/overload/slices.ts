@@ -20,7 +20,10 @@ const SLICE_PER_WORK = 4;
 export const LONGEST_SLICE = 400;
 /** Longest time between two slices while calls arrive, in ms. */
 const LONGEST_READING = 100;
-/** Turns of the event loop between two slices. While it has other work, Deno polls its sockets only in every 61st turn. */
+/**
+ * Turns of the event loop after each {@link SLICE} ms of handlers. While it has other work, Deno polls its sockets only in
+ * every 61st turn, and a request over HTTP needs several polls.
+ */
 const READING_TURNS = 64;
 /**
  * Node accepts one connection in a turn, so callers can pile up although no turn is long. While calls arrive without a
@@ -160,7 +163,8 @@ export class Slices {
     const hasMore = size > 0 && !isBlocked;
     if (hasMore ? now >= this.#end : isProbe && now - began! >= PROBE.costly) {
       this.#pause = { turnEnded: now, otherWork: 0 };
-      this.#read(READING_TURNS, now + LONGEST_READING);
+      const slices = Math.max(1, Math.floor(Math.min(now - began!, LONGEST_SLICE) / SLICE));
+      this.#read(slices * READING_TURNS, now + LONGEST_READING);
     } else if (hasMore) {
       this.#scheduleTurn();
     } else {
