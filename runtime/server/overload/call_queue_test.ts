@@ -68,6 +68,13 @@ describe("a peak", () => {
     }
   }
 
+  test("that begins with a pause of the node blocks its loop for less than two timeouts", () => {
+    const node = new ModelNode();
+    node.block(0, 150);
+    node.run(peak(10, { ...HANDLERS["between two I/Os"], holds: 10, timeout }));
+    assert.ok(longestTurn(node) < 2 * timeout, `longest turn: ${longestTurn(node)}`);
+  });
+
   test("of calls with a short timeout gets shorter turns", () => {
     const useful = usefulShare(new ModelNode().run(peak(2, { before: 20, holds: 10, timeout: 300 })));
     assert.ok(useful > 0.8, `useful: ${useful}`);

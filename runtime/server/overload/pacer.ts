@@ -8,7 +8,7 @@
  * @module
  */
 
-import { type CostSample, ThreadCost } from "./thread_cost.ts";
+import { type CostSample, GROWTH, LONG_TURN, ThreadCost } from "./thread_cost.ts";
 
 /** How many calls of a method may run before further ones wait for a slice, unless more have run just before. */
 const FIRST_BATCH = 16;
@@ -20,6 +20,8 @@ const WORK_AHEAD = 60;
 const CATCH_UP = 100;
 /** Neither of these is more than this share of the calls' timeout. */
 const SHARE_OF_TIMEOUT = 1 / 16;
+/** After a long turn with many running calls, their number grows only slowly until the loop was idle for this share of it. */
+const CAUTION = 1 / 4;
 
 /** A method, as the queue sees it. */
 export interface QueuedMethod {
@@ -33,6 +35,8 @@ export class Pacer {
   readonly #cost = new ThreadCost();
   #timeout = ASSUMED_TIMEOUT;
   #batch = FIRST_BATCH;
+  /** Idle time for which the batch also limits the waiting calls. */
+  #caution = 0;
   /** When the thread will have done the work of the calls that have started; `undefined`: calls are not paced. */
   #doneAt: number | undefined;
   // The following fields are for the time since the last sample.
@@ -54,7 +58,7 @@ export class Pacer {
 
   /** Whether a waiting call may start. */
   admits(now: number): boolean {
-    if (this.#doneAt === undefined) return true;
+    if (this.#doneAt === undefined) return this.#caution <= 0 || this.isWithinBatch;
     return this.#doneAt - now < Math.min(WORK_AHEAD, this.#timeout * SHARE_OF_TIMEOUT);
   }
 
@@ -97,7 +101,13 @@ export class Pacer {
     if (this.#longestTimeout > 0) this.#timeout = this.#longestTimeout;
     this.#cost.observe({ ...loop, running: this.#running, ended: this.#ended, timeout: this.#timeout });
     if (this.#cost.evidence === "none" || waiting === 0) this.#doneAt = undefined;
-    this.#batch = Math.max(FIRST_BATCH, 2 * this.#running);
+    if (loop.blocked >= LONG_TURN && this.#running >= FIRST_BATCH) {
+      // The next turn will show whether the method is the cause. With all waiting calls, it could take many timeouts.
+      this.#caution = CAUTION * loop.blocked + loop.idle;
+      this.#batch = GROWTH * this.#running;
+    } else if ((this.#caution -= loop.idle) <= 0) {
+      this.#batch = Math.max(FIRST_BATCH, 2 * this.#running);
+    }
     this.#running = this.#method.inflight;
     this.#ended = this.#longestTimeout = 0;
   }

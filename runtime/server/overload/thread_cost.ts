@@ -8,13 +8,13 @@
  */
 
 /** The event loop counts as blocked from this delay on, in ms. Timers on Windows are up to 16 ms late anyway. */
-const LONG_TURN = 20;
+export const LONG_TURN = 20;
 /** Most idle time for which long turns are remembered, in ms. */
 const MOST_MEMORY = 1_000;
 /** Time after which a measurement has half of its weight, in ms. */
 const HALF_LIFE = 500;
 /** By how much a turn and its calls must both grow to show that the calls cause the turn. */
-const GROWTH = 1.5;
+export const GROWTH = 1.5;
 /** Fewest calls of such a turn. */
 const FEWEST_CALLS = 4;
 
