@@ -63,8 +63,8 @@ export class CallQueue implements SlicedWork {
   #isSharing = false;
   /** The lane that was served last. */
   #last: Lane | undefined;
-  /** Whether a call that has just started has the thread. */
-  #isStarting = false;
+  /** When a call started that still has the thread; `undefined` if there is none. */
+  #starting: number | undefined;
   #swept = -Infinity;
   #lastArrival = -Infinity;
   #isClosed = false;
@@ -89,10 +89,8 @@ export class CallQueue implements SlicedWork {
     const mustWait = this.#slices.arrived(now, this.#watch.delay(now)) || lane.waiting.isOverloaded;
     lane.pacer.arrived(call.head.timeout);
     if (this.size === 0 && !mustWait && lane.pacer.isWithinBatch) {
-      return this.#atOnce(now, () => {
-        proceed();
-        lane.pacer.started(now);
-      });
+      this.#atOnce(now, proceed);
+      return lane.pacer.started(now);
     }
     const inContext = captureContext(this.#platform);
     this.#add(lane, {
@@ -108,9 +106,10 @@ export class CallQueue implements SlicedWork {
   ended(method: QueuedMethod): void {
     const lane = this.#lanes.get(method);
     if (lane === undefined) return;
+    // Reading the clock is a noticeable part of a quick call.
+    if (this.#starting !== undefined) return lane.pacer.ended(this.#starting);
     const now = this.#clock.now();
     lane.pacer.ended(now);
-    if (this.#isStarting) return;
     this.#watch.ended(lane, now);
     this.#slices.wake();
   }
@@ -139,13 +138,13 @@ export class CallQueue implements SlicedWork {
     const lane = this.#isSharing ? this.#leastServed(now) : this.#first();
     if (lane === undefined || !lane.pacer.admits(now)) return false;
     this.#last = lane;
-    this.#isStarting = true;
+    this.#starting = now;
     lane.waiting.releaseNext(now);
     return true;
   }
 
   returned(began: number, now: number): void {
-    this.#isStarting = false;
+    this.#starting = undefined;
     this.#watch.excuse(began, now);
     this.#last!.waiting.returned(began, now);
     if (this.#isSharing) this.#last!.served += now - began;
@@ -185,16 +184,16 @@ export class CallQueue implements SlicedWork {
     if (refusal === undefined) lane.pacer.started(this.#clock.now());
   }
 
-  /** Starts a call outside of a slice. Its time is no matter for the pacers, which limit only work after I/O. */
+  /** Starts a call outside of a slice. The pacers ignore its time, because they limit only work after I/O. */
   #atOnce(now: number, start: () => void): void {
-    const wasStarting = this.#isStarting;
-    this.#isStarting = true;
+    const outer = this.#starting;
+    this.#starting = now;
     try {
       start();
     } finally {
-      this.#isStarting = wasStarting;
+      this.#starting = outer;
     }
-    if (!wasStarting) this.#watch.excuse(now, this.#clock.now());
+    if (outer === undefined) this.#watch.excuse(now, this.#clock.now());
   }
 
   /** Adapts the pacers. Returns whether the event loop is still of interest. */
