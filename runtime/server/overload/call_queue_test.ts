@@ -100,7 +100,7 @@ describe("a peak", () => {
     const lost = results.filter((call) => call.timeout === 1_000 && !call.isAnswered);
     assert.ok(lost.length > 50);
     assert.ok(lost.every(({ refusal }) => refusal.status === "resource_exhausted"));
-    assert.ok(lost.every(({ at, endedAt }) => endedAt - at >= 750));
+    assert.ok(lost.every(({ at, endedAt }) => endedAt - at >= 750 && endedAt - at < 900));
   });
 
   test("of large inputs, which wait at their sender, has late calls refused while the thread is busy", () => {
@@ -165,8 +165,12 @@ describe("a peak", () => {
       ...steady({ from: PEAK.settled, until: PEAK.until, every: 1 }, { method: "quick", holds: 2, timeout }),
     ]);
     for (const name of ["slow", "quick"]) {
-      const useful = usefulShare(results.filter(({ method }) => method === name));
-      assert.ok(useful > 0.4 && useful < 0.55, `${name}: ${useful}`);
+      const time = results
+        .filter(({ method, startedAt }) =>
+          method === name && startedAt > PEAK.settled && startedAt < PEAK.settled + 1_000
+        )
+        .reduce((sum, { holds }) => sum + holds, 0);
+      assert.ok(time > 400 && time < 600, `${name}: ${time} ms of the first second`);
     }
   });
 
@@ -379,6 +383,13 @@ describe("the queue", () => {
     assert.ok(
       slowest(results.filter(({ at, isAnswered }) => isAnswered && at > PEAK.settled && at < 8_000)) < 1_600,
     );
+  });
+
+  test("leaves no timer when it is closed", () => {
+    const node = new ModelNode();
+    node.at(30, () => node.queue.close());
+    node.run([{ at: 0, before: 1_000 }]);
+    assert.equal(node.timersSet, 2);
   });
 
   test("refuses the waiting calls as not run when it is closed", () => {
