@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { system } from "../mod.ts";
+import { FLOW_CHECK } from "../runtime/client/unanswered_calls.ts";
 import { LIMITS } from "../runtime/model/policy.ts";
 import { createMemoryTransport } from "../runtime/transport/memory/memory.ts";
 import { eventually } from "./support/command.ts";
@@ -32,9 +33,21 @@ test("calls that hang wait at the caller beyond the limit of a connection, and s
   await using feed = await startFeed("memory");
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
   await eventually(() => feed.state.hanging >= LIMITS.maxStreams);
+  await sleep(2 * FLOW_CHECK);
   assert.equal(await feed.call("Ping"), "pong");
   assert.equal(feed.state.mostHanging, LIMITS.maxStreams);
   feed.state.released.resolve();
+  await calls;
+});
+
+test("a call does not overtake more calls than a connection has room for, if these are answered", async () => {
+  await using feed = await startFeed("memory");
+  await feed.call("Ping");
+  feed.state.released.resolve();
+  let answered = 0;
+  const calls = Promise.all(Array.from({ length: 2 * MANY }, () => feed.call("Hang").then(() => answered++)));
+  await feed.call("Ping");
+  assert.ok(answered >= 2 * MANY - 100, `${answered} calls were answered before it`);
   await calls;
 });
 
@@ -52,6 +65,7 @@ test("if a node accepts no further connection, calls wait on the one that it has
   await using feed = await startFeed(transport);
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
   await eventually(() => feed.state.hanging === LIMITS.maxStreams);
+  await sleep(2 * FLOW_CHECK);
   const ping = feed.call("Ping");
   await sleep(100);
   feed.state.released.resolve();

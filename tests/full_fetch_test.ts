@@ -1,6 +1,8 @@
 /** The requests of one method take all connections that `fetch` has on Node and Bun, and other methods go on. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { FLOW_CHECK } from "../runtime/client/unanswered_calls.ts";
 import { eventually } from "./support/command.ts";
 import { openStreams, startFeed } from "./support/feed.ts";
 
@@ -19,6 +21,7 @@ for (const transport of ["http", "mucp"]) {
     await using feed = await startFeed(transport);
     const calls = Promise.all(Array.from({ length: LIMIT + 10 }, () => feed.call("Hang")));
     await eventually(() => feed.state.hanging >= LIMIT);
+    await sleep(2 * FLOW_CHECK);
     assert.equal(await feed.call("Ping"), "pong");
     feed.state.released.resolve();
     await calls;

@@ -24,11 +24,12 @@ import { encodingOf } from "./call_encoding.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
 import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
-import { type CalledMethod, countUnanswered, isCrowded } from "./extra_connections.ts";
+import { type CalledMethod, isCrowded } from "./extra_connections.ts";
 import { encodeInput, pump } from "./inputs.ts";
 import type { Answers } from "./pending_call.ts";
 import { knowsAnother } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
+import { countUnanswered } from "./unanswered_calls.ts";
 
 /** The call that an {@link Attempt} belongs to. */
 export interface AttemptedCall {
@@ -78,7 +79,7 @@ export class Attempt implements ReplySink, CalledMethod {
   #credentials: Metadata | undefined = undefined;
   #handle: CallHandle | undefined = undefined;
   /** Ends the count of this attempt among the calls that fill its connection. */
-  #uncount: (() => void) | undefined = undefined;
+  #uncount: ((error?: MuonError) => void) | undefined = undefined;
   /** Settles with the response, if `run` waits for it. */
   #response: PromiseWithResolvers<unknown> | undefined = undefined;
 
@@ -156,7 +157,9 @@ export class Attempt implements ReplySink, CalledMethod {
     const head = this.#head(connection, timeout);
     const input = encodeInput(this.#marshal!, this.#call.input, this.#plan.target.endpoint);
     this.#uncount?.();
-    this.#uncount = isCrowded(connection) ? countUnanswered(connection, this) : undefined;
+    this.#uncount = isCrowded(connection)
+      ? countUnanswered(connection, this, this.#plan.client.system.clock)
+      : undefined;
     this.#handle = connection.unary(head, input, this);
   }
 
@@ -198,7 +201,7 @@ export class Attempt implements ReplySink, CalledMethod {
   end(error?: MuonError): void {
     const pick = this.#pick;
     this.#pick = undefined;
-    this.#uncount?.();
+    this.#uncount?.(error);
     this.#uncount = undefined;
     const at = this.answered ??= this.#now();
     const duration = at - this.#began;

@@ -7,6 +7,7 @@
  */
 
 import type { Connection } from "../transport/transport.ts";
+import { waitsAt } from "./unanswered_calls.ts";
 
 /** Most extra connections to one node. */
 export const EXTRA_CONNECTIONS: { readonly ofMethod: number; readonly inAll: number } = {
@@ -15,12 +16,6 @@ export const EXTRA_CONNECTIONS: { readonly ofMethod: number; readonly inAll: num
 };
 /** Load of the first connection from which streams avoid it. They may stay for hours, so calls keep the rest. */
 const STREAM_SHARE = 0.5;
-
-/** A method has filled a connection if this share of its open calls are unanswered calls of the method. */
-const FILLING_SHARE = 1 / 8;
-
-/** The unanswered calls of each method that were sent over a connection while it was crowded. */
-const unanswered = new WeakMap<Connection, Map<string, number>>();
 
 /** The method for which a connection is chosen. */
 export interface CalledMethod {
@@ -45,18 +40,6 @@ export function isCrowded({ load = 0 }: Connection): boolean {
   return load >= STREAM_SHARE;
 }
 
-/** Counts a call that is sent over a crowded connection. Call the result when its response has begun, or it has failed. */
-export function countUnanswered(connection: Connection, method: CalledMethod): () => void {
-  const counts = unanswered.get(connection) ?? new Map<string, number>();
-  const name = nameOf(method);
-  unanswered.set(connection, counts.set(name, (counts.get(name) ?? 0) + 1));
-  return () => {
-    const left = counts.get(name)! - 1;
-    if (left > 0) counts.set(name, left);
-    else counts.delete(name);
-  };
-}
-
 /**
  * Returns the connection for a call, or `undefined` if an extra one is to be opened for its method. If none may be
  * opened, the result may be full, and the call waits there.
@@ -74,7 +57,7 @@ export function chooseConnection<T extends OwnedConnection>(
   );
   const filled = method.streams
     ? undefined
-    : [first, ...own].find(({ connection }) => hasFilled(method, connection));
+    : [first, ...own].find(({ connection }) => waitsAt(connection, method));
   if (filled !== undefined) return filled;
   // The oldest connection is filled first, so that the later ones become idle when the load falls.
   const roomy = own.find((extra) => loadOf(extra) < 1);
@@ -87,13 +70,4 @@ export function chooseConnection<T extends OwnedConnection>(
 
 function loadOf({ connection }: OwnedConnection): number {
   return connection.load ?? 0;
-}
-
-function hasFilled(method: CalledMethod, connection: Connection): boolean {
-  const calls = unanswered.get(connection)?.get(nameOf(method));
-  return calls !== undefined && calls >= FILLING_SHARE * connection.inflight;
-}
-
-function nameOf({ service, endpoint }: CalledMethod): string {
-  return `${service} ${endpoint}`;
 }

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MuonError } from "../model/errors.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import type { Connection, Transport } from "../transport/transport.ts";
 import { CONNECTION_IDLE, ConnectionPool, EXTRA_PAUSE } from "./connection_pool.ts";
-import { countUnanswered, EXTRA_CONNECTIONS } from "./extra_connections.ts";
+import { EXTRA_CONNECTIONS } from "./extra_connections.ts";
+import { countUnanswered, FLOW_CHECK } from "./unanswered_calls.ts";
 
 const NODE = { id: "a", address: "a:1", metadata: { muon: "muon.v1" } };
 /** Calls that a connection has room for. */
@@ -76,12 +78,13 @@ test("a method that has all its extra connections waits on them, and another sti
 });
 
 test("calls wait on the connection that the unanswered calls of their method have filled, until these are answered", async () => {
-  const { call, calls, connections } = createPool();
+  const { call, calls, clock, connections } = createPool();
   const count = (endpoint: string, connection: number) =>
-    countUnanswered(connections[connection], { service: "feed", endpoint, streams: false });
+    countUnanswered(connections[connection], { service: "feed", endpoint }, clock);
   await call("Hang", { times: ROOM });
   const answers = [count("Hang", 0), count("Hang", 0)];
   await call("Hang", { times: 2 });
+  await clock.advance(FLOW_CHECK);
   await call("Other", { times: ROOM });
   count("Other", 1);
   await call("Other");
@@ -92,6 +95,45 @@ test("calls wait on the connection that the unanswered calls of their method hav
   answers.pop()();
   await call("Hang", { streams: true });
   assert.deepEqual(calls(), [9, ROOM + 1, 2]);
+});
+
+test("another method waits behind calls that are answered, and leaves calls that hang or fail", async () => {
+  const answer = undefined;
+  const cases = [
+    { endings: undefined, waits: true },
+    { endings: [answer], waits: true },
+    { endings: [new MuonError("not_found", "no such row")], waits: true },
+    { endings: [], waits: false },
+    { endings: [new MuonError("canceled", "left")], waits: false },
+    { endings: [new MuonError("deadline_exceeded", "late"), answer], waits: false },
+    {
+      endings: [answer, new MuonError("resource_exhausted", "overloaded", { notProcessed: true })],
+      waits: false,
+    },
+  ];
+  for (const [index, { endings, waits }] of cases.entries()) {
+    const { call, calls, clock, connections } = createPool();
+    await call("Write", { times: ROOM });
+    const ends = [1, 2, 3].map(() =>
+      countUnanswered(connections[0], { service: "feed", endpoint: "Write" }, clock)
+    );
+    endings?.forEach((error) => ends.pop()(error));
+    if (endings !== undefined) await clock.advance(FLOW_CHECK);
+    await call("Commit");
+    assert.deepEqual(calls(), waits ? [ROOM + 1] : [ROOM, 1], `case ${index}`);
+  }
+});
+
+test("the answers of a method with few calls do not hide that the calls of another hang", async () => {
+  const { call, calls, clock, connections } = createPool();
+  await call("Hang", { times: ROOM });
+  const count = (endpoint: string) => countUnanswered(connections[0], { service: "feed", endpoint }, clock);
+  for (let i = 0; i < 10; i++) count("Hang");
+  await call("Hang", { times: 6 });
+  count("Ping")();
+  await clock.advance(FLOW_CHECK);
+  await call("Ping");
+  assert.deepEqual(calls(), [10, 1]);
 });
 
 test("methods that connect at once keep the limit of a node, and the rest use connections with room", async () => {

@@ -200,7 +200,7 @@ export class CallQueue implements SlicedWork {
   #observe(sample: LoopSample<Lane>): boolean {
     let isRunning = false;
     for (const [method, lane] of this.#lanes) {
-      lane.pacer.observe(sample(lane), lane.waiting.size);
+      lane.pacer.observe(sample(lane), lane.waiting);
       isRunning ||= method.inflight > 0;
     }
     this.#slices.wake();

@@ -75,6 +75,12 @@ describe("a peak", () => {
     assert.ok(longestTurn(node) < 2 * timeout, `longest turn: ${longestTurn(node)}`);
   });
 
+  test("of calls with little I/O around much work blocks the loop for less than one timeout", () => {
+    const node = new ModelNode();
+    node.run(peak(10, { before: 5, holds: 40, after: 5, timeout }));
+    assert.ok(longestTurn(node) < timeout, `longest turn: ${longestTurn(node)}`);
+  });
+
   test("of calls with a short timeout gets shorter turns", () => {
     const useful = usefulShare(new ModelNode().run(peak(2, { before: 20, holds: 10, timeout: 300 })));
     assert.ok(useful > 0.8, `useful: ${useful}`);
@@ -251,7 +257,7 @@ describe("a burst", () => {
     assert.deepEqual(results.filter(({ isAnswered }) => !isAnswered), [results.at(-1)]);
   });
 
-  test("of calls that only wait for I/O starts at once, also just after other code has blocked the loop", () => {
+  test("of calls that only wait for I/O waits at most an eighth of its timeout after other code has blocked the loop", () => {
     const node = new ModelNode();
     node.block(500, 900);
     const plan = { before: 1_000, holds: 0.001, timeout };
@@ -260,7 +266,11 @@ describe("a burst", () => {
       ...burst(20_000, { ...plan, at: 1_400 }),
     ]);
     assert.equal(answeredShare(results), 1);
-    assert.ok(results.at(-1).startedAt < 1_700, `the last call starts at ${results.at(-1).startedAt}`);
+    // Starting them takes 250 ms.
+    assert.ok(
+      results.at(-1).startedAt < 1_400 + 250 + timeout / 8,
+      `the last call starts at ${results.at(-1).startedAt}`,
+    );
   });
 
   test("gets most of the thread beside code that blocks each turn of the loop", () => {
@@ -304,6 +314,18 @@ describe("slow handlers", () => {
   test("that miss their deadlines while they wait for I/O get no call refused", () => {
     const results = new ModelNode().run(steady({ until: 5_000, every: 1 }, { before: 3_000, timeout }));
     assert.ok(results.every(({ at, startedAt }) => startedAt - at < 2));
+  });
+
+  test("do not hold back later calls of their method that only wait", () => {
+    for (const [before, timeout] of [[700, 1_000], [100, 500], [4_300, 5_000]]) {
+      for (const heavy of [3, 10, 40]) {
+        const results = new ModelNode().run([
+          ...burst(heavy, { at: 0, before: 5, holds: 200, timeout: 10_000 }),
+          ...burst(200, { at: 200 * heavy + 10, before, timeout }),
+        ]);
+        assert.equal(answeredShare(results), 1, `after ${heavy} calls, with a timeout of ${timeout} ms`);
+      }
+    }
   });
 
   test("do not slow down a method with many quick calls", () => {

@@ -8,7 +8,8 @@
  * @module
  */
 
-import { type CostSample, GROWTH, LONG_TURN, ThreadCost } from "./thread_cost.ts";
+import { type CostSample, FEWEST_CALLS, GROWTH, LONG_TURN, ThreadCost } from "./thread_cost.ts";
+import type { WaitingCalls } from "./waiting_calls.ts";
 
 /** How many calls of a method may run before further ones wait for a slice, unless more have run just before. */
 const FIRST_BATCH = 16;
@@ -20,7 +21,7 @@ const WORK_AHEAD = 60;
 const CATCH_UP = 100;
 /** Neither of these is more than this share of the calls' timeout. */
 const SHARE_OF_TIMEOUT = 1 / 16;
-/** After a long turn with many running calls, their number grows only slowly until the loop was idle for this share of it. */
+/** After a long turn with several running calls, their number grows only slowly until the loop was idle for this share of it. */
 const CAUTION = 1 / 4;
 
 /** A method, as the queue sees it. */
@@ -97,16 +98,26 @@ export class Pacer {
   }
 
   /** Adapts to the event loop. */
-  observe(loop: Pick<CostSample, "blocked" | "certain" | "idle">, waiting: number): void {
+  observe(
+    loop: Pick<CostSample, "blocked" | "certain" | "idle">,
+    waiting: Pick<WaitingCalls, "size" | "isOverloaded">,
+  ): void {
     if (this.#longestTimeout > 0) this.#timeout = this.#longestTimeout;
-    this.#cost.observe({ ...loop, running: this.#running, ended: this.#ended, timeout: this.#timeout });
-    if (this.#cost.evidence === "none" || waiting === 0) this.#doneAt = undefined;
-    if (loop.blocked >= LONG_TURN && this.#running >= FIRST_BATCH) {
+    this.#cost.observe({
+      ...loop,
+      running: this.#running,
+      ended: this.#ended,
+      timeout: this.#timeout,
+      isOverloaded: waiting.size > 0 && waiting.isOverloaded,
+    });
+    if (this.#cost.evidence === "none" || waiting.size === 0) this.#doneAt = undefined;
+    if (loop.blocked >= LONG_TURN && this.#running >= FEWEST_CALLS) {
       // The next turn will show whether the method is the cause. With all waiting calls, it could take many timeouts.
       this.#caution = CAUTION * loop.blocked + loop.idle;
       this.#batch = GROWTH * this.#running;
-    } else if ((this.#caution -= loop.idle) <= 0) {
-      this.#batch = Math.max(FIRST_BATCH, 2 * this.#running);
+    } else {
+      this.#caution = this.#cost.hasMemory ? this.#caution - loop.idle : 0;
+      if (this.#caution <= 0) this.#batch = Math.max(FIRST_BATCH, 2 * this.#running);
     }
     this.#running = this.#method.inflight;
     this.#ended = this.#longestTimeout = 0;

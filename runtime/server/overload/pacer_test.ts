@@ -16,7 +16,7 @@ function afterTurn({ calls, timeout, isCertain }: { calls: number; timeout: numb
     pacer.ended(0);
   }
   const blocked = 10 * calls;
-  pacer.observe({ blocked, certain: isCertain ? blocked : 0, idle: 20 }, 0);
+  pacer.observe({ blocked, certain: isCertain ? blocked : 0, idle: 20 }, { size: 0, isOverloaded: false });
   /** Starts calls while they are admitted, up to 1,000. Returns their number. */
   const start = (now: number) => {
     let started = 0;
@@ -44,7 +44,7 @@ test("without evidence, calls are not paced, and their number grows by half unti
   assert.equal(pacer.review(0, 100_000), false);
   const started = Array.from({ length: 7 }, () => {
     const count = start(0);
-    pacer.observe(IDLE, 100_000);
+    pacer.observe(IDLE, { size: 100_000, isOverloaded: true });
     return count;
   });
   assert.deepEqual(started, [60, 0, 0, 0, 0, 0, 1_000]);
@@ -73,7 +73,10 @@ test("pacing ends when no call waits, or when the loop was idle for half as long
   for (const [waiting, samples] of [[0, 1], [1_000, 5]]) {
     const { pacer } = afterTurn({ calls: 20, timeout: 2_000, isCertain: true });
     pacer.review(0, 1_000);
-    const paced = Array.from({ length: samples }, () => (pacer.observe(IDLE, waiting), pacer.review(0, 0)));
+    const paced = Array.from(
+      { length: samples },
+      () => (pacer.observe(IDLE, { size: waiting, isOverloaded: true }), pacer.review(0, 0)),
+    );
     assert.equal(paced.indexOf(false), samples - 1);
   }
 });

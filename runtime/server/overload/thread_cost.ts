@@ -16,7 +16,13 @@ const HALF_LIFE = 500;
 /** By how much a turn and its calls must both grow to show that the calls cause the turn. */
 export const GROWTH = 1.5;
 /** Fewest calls of such a turn. */
-const FEWEST_CALLS = 4;
+export const FEWEST_CALLS = 4;
+/**
+ * Other calls of the method may be cheap. Unless deadlines are missed, the turns are therefore forgotten when the running
+ * calls have done no work for a little longer than the earlier ones waited for their I/O: that time multiplied by `factor`,
+ * at least `least` ms, and at most this `share` of their timeout.
+ */
+const QUIET = { factor: 1.25, least: 60, share: 1 / 8 };
 
 /** What a method did between two looks at the event loop. All times are in ms. */
 export interface CostSample {
@@ -32,6 +38,8 @@ export interface CostSample {
   readonly ended: number;
   /** Timeout of its calls. */
   readonly timeout: number;
+  /** Whether its calls miss their deadlines. */
+  readonly isOverloaded: boolean;
 }
 
 /** How long the calls of one method hold the thread. */
@@ -47,6 +55,14 @@ export class ThreadCost {
   #calls = 0;
   /** Idle time after which all is forgotten, in ms. The loop is also idle while handlers await their input. */
   #memory = 0;
+  /** How long calls have run without a long turn, in ms: now, and at most before a remembered turn. */
+  #quiet = 0;
+  #quietBefore = 0;
+
+  /** Whether a long turn is remembered. */
+  get hasMemory(): boolean {
+    return this.#memory > 0;
+  }
 
   /** The time of one call, in ms. */
   get perCall(): number {
@@ -61,21 +77,28 @@ export class ThreadCost {
     const weight = 2 ** (-(work + idle) / HALF_LIFE);
     this.#work = this.#work * weight + work;
     this.#calls = this.#calls * weight + ended;
+    if (isLong) this.#quietBefore = Math.max(this.#quietBefore, this.#quiet);
+    this.#quiet = isLong || running === 0 ? 0 : this.#quiet + idle;
     if (isLong) {
       if (sample.certain >= blocked / 3) this.evidence = "certain";
       else if (this.evidence === "none" && this.#isLikely(sample)) this.evidence = "likely";
       this.lastTurn = blocked;
       if (blocked > (this.#longest?.blocked ?? 0)) this.#longest = { blocked, running };
       this.#memory = Math.min(MOST_MEMORY, this.#memory + blocked / 2);
-    } else if (idle < this.#memory) {
+    } else if (idle < this.#memory && !this.#isRefuted(sample)) {
       // The thread has time to spare, so the estimate may be too high.
       this.#work *= 2 ** (-idle / this.#memory);
       this.#memory -= idle;
     } else {
-      this.#memory = 0;
+      this.#memory = this.#quietBefore = 0;
       this.#longest = undefined;
       this.evidence = "none";
     }
+  }
+
+  #isRefuted({ timeout, isOverloaded }: CostSample): boolean {
+    const expected = Math.max(QUIET.least, QUIET.factor * this.#quietBefore);
+    return !isOverloaded && this.#quiet > Math.min(expected, QUIET.share * timeout);
   }
 
   /** A handler that awaits something after its work ends long after it. Then only the growth of the turns tells. */
