@@ -126,6 +126,7 @@ export class CallQueue implements SlicedWork {
   }
 
   prepare(now: number): void {
+    this.#watch.catchUp(now);
     const isThorough = now - this.#swept >= SWEEP;
     if (isThorough) this.#swept = now;
     for (const { waiting, pacer } of this.#busy) {

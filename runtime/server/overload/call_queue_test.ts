@@ -77,7 +77,9 @@ describe("a peak", () => {
 
   test("of calls with little I/O around much work blocks the loop for less than one timeout", () => {
     const node = new ModelNode();
-    node.run(peak(10, { before: 5, holds: 40, after: 5, timeout }));
+    const plan = { before: 5, holds: 40, after: 5, timeout };
+    // Their turn begins before the loop is looked at, and the next calls are read before that, too.
+    node.run([...burst(10, { ...plan, at: 0 }), ...peak(10, plan)]);
     assert.ok(longestTurn(node) < timeout, `longest turn: ${longestTurn(node)}`);
   });
 

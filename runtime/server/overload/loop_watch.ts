@@ -52,6 +52,13 @@ export class LoopWatch<Method> {
     return Math.max(now - this.#due, this.#lastDelay);
   }
 
+  /** Takes the sample now if the loop was blocked. Its timer may fire only after the next calls have started. */
+  catchUp(now: number): void {
+    if (this.#timer === undefined || now - this.#due < LOOK) return;
+    this.#timer.cancel();
+    this.#fire();
+  }
+
   /** Reports time for which no method is to be blamed. */
   excuse(from: number, to: number): void {
     this.#excused += Math.max(0, to - Math.max(from, this.#due));
