@@ -78,7 +78,8 @@ describe("a peak", () => {
   test("of calls with little I/O around much work blocks the loop for less than one timeout", () => {
     const node = new ModelNode();
     const plan = { before: 5, holds: 40, after: 5, timeout };
-    // Their turn begins before the loop is looked at, and the next calls are read before that, too.
+    // The first calls work in one turn, which begins before the watch's timer is due. The next calls are read before it fires.
+    node.block(1, 5);
     node.run([...burst(10, { ...plan, at: 0 }), ...peak(10, plan)]);
     assert.ok(longestTurn(node) < timeout, `longest turn: ${longestTurn(node)}`);
   });
