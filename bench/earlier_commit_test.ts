@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { without } from "../tools/programs.ts";
 import { hasCommit, LAST_RELEASE } from "../tools/releases.ts";
 import { currentRuntime } from "../tools/runtimes.ts";
 import { EarlierCommit } from "./earlier_commit.ts";
 import { questions } from "./questions.ts";
 import { run } from "./run.ts";
 
-const skip = !hasCommit(LAST_RELEASE) && "git lacks the last release";
+const skip = without("git") || !hasCommit(LAST_RELEASE) && "git lacks the last release";
 
 test(
   "an earlier commit runs the checkout's benchmark on its own sources",
