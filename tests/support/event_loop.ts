@@ -21,6 +21,8 @@ export interface Plan {
   readonly timeout?: number;
   /** When the caller leaves, from `at`. @default {timeout} */
   readonly leavesAfter?: number;
+  /** Whether the caller gives its deadline as the reason. @default {whether it leaves at its timeout} */
+  readonly reportsDeadline?: boolean;
   readonly bytes?: number;
   /** How long its input waits at the sender, after the node has learnt of the call. */
   readonly upload?: number;
@@ -132,7 +134,10 @@ export class ModelNode {
         at: at + leavesAfter,
         run: () => {
           signal.aborted = true;
-          signal.reason = new MuonError(leavesAfter === timeout ? "deadline_exceeded" : "canceled", "left");
+          signal.reason = new MuonError(
+            (plan.reportsDeadline ?? leavesAfter === timeout) ? "deadline_exceeded" : "canceled",
+            "left",
+          );
           // As over HTTP, a call without a timeout shows only in its signal that the caller has left.
           call.over = timeout !== undefined;
         },

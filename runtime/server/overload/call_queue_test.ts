@@ -141,6 +141,15 @@ describe("a peak", () => {
     assert.deepEqual(new Set(lost.map(({ refusal }) => refusal.status)), new Set(["resource_exhausted"]));
   });
 
+  test("is noticed if callers report their deadlines long before the node's, as after a wait in a socket", () => {
+    const isRefused = (reportsDeadline: boolean) =>
+      new ModelNode().run([
+        ...burst(190, { at: 0, holds: 10, timeout }),
+        { at: 0, holds: 10, timeout, leavesAfter: timeout / 2, reportsDeadline },
+      ]).some(({ refusal }) => refusal?.status === "resource_exhausted");
+    assert.deepEqual([false, true].map(isRefused), [false, true]);
+  });
+
   test("lets calls with a long timeout, and calls without one, wait for their turn", () => {
     const patient = [undefined, 30_000].flatMap((timeout) =>
       steady({ until: PEAK.until, every: 200 }, { holds: 10, timeout })
@@ -169,14 +178,16 @@ describe("a peak", () => {
   }
 
   test("of two methods gives each half of the thread, also if one begins later", () => {
+    // By then, the first method has had the thread to itself for seconds of overload.
+    const begins = 8_000;
     const results = new ModelNode().run([
       ...peak(2, { method: "slow", holds: 50, timeout }),
-      ...steady({ from: PEAK.settled, until: PEAK.until, every: 1 }, { method: "quick", holds: 2, timeout }),
+      ...steady({ from: begins, until: PEAK.until, every: 1 }, { method: "quick", holds: 2, timeout }),
     ]);
     for (const name of ["slow", "quick"]) {
       const time = results
         .filter(({ method, startedAt }) =>
-          method === name && startedAt > PEAK.settled && startedAt < PEAK.settled + 1_000
+          method === name && startedAt > begins && startedAt < begins + 1_000
         )
         .reduce((sum, { holds }) => sum + holds, 0);
       assert.ok(time > 400 && time < 600, `${name}: ${time} ms of the first second`);
@@ -408,6 +419,17 @@ describe("the queue", () => {
     assert.ok(
       slowest(results.filter(({ at, isAnswered }) => isAnswered && at > PEAK.settled && at < 8_000)) < 1_600,
     );
+  });
+
+  test("reads a call within two slices, if the runtime polls its sockets rarely", () => {
+    const health = { at: 500, method: "other" };
+    const node = new ModelNode({ turnsPerPoll: 61 });
+    let read = 0;
+    node.at(health.at + 2 * SLICE + 5, () => read = node.queue.added);
+    node.run([...burst(100, { at: 0, holds: 10 }), health]);
+    const without = new ModelNode({ turnsPerPoll: 61 });
+    without.run(burst(100, { at: 0, holds: 10 }));
+    assert.equal(read, without.queue.added + 1);
   });
 
   test("leaves no timer when it is closed", () => {
