@@ -1,10 +1,14 @@
-/** The table of docs/reference/defaults.md says what the code says. */
+/** The tables of docs/reference/defaults.md and contributing/constants.md say what the code says. */
 // test: once
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { connect, SILENT } from "../mod.ts";
+import { STORED_RETRY } from "../runtime/broker/delivery_policy.ts";
+import { SERVICE_DEFAULTS, WAIT_TIMEOUT } from "../runtime/config/options.ts";
+import { CALL_POLICY, LIMITS } from "../runtime/model/policy.ts";
+import { EJECTION } from "../runtime/selector/ejection.ts";
 import { ROOT } from "../tools/runtimes.ts";
 
 const UNITS: Readonly<Record<string, number>> = {
@@ -18,31 +22,54 @@ const UNITS: Readonly<Record<string, number>> = {
   h: 3_600_000,
 };
 
-const page = await readFile(join(ROOT, "docs/reference/defaults.md"), "utf8");
-const rows = page.split("\n").filter((line) => line.startsWith("|")).map((line) =>
-  line.split("|").slice(1, -1).map((cell) => cell.trim())
-);
+async function rowsOf(page: string): Promise<string[][]> {
+  const lines = (await readFile(join(ROOT, page), "utf8")).split("\n").filter((line) => line.startsWith("|"));
+  return lines.map((line) => line.split("|").slice(1, -1).map((cell) => cell.trim()));
+}
+
+function numberOf(value: string): number {
+  if (value === "no limit") return Infinity;
+  const [, number = "", unit = ""] = /^([\d,]+)(?: (\w+))?$/.exec(value) ?? [];
+  assert.ok(number !== "" && unit in UNITS, `"${value}" is a number with a unit`);
+  return Number(number.replaceAll(",", "")) * UNITS[unit]!;
+}
+
+const rows = await rowsOf("docs/reference/defaults.md");
 
 /** Rows of which the third cell names a constant: `NAME` or `NAME.field`, in a file. */
-const constants = rows.flatMap(([what = "", value = "", where = ""]) => {
-  const [, name, field, file] = /^`([A-Z_]+)(?:\.(\w+))?` in `([\w/.]+)`$/.exec(where) ?? [];
-  return name === undefined ? [] : [{ what, value, name, field, file: file! }];
-});
+const constants = (await rowsOf("contributing/constants.md")).flatMap(
+  ([what = "", value = "", where = ""]) => {
+    const [, name, field, file] = /^`([A-Z_]+)(?:\.(\w+))?` in `([\w/.]+)`$/.exec(where) ?? [];
+    return name === undefined ? [] : [{ what, value, name, field, file: file! }];
+  },
+);
 
-describe("docs/reference/defaults.md", () => {
+describe("contributing/constants.md", () => {
   test("names constants", () => assert.ok(constants.length > 55, `${constants.length} rows name one`));
 
   for (const { what, value, name, field, file } of constants) {
     test(`${what.replaceAll("*", "")}: ${value}`, async () => {
-      const [, number = "", unit = ""] = /^([\d,]+)(?: (\w+))?$/.exec(value) ?? [];
-      assert.ok(number !== "" && unit in UNITS, `"${value}" is a number with a unit`);
       const { [name]: constant } = await import(`../${file}`);
-      assert.equal(
-        Number(number.replaceAll(",", "")) * UNITS[unit]!,
-        field === undefined ? constant : constant[field],
-      );
+      assert.equal(numberOf(value), field === undefined ? constant : constant[field]);
     });
   }
+});
+
+describe("docs/reference/defaults.md", () => {
+  test("has the default of each option", () => {
+    const groups = { policy: CALL_POLICY, limits: LIMITS, ejection: EJECTION, eventRetry: STORED_RETRY };
+    const fields = Object.entries(groups).flatMap(([group, defaults]) =>
+      Object.entries(defaults).map(([name, value]) => [`${group}.${name}`, value])
+    );
+    const listed = rows.filter(([option = ""]) => option.startsWith("`"))
+      .map(([option = "", , value = ""]) => [option.replaceAll("`", ""), numberOf(value)]);
+    assert.deepEqual(Object.fromEntries(listed), {
+      ...Object.fromEntries(fields),
+      ...SERVICE_DEFAULTS,
+      waitTimeout: WAIT_TIMEOUT,
+      maxConcurrentCalls: Infinity,
+    });
+  });
 
   test("names all there is to choose from", async () => {
     for (const what of ["registry", "broker", "transport", "selector"]) {

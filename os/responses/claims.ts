@@ -1,6 +1,6 @@
 /**
  * Idempotency keys in the store. A call claims its key before the handler runs, and then replaces the claim with how it
- * ended. `docs/reference/stored_formats.md` describes the entries.
+ * ended. `contributing/stored_formats.md` describes the entries.
  *
  * @module
  */

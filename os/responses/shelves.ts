@@ -98,7 +98,7 @@ export class MemoryShelf implements Shelf {
 /** The entry of a response. It has `expires`, as some stores keep entries longer than their ttl. */
 type Stored = Found & { readonly expires: number };
 
-/** Needs only `get` and plain writes, and any entry may vanish. `docs/reference/stored_formats.md` describes them. */
+/** Needs only `get` and plain writes, and any entry may vanish. `contributing/stored_formats.md` describes them. */
 export class StoreShelf implements Shelf {
   readonly store: Store;
   readonly #system: System;

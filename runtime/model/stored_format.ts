@@ -1,5 +1,5 @@
 /**
- * The versions of what muon stores. `docs/reference/stored_formats.md` says where each marker is.
+ * The versions of what muon stores. `contributing/stored_formats.md` says where each marker is.
  *
  * @module
  */
