@@ -96,10 +96,11 @@ export interface JetStreamBroker extends Broker {
  *
  * @throws {StartError} If the server has no JetStream.
  *
- * @example
+ * @example The module's default export opens the connection, and calls this function.
  * ```ts
- * await using broker = await createJetStreamBroker({ nats: await connectNats({ clock, log }), system });
- * await broker.subscribe("order.placed", ({ message }) => mail(message), { queue: "mailer" });
+ * import jetStream from "@muon/muon/broker/jetstream";
+ *
+ * await using mesh = await connect({ broker: jetStream({ address: "10.0.0.2:4222" }) });
  * ```
  */
 export async function createJetStreamBroker(options: JetStreamBrokerOptions): Promise<JetStreamBroker> {

@@ -1,7 +1,7 @@
 /**
  * Requests to the nodes of a Kafka cluster, and their errors.
  *
- * muon uses the connections and the protocol of `@platformatic/kafka`. `docs/project/decisions.md` says why it does not use
+ * muon uses the connections and the protocol of `@platformatic/kafka`. `contributing/decisions.md` says why it does not use
  * the package's `Producer` and `Consumer`.
  *
  * @module

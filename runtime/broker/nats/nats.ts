@@ -49,10 +49,11 @@ export interface NatsBroker extends Broker {
  *
  * `publish` resolves when the server has the event. The server does not say who received it: `accepted` is always 1.
  *
- * @example
+ * @example The module's default export opens the connection, and calls this function.
  * ```ts
- * await using broker = createNatsBroker({ nats: await connectNats({ clock, log }), system });
- * await broker.subscribe("user.*", async ({ topic, message }) => console.log(topic, message.id));
+ * import nats from "@muon/muon/broker/nats";
+ *
+ * await using mesh = await connect({ broker: nats({ address: "10.0.0.2:4222" }) });
  * ```
  */
 export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {

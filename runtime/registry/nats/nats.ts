@@ -50,10 +50,11 @@ export interface NatsRegistryOptions {
  *
  * Anybody who may connect to the server can register nodes.
  *
- * @example
+ * @example The module's default export opens the connection, and calls this function.
  * ```ts
- * await using registry = createNatsRegistry({ nats: await connectNats({ clock, log }), clock });
- * await registry.register(record, { ttl: 60_000 });
+ * import nats from "@muon/muon/registry/nats";
+ *
+ * await using mesh = await connect({ registry: nats({ address: "10.0.0.2:4222" }) });
  * ```
  */
 export function createNatsRegistry(options: NatsRegistryOptions): Registry {

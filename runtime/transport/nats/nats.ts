@@ -25,9 +25,11 @@ const AHEAD = 1_048_576;
  *
  * @param nats The connection. The transport disposes it.
  *
- * @example
+ * @example The module's default export opens the connection, and calls this function.
  * ```ts
- * const transport = createNatsTransport(await connectNats({ clock, log }), { system });
+ * import nats from "@muon/muon/transport/nats";
+ *
+ * await using mesh = await connect({ transport: nats({ address: "10.0.0.2:4222" }) });
  * ```
  */
 export function createNatsTransport(nats: Nats, context: TransportContext): Transport & AsyncDisposable {
