@@ -5,9 +5,9 @@ import { execFile } from "node:child_process";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { promisify } from "node:util";
-import { build } from "esbuild";
+import { build, stop } from "esbuild";
 import * as z from "zod";
 import { connect, createService, jsonLogger, Method, Service, SILENT } from "../mod.ts";
 import { allow, Every, Workflow, workflows } from "../os/mod.ts";
@@ -80,10 +80,10 @@ async function logOf(work) {
 }
 
 /** Returns the logs of two simulated machines, each of which runs the shop with its own options. */
-async function gossipLog(first, second, { isCut = false } = {}) {
+async function gossipLog(first, second, fault = () => {}) {
   let text = "";
   await simulate(async (sim) => {
-    const nodes = [first, second].map((options, index) =>
+    const nodes = [first, second].map(({ key = "0123456789abcdef", ...options }, index) =>
       sim.spawn(`host${index}`, (system) =>
         createService({
           system,
@@ -94,10 +94,11 @@ async function gossipLog(first, second, { isCut = false } = {}) {
           ...options,
         }).handle(Shop).subscribe("a", () => {}, { queue: "q" }).start(), {
         machine: `host${index}`,
-        env: { MUON_GOSSIP_KEY: btoa("0123456789abcdef"), ...options.env },
+        env: { MUON_GOSSIP_KEY: btoa(key) },
       })
     );
-    await sim.sleep(10_000);
+    await fault(sim);
+    await sim.sleep(20_000);
     text = nodes.map(({ stderr }) => stderr).join("");
   }, { seeds: 1 });
   return text;
@@ -173,8 +174,8 @@ const MISTAKES = {
     return await messageOf(mesh.client("shop").echo("a"));
   },
   "Service … has no endpoint …": () => callError((shop) => shop.tidy()),
-  "The input does not fit its schema": () => callError((shop) => shop.echo(1)),
-  "The output does not fit its schema": () => callError((shop) => shop.echo("nothing")),
+  "The input of … does not fit its schema": () => callError((shop) => shop.echo(1)),
+  "The output of … does not fit its schema": () => callError((shop) => shop.echo("nothing")),
   "no answer within … ms": () =>
     callError(async (shop) => {
       await shop.echo("opens the connection");
@@ -183,10 +184,9 @@ const MISTAKES = {
   "This node is overloaded": () =>
     withShop(async (shop) => {
       await shop.compute();
-      const calls = [];
-      for (let n = 0; n < 300; n++) {
-        calls.push(messageOf(shop.compute(undefined, { timeout: 200 + 5 * n, retries: 0 })));
-      }
+      // Three seconds of work, whose deadlines pass one after another.
+      const timeouts = Array.from({ length: 300 }, (_, n) => 200 + 5 * n);
+      const calls = timeouts.map((timeout) => messageOf(shop.compute(undefined, { timeout, retries: 0 })));
       return (await Promise.all(calls)).join("\n");
     }),
   "… bytes, and the peer takes … (its limit maxMessage)": () =>
@@ -217,10 +217,11 @@ const MISTAKES = {
     workflowLog((flow) => flow.sleep("trial", 60_000), (flow) => flow.sleep("renamed", 60_000)),
   "run blocked": () => workflowLog(() => Promise.reject(new TypeError("a bug"))),
   "cannot join the gossip ring": () => gossipLog({}, { registry: "gossip://host0:17946" }),
-  "the message cannot be decrypted": () =>
-    gossipLog({}, { env: { MUON_GOSSIP_KEY: btoa("fedcba9876543210") } }),
+  "the message cannot be decrypted": () => gossipLog({}, { key: "fedcba9876543210" }),
   "other hosts do not see this service": () => gossipLog({}, { address: "127.0.0.1:0" }),
 };
+
+after(stop);
 
 const page = await readFile(join(ROOT, "docs/guides/troubleshooting.md"), "utf8");
 const headings = Array.from(page.matchAll(/^### `?(.*?)`?$/gm), ([, heading]) => heading);
@@ -235,3 +236,17 @@ for (const [heading, mistake] of Object.entries(MISTAKES)) {
     assert.match(await mistake(), new RegExp(words.join(".+")));
   });
 }
+
+test("gossip gives the reasons that the page quotes", async () => {
+  const cut = (sim) => sim.partition("host1");
+  const logs = {
+    "no member listens there": await gossipLog({}, { registry: "gossip://host0:17946" }),
+    "no response": await gossipLog({}, {}, cut),
+    "gossip member dead": await gossipLog({}, {}, (sim) => sim.sleep(5_000).then(() => cut(sim))),
+  };
+  assert.deepEqual(
+    page.replaceAll(/^#.*|`[^`]*`/gm, "").replaceAll("\n", " ").match(/(?<= ")[^"]+(?=")/g),
+    Object.keys(logs),
+  );
+  for (const [words, log] of Object.entries(logs)) assert.ok(log.includes(words), log);
+});
