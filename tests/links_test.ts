@@ -17,6 +17,7 @@ const names = [
   ...(await pathsIn(join(ROOT, "docs"))).filter((name) => name.endsWith(".md")).map((
     name,
   ) => `docs/${name}`),
+  ...(await readdir(join(ROOT, "contributing"))).map((name) => `contributing/${name}`),
 ];
 const pages: ReadonlyMap<string, string> = new Map(
   await Promise.all(names.map(async (name) => {
