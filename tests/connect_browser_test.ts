@@ -26,7 +26,7 @@ test(
       globalName: "shop",
       write: false,
     });
-    const guide = await readFile(join(ROOT, "docs", "guides", "connect.md"), "utf8");
+    const guide = await readFile(join(ROOT, "docs", "guides", "http.md"), "utf8");
     const contents = /\/\/ page\.js\n(.*?)```/s.exec(guide)![1]!;
     const snippet = await build({
       stdin: { contents, resolveDir: join(ROOT, "tests", "fixtures") },

@@ -24,7 +24,7 @@ interface Container {
   process?: Spawned;
 }
 
-describe("five services in containers", { skip: without("namespaces", "nats") }, () => {
+describe("four services in containers", { skip: without("namespaces", "nats") }, () => {
   // Inside the tree, so that the services find the package.
   const app = join(ROOT, "tests", `.scratch-containers-${process.pid}`);
   const containers = new Map<string, Container>();
@@ -34,7 +34,7 @@ describe("five services in containers", { skip: without("namespaces", "nats") },
 
   before(async () => {
     const page = await readFile(join(ROOT, "docs", "guides", "docker.md"), "utf8");
-    const guide = page.slice(page.indexOf("## Run five services with Compose"));
+    const guide = page.slice(page.indexOf("## Run four services with Compose"));
     await mkdir(app);
     for (const { file, code } of snippetsOf(guide)) await writeFile(join(app, file!), code);
     data = await mkdtemp(join(tmpdir(), "muon-containers-"));
@@ -77,7 +77,7 @@ describe("five services in containers", { skip: without("namespaces", "nats") },
   const processOf = (name: string) => containers.get(name)!.process!;
 
   test("find and call each other, and receive each other's events", async () => {
-    for (const name of ["prices", "stock", "orders", "mailer", "reports"]) {
+    for (const name of ["prices", "orders", "mailer", "reports"]) {
       await processOf(name).ready(new RegExp(`address +${containers.get(name)!.address}:8080`));
     }
     assert.equal(await buy(), "ordered tea for 8\n");

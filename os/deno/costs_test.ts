@@ -112,10 +112,10 @@ test("a logout holds at once, and leaves nothing to retry in a system without a 
   assert.deepEqual(await database.billOf(() => clock.advance(60_000)), { reads: 30, commits: 0 });
 });
 
-test("the guide says what each operation costs", async () => {
-  const guide = readFileSync(new URL("../../docs/guides/deno_serve.md", import.meta.url), "utf8");
+test("the reference says what each operation costs", async () => {
+  const page = readFileSync(new URL("../../docs/reference/edge.md", import.meta.url), "utf8");
   const rows = Array.from(
-    guide.matchAll(/^\| (.+?) +\| +(\d+) +\| +(\d+) +\|$/gm),
+    page.matchAll(/^\| (.+?) +\| +(\d+) +\| +(\d+) +\|$/gm),
     ([, name, reads, commits]) => [name, { reads: Number(reads), commits: Number(commits) }],
   );
   const counted = { ...await costsOfBucket(), ...await costsOfLogin(), ...await costsOfJob() };

@@ -12,7 +12,7 @@ import { filesOf, GREETING, LONG_NAME, projectWith, writeFiles } from "./toolcha
 
 const project = await projectWith(["vite@8", "wrangler@4", `esbuild@${manifest.devDependencies.esbuild}`]);
 after(() => project[Symbol.asyncDispose]());
-const viteConfig = (await filesOf("testing.md"))["vitest.config.ts"].replace("vitest/config", "vite");
+const viteConfig = (await filesOf("toolchains.md"))["vitest.config.ts"].replace("vitest/config", "vite");
 await writeFiles(project, {
   "client.ts": (await readFile(join(project.folder, "client.ts"), "utf8")).replace("John", LONG_NAME),
   "decorators.config.ts": viteConfig,

@@ -17,8 +17,8 @@ const guide = await readFile(join(ROOT, "docs", "guides", "toolchains.md"), "utf
 const [, lowest] = /types need TypeScript (\S+) or later/.exec(guide);
 const [, lowestForNodeNext] = /CommonJS project needs TypeScript (\S+) or later/.exec(guide);
 const [, startLine] = /`(if \(require\.main.*)`/.exec(guide);
-const [installJest, runJest] = (await blockWith("docs/guides/testing.md", "ts-jest")).trim().split("\n");
-const { "tsconfig.json": commonJsConfig } = await filesOf("toolchains.md");
+const [installJest, runJest] = (await blockWith("docs/guides/toolchains.md", "ts-jest")).trim().split("\n");
+const { "tsconfig.json": commonJsConfig, "jest.config.json": jestConfig } = await filesOf("toolchains.md");
 
 const project = await projectWith([
   ...installJest.split("--save-dev ")[1].split(" "),
@@ -82,7 +82,7 @@ for (const [version, module] of [[lowest, "commonjs"], [lowestForNodeNext, "node
 }
 
 const testing = await filesOf("testing.md");
-const asModules = { command: runJest.replace(/ --preset.*/, ""), config: testing["jest.config.json"] };
+const asModules = { command: runJest.replace(/ --preset.*/, ""), config: jestConfig };
 const JEST_SETUPS = [
   { type: "commonjs", node: "24.9.0", command: runJest, config: "{}" },
   { type: "commonjs", node: "22.18.0", ...asModules },
@@ -99,7 +99,10 @@ for (const { type, node, command, config } of JEST_SETUPS) {
         "tsconfig.json": commonJsConfig,
         "jest.config.json": config,
         "cart.ts": testing["cart.ts"],
-        "cart.test.ts": await blockWith("docs/guides/testing.md", "@jest/globals"),
+        "cart.test.ts": testing["cart.test.ts"].replace("node:test", "@jest/globals").replace(
+          "./cart.ts",
+          "./cart",
+        ),
         "program.ts": await readFile(join(ROOT, "tests", "fixtures", "required_program.ts"), "utf8"),
         "program.test.ts": `import { expect, test } from "@jest/globals";
         import { passAround } from "./program";
