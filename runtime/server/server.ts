@@ -5,23 +5,21 @@
  */
 
 import { captureContext } from "../system/async_context.ts";
-import { CallStats } from "../model/call_stats.ts";
+import type { CallStats } from "../model/call_stats.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Marshal } from "../codec/codec.ts";
 import { type Clock, outsideOfTime, type Timer } from "../system/clock.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { type Entropy, uuid } from "../system/entropy.ts";
-import { isError, MuonError, type Status } from "../model/errors.ts";
+import { MuonError } from "../model/errors.ts";
 import { isPromise, isStream } from "../util/async.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
 import type { Platform, RunInContext } from "../system/platform.ts";
-import { TRACEPARENT } from "../model/trace.ts";
-import type { SpanEnd, SpanRecorder } from "../model/span.ts";
-import { withCauses } from "../system/causes.ts";
+import type { SpanRecorder } from "../model/span.ts";
 import type { CallHandler, IncomingCall, RefusedCall } from "../transport/transport.ts";
-import { CallLog, type LoggedCall } from "./call_log.ts";
+import { callerOf, CallOutcomes, type Failed, SLACK, type Success } from "./call_outcomes.ts";
 import { joinSpan, spanOf } from "./call_span.ts";
 import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint, type LoadProtobuf } from "./endpoint_lookup.ts";
@@ -33,17 +31,8 @@ import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
-import { alsoReporting } from "../system/error_reports.ts";
 import { withoutAddresses } from "../rest/outside_error.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
-
-/**
- * A call counts as over this long before its deadline, in ms: the calls that its handler makes have the same deadline,
- * and may fail slightly earlier.
- */
-const SLACK = 10;
-/** Maximum length of a caller's service or endpoint name in a log line, in characters. */
-const MAX_NAME = 200;
 
 /** Options of {@link createServer}. */
 export interface ServerOptions {
@@ -116,22 +105,20 @@ export function createServer(options: ServerOptions): Server {
 /** As {@link createServer}, for a bundle that may leave out protobuf. */
 export function createServerWith(options: ServerOptions, loadProtobuf: LoadProtobuf): Server {
   const { clock, log, platform = {}, recorder, inScope, queue } = options;
-  const slow = recorder?.slow ?? Infinity;
   const maxConcurrentCalls = options.maxConcurrentCalls ?? Infinity;
   if (!(maxConcurrentCalls >= 1)) {
     throw new RangeError(`maxConcurrentCalls must be from 1: the current value is ${maxConcurrentCalls}`);
   }
   const endpoints = new EndpointLookup(options, () => outsideOfTime(clock, loadProtobuf()));
   const { services } = endpoints;
-  const unknown = new CallStats();
-  const calls = new CallLog({ log, clock, entropy: options.entropy });
+  const outcomes = new CallOutcomes(endpoints, options);
   const inOwnContext = captureContext(platform);
   const host: ServerCallHost = {
     clock,
     outgoing: options.outgoing,
     log,
     entropy: options.entropy,
-    ended,
+    ended: (context, status, detail) => outcomes.ended(context, status, detail),
     // A new signal each time: on the edge, requests must not share one.
     get stopping() {
       return options.stopping ?? new AbortController().signal;
@@ -250,7 +237,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     } catch (error) {
       return fail(call, entry, { error: unencodable(entry.definition.name, error), started, context });
     }
-    if (call.over || calls.verbose) beforeAnswer(call, context);
+    outcomes.beforeAnswer(call, context);
     context.sendHeader(call);
     if (typeof body === "string") call.replyText!(body, context.trailer);
     else call.reply(body, context.trailer);
@@ -262,7 +249,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     const checks = context.values.get(RECHECKS).length > 0 ? repeatGuards(call, context) : undefined;
     try {
       const sent = await sendStream(call, { context, marshal, output: output as AsyncIterable<unknown> });
-      if (call.over || calls.verbose) beforeAnswer(call, context);
+      outcomes.beforeAnswer(call, context);
       context.sendHeader(call);
       call.end(context.hasSeenStop ? context.trailer.with({ [ENDED_BY_STOP]: "true" }) : context.trailer);
       done(entry, context, started, { items: sent });
@@ -284,103 +271,41 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     return checks;
   }
 
-  /** Called just before the response is sent. */
-  function beforeAnswer(call: IncomingCall, context: ServerCall): void {
-    // Some transports do not tell the watcher that the caller has disconnected.
-    if (call.over && !context.counted && call.signal.aborted) {
-      const { status, detail } = MuonError.from(call.signal.reason);
-      context.ended(status, detail);
-    }
-    // Some hosts forget the caller's address once the response is sent, so read it before.
-    if (calls.verbose) context.peer.address.toString();
-  }
-
-  /**
-   * Counts and logs a successful call, unless the transport has already reported that it ended early.
-   *
-   * @param how `items`: their number, if the response is a stream. `declared`: the name of the declared error that it is.
-   */
-  function done(entry: TableEntry, context: ServerCall, started: number, how?: Done): void {
-    const { stats } = entry;
+  function done(entry: TableEntry, context: ServerCall, started: number, how?: Success): void {
     leave(entry);
-    if (context.counted) return;
-    context.counted = true;
-    const ms = clock.now() - started;
-    stats.succeed(ms);
-    const declared = how?.declared;
-    if (declared !== undefined) stats.declared.set(declared, (stats.declared.get(declared) ?? 0) + 1);
-    if (context.span !== undefined) {
-      context.span.end(declared === undefined ? undefined : { detail: declared });
-    } else if (ms > slow && how?.items === undefined && !entry.internal) record(context, { ms });
-    if (calls.verbose) {
-      calls.succeeded(() => ({ ...calls.fields(callerIn(context), { status: "ok", ms }), ...how }));
-    }
+    outcomes.succeeded(entry, context, started, how);
   }
 
-  function fail(
-    call: IncomingCall,
-    entry: TableEntry,
-    { error, started, context }: {
-      readonly error: unknown;
-      readonly started: number;
-      readonly context: ServerCall | undefined;
-    },
-  ): void {
+  function fail(call: IncomingCall, entry: TableEntry, { error, started, context }: Failed): void {
     const over = call.over || (call.deadline !== undefined && clock.now() >= call.deadline - SLACK);
     const service = entry.service.name;
-    let failure = asReply(error, { entry, over });
+    const failure = asReply(error, { entry, over });
     const declared = declaredOf(failure)?.type;
     if (declared !== undefined && context !== undefined) {
       if (context.span !== undefined) recorder?.payloads?.add(context.span, "output", declaredOf(failure));
-      beforeAnswer(call, context);
+      outcomes.beforeAnswer(call, context);
       context.sendHeader(call);
       call.fail(failure, context.trailer);
       return done(entry, context, started, { declared });
     }
-    const { stats } = entry;
     leave(entry);
-    const { status, detail } = failure;
-    const inner = isOfInnerCall(failure);
-    let errorId: string | undefined;
-    if (
-      status === "internal" && !inner && !(error instanceof MuonError) && call.hidesUnknownErrors === true
-    ) {
-      errorId = uuid(options.entropy);
-      failure = new MuonError("internal", `internal error ${errorId}`, { id: service, cause: error });
-    }
-    if (call.isPublic === true) failure = withoutAddresses(failure, service);
-    else if (status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
-    if (context !== undefined) beforeAnswer(call, context);
-    const early = context?.counted === true;
-    const isFault = CallLog.isFault(status);
-    const ms = clock.now() - started;
-    if (context !== undefined) context.counted = true;
-    if (!early) {
-      stats.fail(status, ms);
-      const end = { status, detail: withCauses(detail, error) };
-      if (context?.span !== undefined) context.span.end(end);
-      else if (!entry.internal) record(context ?? callerOf(call), { ...end, ms });
-    }
-    // A call that ended early is already logged, but its handler may have failed for another reason.
-    if (!early || isFault) {
-      // A flood of one error must not hide an error of another class.
-      const kind = `${service} ${entry.definition.name}${
-        isFault && isError(error) ? ` ${classOf(error)}` : ""
-      }`;
-      calls.failed(status, kind, () =>
-        alsoReporting(status === "unavailable" ? error : undefined, {
-          ...calls.fields(context === undefined ? callerOf(call) : callerIn(context), { status, ms }),
-          detail,
-          errorId,
-          error: isFault || inner ? error : undefined,
-        }));
-    }
+    const isHidden = failure.status === "internal" && !isOfInnerCall(failure) &&
+      !(error instanceof MuonError) &&
+      call.hidesUnknownErrors === true;
+    const errorId = isHidden ? uuid(options.entropy) : undefined;
+    let reply = isHidden
+      ? new MuonError("internal", `internal error ${errorId}`, { id: service, cause: error })
+      : failure;
+    if (call.isPublic === true) reply = withoutAddresses(reply, service);
+    else if (failure.status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
+    if (context !== undefined) outcomes.beforeAnswer(call, context);
+    outcomes.failed(call, entry, { error, started, context, failure, errorId });
     context?.sendHeader(call);
     try {
-      call.fail(failure, context?.trailer);
+      call.fail(reply, context?.trailer);
     } catch (cause) {
       // The error's details throw when they are read: send the error without them.
-      call.fail(new MuonError(failure.status, failure.detail, { id: failure.id, code: failure.code, cause }));
+      call.fail(new MuonError(reply.status, reply.detail, { id: reply.id, code: reply.code, cause }));
     }
   }
 
@@ -392,64 +317,10 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     queue?.ended(stats);
   }
 
-  /** Counts and logs a call that ended before its handler. */
-  function ended(context: ServerCall, reported: Status, detail: string): void {
-    const { service, endpoint, arrived = clock.now(), deadline = Infinity } = context;
-    // A gRPC client cancels at its deadline without a reason, and that may arrive just before the deadline here.
-    const status = reported === "canceled" && clock.now() >= deadline - SLACK
-      ? "deadline_exceeded"
-      : reported;
-    const { stats, internal } = endpoints.entry(service, endpoint)!;
-    const ms = clock.now() - arrived;
-    if (status === "canceled" || status === "deadline_exceeded") stats.canceled++;
-    stats.fail(status, ms);
-    // A tool that follows `Debug.Recent` always ends by canceling its call.
-    if (internal && status === "canceled") return context.span?.end();
-    if (context.span !== undefined) context.span.end({ status, detail });
-    else record(context, { status, detail, ms });
-    calls.failed(status, `${service} ${endpoint}`, () => ({
-      ...calls.fields(callerIn(context), { status, ms }),
-      detail,
-    }));
-  }
-
   /** Refuses a call before its handler runs. */
   function refuse(call: IncomingCall, error: MuonError): void {
-    refused({ ...callerOf(call), error });
+    outcomes.refused({ ...callerOf(call), error });
     call.fail(error);
-  }
-
-  function refused(call: RefusedCall): void {
-    const { endpoint, error: { status, detail } } = call;
-    const service = call.service === "" ? endpoints.serviceOf(endpoint) : call.service;
-    const known = services.get(service);
-    const stats = endpoints.entry(service, endpoint)?.stats;
-    if (stats !== undefined) stats.requests++;
-    (stats ?? known?.unknown ?? unknown).fail(status);
-    const cut = { ...call, service: service.slice(0, MAX_NAME), endpoint: endpoint.slice(0, MAX_NAME) };
-    record(cut, { status, detail, ms: 0 });
-    // Unknown names are counted together, as callers may send any number of them.
-    calls.failed(status, stats === undefined ? "" : `${service} ${endpoint}`, () => ({
-      ...calls.fields(cut, { status }),
-      detail,
-    }));
-  }
-
-  /** Records a call that has no span. */
-  function record(call: ServerCall | LoggedCall, how: SpanEnd & { readonly ms: number }): void {
-    if (recorder === undefined) return;
-    const { service, endpoint, peer, traceparent } = call instanceof ServerCall ? callerIn(call) : call;
-    recorder.keep({ kind: "server", service, endpoint, peer: peer.address, ...how }, traceparent);
-  }
-
-  function callerIn({ service, endpoint, peer, metadata }: ServerCall): LoggedCall {
-    return { service, endpoint, peer, traceparent: metadata.get(TRACEPARENT) };
-  }
-
-  function callerOf(
-    { head: { service, endpoint, metadata }, peer, traceparent }: IncomingCall,
-  ): LoggedCall {
-    return { service, endpoint, peer, traceparent: metadata.get(TRACEPARENT) ?? traceparent };
   }
 
   function busy(): MuonError {
@@ -469,12 +340,12 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
         serves: (service: string, handler?: string) => endpoints.serves(service, handler),
         takesStream: (service: string, endpoint: string) => endpoints.takesStream(service, endpoint),
         honoursKeys: (service: string, endpoint: string) => endpoints.honoursKeys(service, endpoint),
-        refused,
+        refused: (call: RefusedCall) => outcomes.refused(call),
       },
     ),
     debug: options.debug,
-    unknown,
-    flushLog: () => calls.flush(),
+    unknown: outcomes.unknown,
+    flushLog: () => outcomes.flushLog(),
     get inflight() {
       return running;
     },
@@ -491,21 +362,10 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   };
 }
 
-/** How a call has succeeded, if not with one output. */
-interface Done {
-  readonly items?: number;
-  readonly declared?: string;
-}
-
 /** What a handler returned, and what is needed to send it. */
 interface Answered {
   readonly marshal: Marshal;
   readonly started: number;
   readonly context: ServerCall;
   readonly output: unknown;
-}
-
-/** Not `name`, which may come from a caller. The number of classes is limited. */
-function classOf(error: Error): string {
-  return Object.getPrototypeOf(error)?.constructor?.name ?? "";
 }
