@@ -4,9 +4,9 @@
  * @module
  */
 
+import { hasFourDigitYear, isoTime } from "../../util/iso_time.ts";
 import { DEEPEST, encodePlain, LONGEST } from "../cbor/plain_writer.ts";
 import { AS_JSON } from "./format.ts";
-import { isoText } from "./iso_text.ts";
 
 /** An output that its service has written as JSON. */
 export class JsonOutput {
@@ -86,10 +86,9 @@ export class Snapshot {
       case "object": {
         if (item === null || !this.#fitsJson) return item;
         if (!(item instanceof Date)) return this.#copyContainer(item, levels);
-        const text = item.constructor === Date ? isoText(item.getTime()) : undefined;
-        if (text === undefined) return this.#unfit(item);
+        if (item.constructor !== Date || !hasFourDigitYear(item.getTime())) return this.#unfit(item);
         this.#dates.push(holder, key, item);
-        return text;
+        return isoTime(item.getTime());
       }
       default:
         return this.#unfit(item);
