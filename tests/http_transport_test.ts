@@ -343,10 +343,10 @@ describe(`the http transport on ${runtime}`, () => {
           true,
         ],
         [
-          post("Hang", '{"id":"own"}', { "connect-timeout-ms": "1000" }),
+          post("Hang", '{"id":"own"}', { "connect-timeout-ms": "20" }),
           504,
           "deadline_exceeded",
-          /1000 ms/,
+          /20 ms/,
           false,
         ],
       ];

@@ -62,7 +62,7 @@ for (const load of [2, 10]) {
   }
 
   test(`the gateway, ${load} times the node's capacity`, long, async () => {
-    await using busy = await startBusy(currentRuntime(), { gateway: true });
+    await using busy = await startBusy(currentRuntime(), { gateway: [] });
     const request = async (path: string, init = {}) => {
       const response = await fetch(busy.url + path, { ...init, signal: AbortSignal.timeout(TIMEOUT) });
       const body = await response.text();
@@ -80,6 +80,22 @@ for (const load of [2, 10]) {
       `the gateway, ${load} times the node's capacity`,
       await sendPeak(() => request("/work", post), { holds, load, probes }),
     );
+  });
+
+  const name = `the gateway, ${load} times the capacity of its middleware`;
+  test(name, long, async () => {
+    await using busy = await startBusy(currentRuntime(), {
+      gateway: ["--api_web", "tests/fixtures/slow_site.ts"],
+    });
+    const request = async (path: string, headers = {}) => {
+      const response = await fetch(busy.url + path, { headers, signal: AbortSignal.timeout(TIMEOUT) });
+      assert.equal(response.status, 200, await response.text());
+      return Number(response.headers.get("held"));
+    };
+    const holds = 10 * load;
+    const headers = { holds: String(holds), "connect-timeout-ms": String(TIMEOUT) };
+    const probes = { health: () => request("/healthz") };
+    check(name, await sendPeak(() => request("/ping", headers), { holds, load, probes }));
   });
 }
 

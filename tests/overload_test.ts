@@ -2,15 +2,18 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Hono } from "hono";
 import * as z from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../mod.ts";
 import { createGateway } from "../toolkit/gateway/mod.ts";
-import { eventually } from "./support/command.ts";
+import { defineWeb } from "../toolkit/gateway/site/mod.ts";
+import { eventually, startMuon } from "./support/command.ts";
 
 const cell = new Int32Array(new SharedArrayBuffer(4));
 const hold = (ms: number) => Atomics.wait(cell, 0, 0, ms);
 
-async function start({ transport = "ws", stopTimeout = 10_000 } = {}) {
+async function start({ transport = "ws", stopTimeout = 10_000, beforeStop = () => {} } = {}) {
   const started: number[] = [];
   @Service("busy")
   class Busy {
@@ -32,6 +35,11 @@ async function start({ transport = "ws", stopTimeout = 10_000 } = {}) {
       return [...new Set(bytes)];
     }
 
+    @Method({ http: "GET /slow" })
+    async slow(_: void, { signal }: Context) {
+      await sleep(4_000, undefined, { signal });
+    }
+
     @Method({ output: z.number() })
     async meet(_: void, { signal }: Context) {
       started.push(started.length);
@@ -44,7 +52,7 @@ async function start({ transport = "ws", stopTimeout = 10_000 } = {}) {
   const mesh = stack.use(
     await connect({ ...shared, policy: { retries: 0, timeout: 60_000 } }),
   );
-  const service = stack.use(createService({ ...shared, stopTimeout }).handle(Busy));
+  const service = stack.use(createService({ ...shared, stopTimeout, beforeStop }).handle(Busy));
   await service.start();
   const busy = mesh.client<Busy>("busy");
   await busy.work({ id: -1, holds: 0 });
@@ -93,18 +101,28 @@ test("handlers that wait for each other all start", async () => {
   assert.deepEqual(new Set(await Promise.all(ids(500).map(() => node.busy.meet()))), new Set([500]));
 });
 
-test("a service that stops answers the calls that wait", async () => {
-  await using node = await start();
-  const calls = Promise.all(ids(30).map((id) => node.busy.work({ id, holds: 20 })));
-  await eventually(() => node.started.length > 0);
+test("a stop begins when the calls that wait have run, however short its timeout is", async () => {
+  let ranBefore = 0;
+  await using node = await start({
+    stopTimeout: 300,
+    beforeStop: () => void (ranBefore = node.started.length),
+  });
+  const calls = Promise.all(ids(50).map((id) => node.busy.work({ id, holds: 20 })));
+  await node.mesh.call("busy", "Debug.Health");
   await node.service.stop();
-  assert.deepEqual(await calls, ids(30));
+  assert.deepEqual(await calls, ids(50));
+  assert.equal(ranBefore, 50);
 });
 
-test("at the end of its stop timeout, a service refuses the calls that wait as not run", async () => {
-  await using node = await start({ stopTimeout: 100 });
-  const calls = ids(200).map((id) => node.busy.work({ id, holds: 20 }).catch((error: MuonError) => error));
-  await eventually(() => node.started.length > 0);
+test("at the end of its stop timeout, a service refuses later calls that wait as not run", async () => {
+  let calls = [];
+  await using node = await start({
+    stopTimeout: 500,
+    async beforeStop() {
+      calls = ids(200).map((id) => node.busy.work({ id, holds: 20 }).catch((error: MuonError) => error));
+      await eventually(() => node.started.length > 0);
+    },
+  });
   await node.service.stop().catch(() => {});
   const ran = node.started.length;
   const errors = (await Promise.all(calls)).filter((result) => result instanceof MuonError);
@@ -152,4 +170,69 @@ test("at the gateway, a request that has waited is passed on in its own async co
   );
   await post(JSON.stringify({ id: 0, holds: 0 }));
   assert.ok(seen.length < 400, `${seen.length} requests were passed on`);
+});
+
+/** Starts a gateway whose middleware holds the thread. */
+async function startSite() {
+  const node = await start();
+  const passed: number[] = [];
+  const app = new Hono().use(async (c, next) => {
+    passed.push(Number(c.req.query("id")));
+    hold(10);
+    await next();
+  });
+  app.get("/own", (c) => c.text("own"));
+  const origin = "https://app.example";
+  const web = defineWeb({ app, cors: [origin], errors: ({ status }) => ({ body: { problem: status } }) });
+  const gateway = node.use(await createGateway({ mesh: node.mesh, web }));
+  const send = (path: string, { headers = {}, ...init } = {}) =>
+    gateway.fetch(new Request(`http://localhost${path}`, { ...init, headers: { origin, ...headers } }));
+  const work = (id: number, headers = {}) =>
+    send(`/work?id=${id}`, {
+      method: "POST",
+      body: '{"holds":0}',
+      headers: { "content-type": "application/json", ...headers },
+    });
+  return Object.assign(node, { gateway, passed, origin, send, work });
+}
+
+test("at the gateway, requests wait before the middleware, and get the site's form of a refusal", async () => {
+  await using site = await startSite();
+  const responses = await Promise.all(ids(200).map((id) => site.work(id, { "connect-timeout-ms": "400" })));
+  assert.ok(site.passed.length < 100, `${site.passed.length} requests have passed`);
+  const refused = responses.filter(({ status }) => status === 429);
+  assert.equal(refused.length, 200 - site.passed.length);
+  assert.equal(refused[0].headers.get("access-control-allow-origin"), site.origin);
+  assert.deepEqual(await refused[0].json(), { problem: "resource_exhausted" });
+});
+
+test("at the gateway, a request whose client has left does not reach the middleware", async () => {
+  await using site = await startSite();
+  const left = new AbortController();
+  const requests = ids(60).map((id) => site.send(`/own?id=${id}`, id === 59 ? { signal: left.signal } : {}));
+  left.abort();
+  assert.deepEqual((await Promise.all(requests)).map(({ ok }) => ok), ids(60).map((id) => id < 59));
+  assert.ok(!site.passed.includes(59));
+});
+
+test("a gateway that drains answers the requests that wait before its middleware", async () => {
+  await using site = await startSite();
+  const responses = Promise.all(
+    ids(60).map((id) => site.work(id, { "connect-timeout-ms": id > 0 ? "60000" : "soon" })),
+  );
+  await eventually(() => site.passed.length > 0);
+  await site.gateway.drain(AbortSignal.timeout(30_000));
+  assert.deepEqual(site.passed, ids(60));
+  assert.deepEqual((await responses).map(({ status }) => status), ids(60).map((id) => id > 0 ? 200 : 400));
+});
+
+test("muon api --timeout limits the calls that it passes on, also with --api_web", async () => {
+  await using _node = await start();
+  for (const flags of ["", "--api_web tests/fixtures/slow_site.ts"]) {
+    await using api = startMuon(`api --api_address 127.0.0.1:0 --timeout 150ms ${flags}`, {
+      code: { registry: "memory", broker: "memory" },
+    });
+    const response = await fetch(`${await api.printed(/http:\S+/)}/slow`);
+    assert.equal(response.status, 504, await response.text());
+  }
 });

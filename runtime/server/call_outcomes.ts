@@ -31,9 +31,13 @@ const MAX_NAME = 200;
 
 /** Options of {@link CallOutcomes}. */
 export interface CallOutcomesOptions {
+  /** Clock. */
   readonly clock: Clock;
+  /** Log. */
   readonly log: Logger;
+  /** Random numbers for the trace ids of log lines. */
   readonly entropy: Entropy;
+  /** Records the calls that fail or are slow. @default {nothing is recorded} */
   readonly recorder?: SpanRecorder | undefined;
 }
 
@@ -51,6 +55,7 @@ export interface Failed {
   readonly error: unknown;
   /** When the call arrived, in ms on the steady clock. */
   readonly started: number;
+  /** Its context; `undefined` if its input could not be decoded. */
   readonly context: ServerCall | undefined;
 }
 

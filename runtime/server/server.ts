@@ -27,7 +27,7 @@ import { reportHandlerStart } from "./handler_start.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
 import { asReply, isOfInnerCall } from "./reply_error.ts";
-import { type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
+import { type Carrier, type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
@@ -194,7 +194,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
           ? decodedStream(call, marshal)
           : singleInput(marshal.decode(body), entry.definition.kind),
         metadata: head.metadata,
-        carrier: call,
+        carrier: call.over && call.signal.aborted ? endingSoon(call, clock) : call,
       });
       call.watcher = context;
       if (recorder !== undefined && !entry.internal) joinSpan(context, spanOf(call, { recorder, entry }));
@@ -360,6 +360,16 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       endpoints.add(entry);
     },
   };
+}
+
+/**
+ * Returns the carrier of a call that has ended while it waited. Its signal is aborted only after the handler has started,
+ * because a handler that listens for that event would otherwise never end.
+ */
+function endingSoon({ peer, deadline, arrived, traceparent, signal }: IncomingCall, clock: Clock): Carrier {
+  const later = new AbortController();
+  clock.after(0, () => later.abort(signal.reason));
+  return { peer, deadline, arrived, traceparent, signal: later.signal };
 }
 
 /** What a handler returned, and what is needed to send it. */

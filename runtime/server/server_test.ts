@@ -314,6 +314,24 @@ describe("a call with one answer", () => {
     assert.deepEqual(stats("Greeter.Slow"), { requests: 1, errors: 1, canceled: 1, inflight: 0, timed: 1 });
   });
 
+  test("the handler of a call that has ended before its start sees its signal being aborted", async () => {
+    const reasons: string[] = [];
+    const { server, stats, clock } = serving({ hang: {} }, {
+      async hang(_, { signal }) {
+        await new Promise((resolve) => signal.addEventListener("abort", resolve));
+        reasons.push(signal.reason.detail);
+      },
+    });
+    const made = new FakeCall("Greeter.Hang", 1);
+    made.leave();
+    server.accept(made);
+    await turns();
+    await clock.advance(1);
+    await turns();
+    assert.deepEqual(reasons, ["the caller left"]);
+    assert.deepEqual(stats("Greeter.Hang"), { requests: 1, errors: 1, canceled: 1, inflight: 0, timed: 1 });
+  });
+
   test("a method with a single input accepts a stream only if it has exactly one item", async () => {
     const { call } = serving({ hello: { kind: "unary", input: N } }, { hello: ({ n }: { n: number }) => n });
     assert.equal((await call(new FakeCall("Greeter.Hello", 0, { items: [{ n: 7 }] }))).value, 7);

@@ -307,6 +307,11 @@ export class ServiceRuntime {
     this.mesh.preferNear(neighbour);
   }
 
+  /** Resolves when the calls that now wait for the thread have started. */
+  async caughtUp(): Promise<void> {
+    await this.#queue?.caughtUp();
+  }
+
   /** Finishes calls and events until the signal is aborted, then closes everything. Returns the errors. */
   async stop(signal: AbortSignal): Promise<unknown[]> {
     const { log } = this.components;
@@ -324,7 +329,7 @@ export class ServiceRuntime {
       // all connected callers know that it stops. Subscriptions are removed from the registry, too, and may wait for
       // it.
       await phases.do("deregistered", () => this.#leave(left));
-      // Calls that still wait when the time is up are refused while their connections are open.
+      // Later calls that still wait when the time is up are refused while their connections are open.
       signal.addEventListener("abort", () => this.#queue?.close(), { once: true });
       const drained = this.#ports.drainCalls(signal);
       // Connected callers know by now that this node stops. If their stream ends, they retry on another node.

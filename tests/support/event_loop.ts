@@ -93,12 +93,12 @@ export class ModelNode {
     this.at(at, () => this.now += ms);
   }
 
-  /** Sends the calls, and runs the loop until nothing is left to do, or for ten minutes. */
-  run(plans: readonly Plan[]): Result[] {
+  /** Sends the calls, and runs the loop until nothing is left to do, or until a time. */
+  run(plans: readonly Plan[], { until = 600_000 } = {}): Result[] {
     const results = plans.map((plan) => this.#send(plan));
     // The next message is the last one of the list.
     this.#socket.sort((a, b) => a.at - b.at).reverse();
-    while (this.now < 600_000 && this.#turn());
+    while (this.now < until && this.#turn());
     return results;
   }
 

@@ -18,8 +18,11 @@ export const TIMEOUT = 2_000;
 /** Times from the start of the peak, in ms. The node has until `settled` to notice it, and until `recovered` after it. */
 const TIMES = { settled: 4_000, peakEnd: 9_000, recovered: 12_000, end: 13_000 };
 
-/** Starts the node and a caller. With `gateway`, `url` is that of a `muon api` in front of the node. */
-export async function startBusy(runtime: Runtime, { transport = "ws", gateway = false } = {}) {
+/** Starts the node and a caller. With `gateway`, `url` is that of a `muon api` with these flags in front of the node. */
+export async function startBusy(
+  runtime: Runtime,
+  { transport = "ws", gateway }: { transport?: string; gateway?: string[] } = {},
+) {
   await using stack = new AsyncDisposableStack();
   const folder = mkdtempSync(join(tmpdir(), "muon-peak-"));
   stack.defer(() => rmSync(folder, { recursive: true }));
@@ -31,8 +34,8 @@ export async function startBusy(runtime: Runtime, { transport = "ws", gateway = 
   );
   await eventually(() => mesh.call("busy", "Busy.Ping").then(() => true, () => false));
   let url = `http://${/127[\d.]+:\d+/.exec(node.stdout + node.stderr)?.[0]}`;
-  if (gateway) {
-    const args = ["api", "--api_address", "127.0.0.1:0"];
+  if (gateway !== undefined) {
+    const args = ["api", "--api_address", "127.0.0.1:0", ...gateway];
     [url] = await stack.use(spawnOn(runtime, "toolkit/cli/muon.ts", { env, args })).ready(
       /http:\/\/127[\d.:]+/,
     );

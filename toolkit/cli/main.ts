@@ -111,9 +111,19 @@ async function run(
     })
     : undefined;
   const { rest, notes } = withoutUnusedFlags(project?.args ?? args, known);
+  // The other commands pass the flag to each of their calls, as some of these have a default of their own.
+  const timeoutFlag = command.serves ? "timeout" : undefined;
   return await withLine(
     rest,
-    { flags, serviceFlags, ownVariables, signal: io.signal, ...options, code: { logLevel, ...options.code } },
+    {
+      flags,
+      serviceFlags,
+      ownVariables,
+      timeoutFlag,
+      signal: io.signal,
+      ...options,
+      code: { logLevel, ...options.code },
+    },
     async (line) => {
       checkCommonFlags(line.flags);
       const variables = command.needs === "nothing"
@@ -138,7 +148,7 @@ async function withLine<F extends OwnFlags>(
   args: readonly string[],
   { code, signal, ...options }:
     & { readonly flags: F; readonly signal: AbortSignal; readonly serviceFlags?: readonly string[] }
-    & { readonly ownVariables?: Pick<RegExp, "test"> }
+    & { readonly ownVariables?: Pick<RegExp, "test">; readonly timeoutFlag?: string | undefined }
     & MainOptions,
   action: (line: CommandLine<F>) => Promise<number>,
 ): Promise<number> {

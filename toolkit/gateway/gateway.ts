@@ -24,10 +24,11 @@ import { methodTimeouts } from "./browser_calls.ts";
 import type { GatewayHandler } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
-import { queueFor } from "./queued_calls.ts";
+import { queuedRequests, queueFor } from "./queued_calls.ts";
 import type { Routes } from "./routes.ts";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import type { Web } from "../../runtime/rest/web.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
 import { ApiDoor, refuseUpgrade } from "./api_door.ts";
 import { MeshBackend } from "./mesh_backend.ts";
 import { settingsOf } from "./site/define.ts";
@@ -119,6 +120,8 @@ export interface CommandRules {
   readonly hosts?: readonly string[];
   /** Whether foreign pages may not embed a response, unless `web` is set. @default {false} */
   readonly refusesEmbedding?: boolean;
+  /** Replaces the `timeout` of `web`, in ms. @default {that option applies} */
+  readonly webTimeout?: number | undefined;
 }
 
 /** The peer of a request that comes without one. */
@@ -127,9 +130,10 @@ const UNKNOWN: Peer = { address: "" };
 /** As {@link createGateway}, for a command. */
 export async function openGateway(
   options: GatewayOptions,
-  { hosts, refusesEmbedding }: CommandRules,
+  { hosts, refusesEmbedding, webTimeout }: CommandRules,
 ): Promise<ListedGateway> {
-  const web = options.web && settingsOf(options.web);
+  const settings = options.web && settingsOf(options.web);
+  const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
   const {
     mesh,
     expose = web?.expose,
@@ -144,20 +148,21 @@ export async function openGateway(
   const clock = options.clock ?? (await systemOfRuntime()).clock;
   const limits = limitsOf(options.limits);
   const exposure = typeof expose === "object" ? expose : exposureOf(expose);
-  const timeout = web && (web.timeout ?? WEB_TIMEOUT);
   const changed = (routes: Routes): void => {
     site?.checkRoutes();
     options.changed?.(routes);
   };
   const queue = await queueFor(clock);
+  // A request waits only once: before the middleware if there is some, and otherwise before it is passed on.
+  const inTurn = queue && web?.app && queuedRequests(queue, clock);
   const backend = new MeshBackend({
     mesh,
     clock,
-    queue,
+    queue: inTurn === undefined ? queue : undefined,
     log,
     limits,
     details,
-    timeout,
+    timeout: web?.timeout,
     exposure,
     expect,
     changed,
@@ -165,7 +170,8 @@ export async function openGateway(
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
   const shared = { backend, admission, clock, limits, reconnectStreams };
   const stopping = new AbortController();
-  const site = web && new Site(web, { ...shared, handlers, origins, hosts, log, stopping: stopping.signal });
+  const site = web &&
+    new Site(web, { ...shared, handlers, origins, hosts, log, inTurn, stopping: stopping.signal });
   const setting = options.corsFlag ?? "--api_cors (or the option cors)";
   const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
   const door = site?.door ?? new ApiDoor({
@@ -199,10 +205,15 @@ export async function openGateway(
       const page = cors.pageOf(head.method, { get: (name) => head.header(name) });
       door.calls.socket(head, streamAt(head.path)!, { arrival: { peer }, page }).serve(socket);
     },
-    drain(signal) {
+    async drain(signal) {
       stopping.abort();
-      return door.calls.drain(signal);
+      // The door does not know the requests that still wait before the middleware.
+      if (inTurn !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
+      await door.calls.drain(signal);
     },
-    [Symbol.asyncDispose]: () => backend[Symbol.asyncDispose](),
+    [Symbol.asyncDispose]() {
+      queue?.close();
+      return backend[Symbol.asyncDispose]();
+    },
   };
 }

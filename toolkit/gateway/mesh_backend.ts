@@ -22,7 +22,7 @@ import { Schemas } from "./schemas.ts";
 export interface MeshBackendOptions extends ForwardOptions {
   readonly mesh: Mesh;
   readonly clock: Clock;
-  /** Holds calls while the thread is busy. It is closed with the backend. @default {calls start when they arrive} */
+  /** Holds calls while the thread is busy. @default {calls start when they arrive} */
   readonly queue?: CallQueue | undefined;
   /** Which methods may be called. */
   readonly exposure: Exposure;
@@ -81,7 +81,6 @@ export class MeshBackend implements Backend, AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#options.queue?.close();
     this.#reported?.[Symbol.dispose]();
     await this.#catalog?.[Symbol.asyncDispose]();
   }

@@ -96,7 +96,8 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
  *
  * @param args Its words, without the command's name.
  * @param options `flags`: the command's own. `serviceFlags`: names of muon's flags for services that it knows beside those
- * of a mesh. `ownVariables`: matches its own flags that variables set, too.
+ * of a mesh. `ownVariables`: matches its own flags that variables set, too. `timeoutFlag`: its own flag that sets the timeout
+ * of all calls, as `--client_request_timeout` does.
  * `code`: options for where nothing is said. `system`: time, chance and the machine.
  * @throws {UsageError} That names the flag, variable or file, and what it must be.
  *
@@ -108,10 +109,11 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
  */
 export async function readCommandLine<const F extends OwnFlags>(
   args: readonly string[],
-  { flags, serviceFlags = [], ownVariables, code = {}, system: given }: {
+  { flags, serviceFlags = [], ownVariables, timeoutFlag, code = {}, system: given }: {
     readonly flags: F;
     readonly serviceFlags?: readonly string[];
     readonly ownVariables?: Pick<RegExp, "test">;
+    readonly timeoutFlag?: string | undefined;
     readonly code?: MeshOptions;
     readonly system?: System;
   },
@@ -123,7 +125,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     options: code,
     own: flags,
   });
-  const settings = await readSettings(system.platform, {
+  const read = await readSettings(system.platform, {
     args,
     scope: "mesh",
     serviceFlags,
@@ -133,6 +135,10 @@ export async function readCommandLine<const F extends OwnFlags>(
     catalog,
     code,
   });
+  const timeout = timeoutFlag === undefined ? undefined : read.own[timeoutFlag];
+  const settings = typeof timeout === "number" && timeout > 0
+    ? { ...read, policy: { ...read.policy, timeout } }
+    : read;
   const options = withSettings(code, settings);
   const opened: AsyncDisposable[] = [];
   let registry: Promise<Registry> | undefined;

@@ -15,11 +15,10 @@ import { MuonError } from "../../model/errors.ts";
 import { captureContext, clockInContext } from "../../system/async_context.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { Platform } from "../../system/platform.ts";
-import type { IncomingCall } from "../../transport/transport.ts";
 import { type LoopSample, LoopWatch } from "./loop_watch.ts";
 import { Pacer, type QueuedMethod } from "./pacer.ts";
 import { type SlicedWork, Slices } from "./slices.ts";
-import { type WaitingCall, WaitingCalls } from "./waiting_calls.ts";
+import { type QueuedCall, type WaitingCall, WaitingCalls } from "./waiting_calls.ts";
 
 /** Time between two checks of all waiting calls, in ms. The oldest calls are checked before each slice. */
 const SWEEP = 100;
@@ -59,7 +58,7 @@ export class CallQueue implements SlicedWork {
   /** The lanes in which calls wait. */
   readonly #busy = new Set<Lane>();
   #bytes = 0;
-  /** Whether methods get equal shares of the thread. Until a call is lost or paced, all start in their order. */
+  /** Whether methods get equal shares of the thread. Until a call is lost or paced, they start in their order. */
   #isSharing = false;
   /** The lane that was served last. */
   #last: Lane | undefined;
@@ -68,6 +67,8 @@ export class CallQueue implements SlicedWork {
   #swept = -Infinity;
   #lastArrival = -Infinity;
   #isClosed = false;
+  /** What waits for the calls up to a number to leave the queue. */
+  readonly #marks: { readonly number: number; readonly reached: () => void }[] = [];
 
   constructor(options: CallQueueOptions) {
     this.#clock = options.clock;
@@ -82,7 +83,7 @@ export class CallQueue implements SlicedWork {
    * @param proceed Starts the handler, or gets the error with which the call must end. It is called once, in the async
    * context of this call, and must not throw.
    */
-  submit(call: IncomingCall, method: QueuedMethod, proceed: WaitingCall["proceed"]): void {
+  submit(call: QueuedCall, method: QueuedMethod, proceed: WaitingCall["proceed"]): void {
     if (this.#isClosed) return proceed();
     const lane = this.#lanes.get(method) ?? this.#addLane(method);
     const now = this.#lastArrival = this.#clock.now();
@@ -114,6 +115,12 @@ export class CallQueue implements SlicedWork {
     this.#slices.wake();
   }
 
+  /** Resolves when each call that waits now has started or is refused. */
+  caughtUp(): Promise<void> {
+    if (this.size === 0) return Promise.resolve();
+    return new Promise((reached) => this.#marks.push({ number: this.added, reached }));
+  }
+
   /** Refuses the waiting calls, so that their callers can try another node. */
   close(): void {
     this.#isClosed = true;
@@ -136,7 +143,7 @@ export class CallQueue implements SlicedWork {
   }
 
   next(now: number): boolean {
-    const lane = this.#isSharing ? this.#leastServed(now) : this.#first();
+    const lane = this.#isSharing ? this.#leastServed(now) : this.#firstOrUrgent(now);
     if (lane === undefined || !lane.pacer.admits(now)) return false;
     this.#last = lane;
     this.#starting = now;
@@ -183,6 +190,9 @@ export class CallQueue implements SlicedWork {
     if (lane.waiting.size === 0) this.#busy.delete(lane);
     waiting.proceed(refusal);
     if (refusal === undefined) lane.pacer.started(this.#clock.now());
+    if (this.#marks.length === 0) return;
+    const oldest = this.#first()?.waiting.oldest?.number ?? Infinity;
+    while (this.#marks.length > 0 && this.#marks[0]!.number < oldest) this.#marks.shift()!.reached();
   }
 
   /** Starts a call outside of a slice. The pacers ignore its time, because they limit only work after I/O. */
@@ -215,6 +225,15 @@ export class CallQueue implements SlicedWork {
       if (lane.pacer.admits(now) && (least === undefined || lane.served < least.served)) least = lane;
     }
     return least;
+  }
+
+  /** Returns the lane of the call that has waited longest, unless a call with an earlier deadline is running out of time. */
+  #firstOrUrgent(now: number): Lane | undefined {
+    let chosen = this.#first();
+    for (const lane of this.#busy) {
+      if (lane.waiting.deadline < chosen!.waiting.deadline && lane.waiting.isUrgent(now)) chosen = lane;
+    }
+    return chosen;
   }
 
   /** Returns the lane of the call that has waited longest. */

@@ -84,6 +84,11 @@ describe("a peak", () => {
     assert.ok(longestTurn(node) < timeout, `longest turn: ${longestTurn(node)}`);
   });
 
+  test("of calls whose timeout is shorter than the time for which every call runs is served", () => {
+    const useful = usefulShare(new ModelNode().run(peak(2, { holds: 2, timeout: 90 })));
+    assert.ok(useful > 0.8, `useful: ${useful}`);
+  });
+
   test("of calls with a short timeout gets shorter turns", () => {
     const useful = usefulShare(new ModelNode().run(peak(2, { before: 20, holds: 10, timeout: 300 })));
     assert.ok(useful > 0.8, `useful: ${useful}`);
@@ -265,6 +270,33 @@ describe("a burst", () => {
     assert.equal(node.started.length, 1_000);
   });
 
+  test("runs a call whose very short timeout has passed while it waited", () => {
+    const node = new ModelNode();
+    node.block(5, 50);
+    const results = node.run([{ at: 0, before: 100 }, { at: 10, holds: 30 }, { at: 10, timeout: 20 }]);
+    assert.ok(results[2].startedAt > 55 + 20, `started at ${results[2].startedAt}`);
+  });
+
+  test("with no or a long timeout lets a call of another method pass before that call is lost", () => {
+    for (const long of [undefined, 60_000]) {
+      const node = new ModelNode();
+      const other = { at: 200, method: "other", timeout };
+      const results = node.run([...burst(160, { at: 0, holds: 50, timeout: long }), other]);
+      assert.equal(answeredShare(results), 1);
+      assert.ok(results.at(-1).startedAt >= other.at + timeout / 2, "until then, the calls keep their order");
+    }
+  });
+
+  test("is not passed by a call of another method that has more time left", () => {
+    const node = new ModelNode();
+    const results = node.run([...burst(190, { at: 0, holds: 10, timeout }), {
+      at: 200,
+      method: "other",
+      timeout,
+    }]);
+    assert.equal(node.started.at(-1), results.at(-1));
+  });
+
   test("is not refused because a call with a much shorter timeout has missed it", () => {
     const plans = [...burst(190, { at: 0, holds: 10, timeout }), { at: 50, holds: 10, timeout: 100 }];
     const results = new ModelNode().run(plans);
@@ -430,6 +462,25 @@ describe("the queue", () => {
     const without = new ModelNode({ turnsPerPoll: 61 });
     without.run(burst(100, { at: 0, holds: 10 }));
     assert.equal(read, without.queue.added + 1);
+  });
+
+  test("tells when the calls that wait now have started, although later calls still wait", async () => {
+    const node = new ModelNode();
+    const reached = [];
+    const note = (name: string) => node.queue.caughtUp().then(() => reached.push(name));
+    note("nothing waits");
+    node.at(100, () => note("the first burst"));
+    node.at(900, () => note("both bursts"));
+    node.run([...burst(100, { at: 0, holds: 10 }), ...burst(100, { at: 500, holds: 10 })], { until: 950 });
+    for (const [until, expected] of [[950, 1], [1_100, 2], [1_950, 2], [2_100, 3]]) {
+      node.run([], { until });
+      await Promise.resolve();
+      assert.deepEqual(
+        reached,
+        ["nothing waits", "the first burst", "both bursts"].slice(0, expected),
+        `at ${until}`,
+      );
+    }
   });
 
   test("leaves no timer when it is closed", () => {

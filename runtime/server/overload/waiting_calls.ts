@@ -23,15 +23,24 @@ export const OVERTAKERS = 8;
 /** Most calls that start before the oldest call does, so that no call waits for ever. */
 export const MOST_OVERTAKERS = 128;
 /**
- * Time in ms after which a waiting call is dropped if its caller has left. Until then the handler runs as on an idle node:
- * a program may send a call and exit. Over HTTP, watching a caller is also costly.
+ * Time in ms after which a waiting call is dropped if its caller has left or its deadline has passed. Until then the handler
+ * runs as on an idle node: a program may send a call and exit, or give it a very short timeout. Over HTTP, watching a caller
+ * is also costly.
  */
 const WATCHED_AFTER = 100;
+/** A call that has waited for this share of its timeout may start before calls of other methods that have more time. */
+const URGENT = 0.5;
+
+/** What the queue needs to know about a call. */
+export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over" | "signal"> {
+  /** Has its timeout. */
+  readonly head: Pick<IncomingCall["head"], "timeout">;
+}
 
 /** A call that waits for the thread. */
 export interface WaitingCall {
   /** The call. */
-  readonly call: IncomingCall;
+  readonly call: QueuedCall;
   /** When it arrived, in ms on the steady clock. */
   readonly arrived: number;
   /** Its place among the waiting calls of all methods. */
@@ -72,6 +81,17 @@ export class WaitingCalls {
   /** Whether a call has missed its deadline, and the method has not caught up since. */
   get isOverloaded(): boolean {
     return this.#missedTimeout > 0;
+  }
+
+  /** The deadline of the oldest call. There must be a call. */
+  get deadline(): number {
+    return this.oldest!.call.deadline ?? Infinity;
+  }
+
+  /** Whether the oldest call has used up much of its timeout. There must be a call. */
+  isUrgent(now: number): boolean {
+    const { arrived } = this.oldest!;
+    return now - arrived >= URGENT * (this.deadline - arrived);
   }
 
   /** Adds a call. */
@@ -133,9 +153,11 @@ export class WaitingCalls {
   /** Returns why a call must not start, if so. */
   #judge(link: Link<WaitingCall>, now: number): MuonError | undefined {
     const { call, arrived } = link.value;
+    const isWatched = now - arrived > WATCHED_AFTER;
+    if (!isWatched && !this.isOverloaded) return undefined;
     const { deadline = Infinity } = call;
     const timeout = deadline - arrived;
-    const isOver = now - arrived > WATCHED_AFTER && (call.over || call.signal.aborted);
+    const isOver = isWatched && (call.over || call.signal.aborted);
     const ending = isOver ? MuonError.from(call.signal.reason, { status: "canceled" }) : undefined;
     const isLate = now >= deadline || (isOver && deadline - now < timeout * HEAD_START);
     if (isLate || (ending?.status === "deadline_exceeded" && deadline !== Infinity)) {

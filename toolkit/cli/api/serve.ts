@@ -22,7 +22,7 @@ import { type Limits, limitsOf, parseOrigin } from "../../serving/rest.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";
 import { apiAuthorize } from "../auth_flags.ts";
-import { checked, listOf, wrongUse } from "../command.ts";
+import { checked, type COMMON_FLAGS, listOf, wrongUse } from "../command.ts";
 import { type GatewayHandler, withPaths } from "../../gateway/handler.ts";
 import { settingsOf } from "../../gateway/site/define.ts";
 import type { API_FLAGS } from "./flags.ts";
@@ -30,7 +30,7 @@ import { loadWeb } from "./web_file.ts";
 import { whenPortIsFree } from "./handover.ts";
 
 /** The line of a command that has the gateway's flags. */
-export type ApiLine = CommandLine<typeof API_FLAGS>;
+export type ApiLine = CommandLine<typeof API_FLAGS & typeof COMMON_FLAGS>;
 
 /** Options of {@link serveApi}. */
 export interface ServeOptions {
@@ -140,7 +140,7 @@ async function start(
       clock,
       handlers,
       log: line.log,
-    }, { hosts, refusesEmbedding: true }), "muon help api");
+    }, { hosts, refusesEmbedding: true, webTimeout: line.flags.timeout }), "muon help api");
   opened.push(gateway);
   const proxies = ["http", "proxy", "web"].includes(name);
   const ops = await openOps(line, {

@@ -14,15 +14,19 @@ import {
   type BareRequest,
   Cors,
   joinVary,
+  MuonError,
   pageHeaders,
   pathOf,
   pathOfUrl,
   type ProxyAnswer,
+  refuse,
   responseOf,
+  routeMethod,
 } from "../../serving/rest.ts";
 import { ApiDoor, type ApiDoorOptions } from "../api_door.ts";
 import { methodTimeouts } from "../browser_calls.ts";
 import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
+import type { ExposedMethod } from "../routes.ts";
 import { errorAnswerBy } from "./error_answer.ts";
 import { checkLastRoute } from "./hono.ts";
 import {
@@ -40,7 +44,17 @@ export interface SiteOptions
   extends
     Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
     Pick<MiddlewareOptions, "log" | "stopping">,
-    CorsOptions {}
+    CorsOptions {
+  /** Lets a request wait before the application runs. @default {it runs at once} */
+  readonly inTurn?: InTurn | undefined;
+}
+
+/** Calls `respond` when the thread has time for a request, or resolves to the reason why the request is refused. */
+export type InTurn = (
+  request: Request,
+  target: ExposedMethod | undefined,
+  respond: () => Promise<SiteResponse>,
+) => Promise<SiteResponse | MuonError>;
 
 const HEALTH = "/healthz";
 const HEALTHY: BareAnswer = {
@@ -55,6 +69,7 @@ export class Site {
   readonly #options: SiteOptions;
   readonly #cors: Cors;
   readonly #middleware: Middleware | undefined;
+  readonly #errorAnswer: ApiDoorOptions["errorAnswer"];
   readonly #ownRoutes: readonly AppRoute[];
   readonly #ownPaths: readonly string[];
   readonly #warned = new Set<string>();
@@ -73,6 +88,7 @@ export class Site {
     });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
     if (handlers.includes(browserCalls)) handlers.unshift(methodTimeouts(timeout));
+    this.#errorAnswer = errors && errorAnswerBy(errors, options.log);
     this.door = new ApiDoor({
       ...options,
       cors,
@@ -82,7 +98,7 @@ export class Site {
       refusesConflicts: app !== undefined,
       readsQueryToken: true,
       reconnectStreams: options.reconnectStreams ?? true,
-      errorAnswer: errors && errorAnswerBy(errors, options.log),
+      errorAnswer: this.#errorAnswer,
     });
     this.#middleware = app && new Middleware(this.door, { ...options, app, metadata, handlers });
     this.#ownRoutes = app?.routes ?? [];
@@ -135,8 +151,24 @@ export class Site {
       // A preflight has no credentials, so it would not pass a guard.
       return { response: responseOf(await front.answer(request, arrival)) };
     }
-    const { response, upgrade } = await this.#middleware!.respond(request, arrival);
+    const { response, upgrade } = await this.#throughMiddleware(request, arrival);
     return { response: cors === undefined ? response : withCors(response, cors), upgrade };
+  }
+
+  async #throughMiddleware(request: Request, arrival: SiteArrival): Promise<SiteResponse> {
+    const { inTurn, backend: { routes } } = this.#options;
+    const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, arrival);
+    if (inTurn === undefined) return await respond();
+    const path = pathOf(request);
+    const method = routeMethod(request.method, (name) => request.headers.get(name));
+    const result = await inTurn(
+      request,
+      this.door.match(method, path, request)?.target ?? routes.named(path),
+      respond,
+    );
+    if (!(result instanceof MuonError)) return result;
+    const answer = refuse(request, result);
+    return { response: responseOf(this.#errorAnswer?.(answer, request) ?? answer) };
   }
 
   /** A load balancer has no password, and may ask by any name. */
