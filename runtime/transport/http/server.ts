@@ -52,6 +52,8 @@ export const MAX_METADATA = "muon-max-metadata";
 
 /** A drain ends after this time without a request, in ms. */
 export const QUIET = 100;
+/** The same after a request that arrived while a call ran. A busy caller may pause between picking a node and sending. */
+export const QUIET_AFTER_LOAD = 500;
 const PASCAL_CASE = /^\p{Lu}.*\.\p{Lu}/u;
 /** muon's clients accept a value or a stream. */
 const ACCEPT_OF_MUON = /, application\/(connect|grpc-web)/;
@@ -80,8 +82,8 @@ export class HttpServer implements ServedProtocol {
   #calls = 0;
   readonly #streams = new Set<HttpCall>();
   #draining = false;
-  /** When the last request arrived, in ms on the steady clock. */
-  #last = -Infinity;
+  /** When a drain may end if no further request arrives, in ms on the steady clock. */
+  #quietAt = -Infinity;
   #idle: PromiseWithResolvers<void> | undefined;
   readonly #finished = () => {
     if (--this.#calls === 0) this.#idle?.resolve();
@@ -136,7 +138,8 @@ export class HttpServer implements ServedProtocol {
   }
 
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer {
-    const arrived = this.#last = this.#options.clock.now();
+    const arrived = this.#options.clock.now();
+    this.#quietAt = Math.max(this.#quietAt, arrived + (this.#calls > 0 ? QUIET_AFTER_LOAD : QUIET));
     const path = request.path ?? pathOfUrl(request.url);
     const route = routeOf(path)!;
     const given = new CallHeaders(request.headers);
@@ -177,9 +180,9 @@ export class HttpServer implements ServedProtocol {
         await this.#untilIdle(signal);
         continue;
       }
-      const quiet = clock.now() - this.#last;
-      if (quiet >= QUIET) return;
-      await sleep(clock, QUIET - quiet, { signal }).catch(() => {});
+      const left = this.#quietAt - clock.now();
+      if (left <= 0) return;
+      await sleep(clock, left, { signal }).catch(() => {});
     }
     for (const call of this.#streams) {
       call.stop(new MuonError("unavailable", STOPPED, { id: "muon.http" }));
