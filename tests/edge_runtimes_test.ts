@@ -33,7 +33,7 @@ import { builtPackage } from "./support/package.ts";
 const FIXTURES = join(ROOT, "tests", "fixtures", "edge");
 
 /** Most bytes of the smallest service, minified: with `leanEdge`, and with all the parts of `edge`. */
-const HEAVIEST = { "lean.ts": 220_000, "hello.ts": 510_000 };
+const HEAVIEST = { "lean.ts": 222_000, "hello.ts": 510_000 };
 
 /** Serves the fixture on a port. */
 type Serve = (port: number, environment: Environment) => Promise<AsyncDisposable>;

@@ -65,6 +65,9 @@ const ids = (count: number) => Array.from({ length: count }, (_, id) => id);
 for (const transport of ["ws", "grpc", "http", "mucp", "memory"]) {
   test(`${transport}: calls that wait past their deadline do not run, and a later call does`, async () => {
     await using node = await start({ transport });
+    // Over HTTP, this opens the connections. A node cannot see how long a connection waits to be accepted.
+    await Promise.all(ids(100).map((id) => node.busy.work({ id, holds: 0 })));
+    node.started.length = 0;
     const results = await Promise.allSettled(
       ids(100).map((id) => node.busy.work({ id, holds: 30 }, { timeout: 300 })),
     );

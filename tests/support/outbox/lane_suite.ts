@@ -182,7 +182,8 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     const accounts = await world.service("accounts");
     for (const word of numbers(5)) {
       await Promise.all([billing.write([word]), world.clock.advance(0)]);
-      await world.until(() => billing.heard.length > Number(word));
+      // With longer steps, a slow server makes the lane look stuck for a whole lease.
+      await world.until(() => billing.heard.length > Number(word), 10);
     }
     assert.deepEqual([billing.heard, accounts.tried], [numbers(5), []]);
   });
