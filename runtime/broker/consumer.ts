@@ -1,6 +1,35 @@
 /**
  * Runs the handler of a subscription for a broker that stores messages: concurrency, retries, dead letters, drain.
  *
+ * ## The states of a delivery
+ *
+ * A delivery is in `#held` from `#accept` until its result has been reported. `Held.state` has its state.
+ *
+ * | state | means | leads to | when |
+ * | --- | --- | --- | --- |
+ * | `waiting` | `#accept` has it. It waits for its turn in the `Pacer`, or among the `Suspects` | `running` | Its turn has come (`#deliver`). |
+ * | | | `succeeded` | At once, if it repeats a delivery that is `succeeded`, or whose position is in `#late`. |
+ * | | | `returning` | The consumer takes no more, or the reservation may have lapsed (`#handOver`). It is unreadable, or past its last attempt (`#giveUp`). |
+ * | `running` | `begin` is reported, and then the handler runs | `succeeded` | The handler returns no verdict (`#succeed`). |
+ * | | | `returning` | The handler throws, or asks for a retry or a dead letter (`#store`). The consumer closes (`#handOver`), and ignores the handler's result. |
+ * | `succeeded` | The acknowledgement is on its way. With `pipelined`, `#leaving` counts it, and its place is free | not held | The broker has taken it, or a request fails after `#cut` (`#end`). |
+ * | `returning` | A release, a retry or a dead letter is on its way. After a failed retry or letter, it is also in `#refusals` | not held | The broker has taken it, or a request fails after `#cut`. A retry or letter that is refused, and not by an outage, is released after `#stop` already (`#store`). |
+ *
+ * If the broker delivers a message again while it is `waiting` or `running`, its `Held` gets the new reservation, and
+ * keeps its state. No field marks a lapse: `Held.lapses` then differs from `Renewals.lapses`.
+ *
+ * ## The states of the consumer
+ *
+ * The consumer only moves down this table. Disposal goes straight to closing.
+ *
+ * | state | field | begins | meanwhile | ends |
+ * | --- | --- | --- | --- | --- |
+ * | taking | none of those below | in the constructor | `#run` fills the free places. After a failed `take`, it sets `#problem`, pauses and tries again. | at `drain` or disposal |
+ * | retired | `#retired` | in `drain`, after the driver's `retire`, if there is no queue or `retiresFromQueue` is set | `#run` takes what is left. | when nothing is left or held, `take` fails, or the signal of `drain` aborts |
+ * | draining | `#stop` is aborted | in `drain` | Waiting deliveries are released, and running ones go on. | when `#held` is empty, or the signal of `drain` aborts |
+ * | closing | `#closing` is set; `#stop` and `#cut` are aborted | after draining, or at disposal | The handlers' signal is aborted, and waiting and running deliveries are released (`#leave`). | when `#held` is empty and `ended` has returned, or after `GRACE` |
+ * | closed | `#closed` is resolved | after closing | Reservations are no longer renewed. | never |
+ *
  * @module
  */
 
