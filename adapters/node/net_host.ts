@@ -338,7 +338,9 @@ class NetHost implements Host {
 
   #serve(connection: Connection): void {
     if (process.versions.bun !== undefined) writeHeadsAsBytes(connection.socket);
-    else if (this.#options.tls !== undefined) writeBytes(connection.socket);
+    else if (this.#options.tls !== undefined && process.versions.deno !== undefined) {
+      writeBytes(connection.socket);
+    }
     connection.fastPath = serveShortRequests(connection, {
       host: this.#fastPath,
       leave: () => {
