@@ -155,8 +155,10 @@ describe("the installed package", () => {
   test("has all that its pages link to", async () => {
     const home = join(app, "node_modules", "@muon", "muon");
     const files = new Set(await readdir(home, { recursive: true }));
-    const pages = [...files].filter((file) => /^(?!node_modules).*\.md$/.test(file));
-    assert.ok(pages.includes("README.md") && pages.includes("docs/README.md"));
+    const pages = [...files].filter((file) => /^(?!node_modules).*\.md$|^llms\.txt$/.test(file));
+    for (const page of ["README.md", "docs/README.md", "SECURITY.md", "llms.txt"]) {
+      assert.ok(pages.includes(page), page);
+    }
     const dead: string[] = [];
     for (const page of pages) {
       for (const { path } of targetsOf(page, await readFile(join(home, page), "utf8"))) {

@@ -18,6 +18,7 @@ const FILES: Readonly<Record<string, string>> = {
   ok: "tools/ok.ts",
   check: "tools/check.ts",
   build: "tools/build.ts",
+  site: "tools/site/main.ts",
   exports: "tools/write_exports.ts",
   bench: "bench/main.ts",
   simulate: "tools/simulate.ts",

@@ -14,7 +14,8 @@ import { runNpm } from "../../tools/npm/run.ts";
 
 const exec = promisify(execFile);
 /** What git ignores. */
-const IGNORED = /(?:^|\/)(?:\.git|node_modules|\.scratch-.*|.*\.tgz)$|^dist\/.*\.(?!mts$|mjs$)\w+$/;
+const IGNORED =
+  /(?:^|\/)(?:\.git|node_modules|\.scratch-.*|.*\.tgz)$|^dist\/.*\.(?!mts$|mjs$)\w+$|^llms\.txt$|^tools\/site\/dist$/;
 
 /** Copies what a clone has, with the changes that are not committed yet. */
 export function copySources(to: string): Promise<void> {
@@ -52,7 +53,8 @@ async function pack(folder: string): Promise<void> {
   await copySources(clone);
   await symlink(join(ROOT, "node_modules"), join(clone, "node_modules"), "junction");
   await runNpm(["pack", "--pack-destination", folder], clone);
-  for (const file of ["package.json", "README.md", "LICENSE", "CHANGELOG.md", "docs", "dist"]) {
+  const pages = ["README.md", "CHANGELOG.md", "SECURITY.md", "llms.txt", "docs"];
+  for (const file of ["package.json", "LICENSE", "dist", ...pages]) {
     await cp(join(clone, file), join(folder, "package", file), { recursive: true });
   }
 }

@@ -90,7 +90,7 @@ function installPrograms() {
   run(ROOT, "npm", [...NPM_INSTALL, ...programs]);
 }
 
-/** Builds `dist/`. A fresh clone and a git install by Bun lack the tools, so they build in a copy that gets them. */
+/** Builds `dist/` and `llms.txt`. A fresh clone and a git install by Bun lack the tools, so they build in a copy that gets them. */
 function build() {
   if (existsSync(join(ROOT, "node_modules", "typescript"))) return buildFrom(ROOT);
   const copy = mkdtempSync(join(tmpdir(), "muon-build-"));
@@ -116,6 +116,7 @@ function build() {
 function buildFrom(folder) {
   const loader = bun === undefined ? ["--import", "tsx"] : [];
   run(folder, bun ?? process.execPath, [...loader, "tools/build.ts", join(ROOT, "dist")]);
+  run(folder, bun ?? process.execPath, [...loader, "tools/site/write_llms.ts", join(ROOT, "llms.txt")]);
 }
 
 /** @returns {Record<string, Record<string, string>>} */
