@@ -108,3 +108,19 @@ test("a test counts as unedited only if all that it can expect is unchanged", as
     assert.equal(await isUnedited(`tests/${name}_test.ts`, release, checkout), name === "same", name);
   }
 });
+
+test("a test that has only moved into a folder of tests/ is unedited", async () => {
+  const release = treeOf({
+    "tests/moved_test.ts": 'import { a, b } from "../mod.ts";\ncheck(1);',
+    "tests/changed_test.ts": 'import { a } from "../mod.ts";\ncheck(1);',
+    "tests/elsewhere_test.ts": 'import { a } from "../mod.ts";',
+  });
+  const checkout = treeOf({
+    "tests/calls/moved_test.ts": 'import {\n  a,\n  b,\n} from "../../mod.ts";\ncheck(1);',
+    "tests/calls/changed_test.ts": 'import { a } from "../../mod.ts";\ncheck(2);',
+    "tests/calls/elsewhere_test.ts": 'import { a } from "../../plugin.ts";',
+  });
+  for (const name of ["moved", "changed", "elsewhere"]) {
+    assert.equal(await isUnedited(`tests/${name}_test.ts`, release, checkout), name === "moved", name);
+  }
+});

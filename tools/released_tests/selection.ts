@@ -4,7 +4,8 @@
  * @module
  */
 
-import { readFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { readdir, readFile } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { pathsIn } from "../files.ts";
 import { readTestFile, type TestFile } from "../test_plan.ts";
@@ -17,7 +18,7 @@ const LEFT_OUT = /^(bench|tools)\/|_long_test\.ts$/;
 const FINDS_FILES = /\bROOT\b|\bimport\.meta\b|\bimport\(/;
 
 /** A test that imports this file starts programs, which use the package as users do. */
-const PROCESSES = "tests/processes.ts";
+const PROCESSES = /^tests\/(support\/)?processes\.ts$/;
 
 /**
  * Returns the test files that use an entry of the package or start programs, directly or through their helpers. Files
@@ -32,7 +33,8 @@ export async function publicTestsIn(root: string): Promise<TestFile[]> {
     imports.set(path, importsOf(path, text));
     if (path.endsWith("_test.ts") && !LEFT_OUT.test(path)) tests.push(readTestFile(path, text));
   }
-  const isPublic = (path: string) => entries.has(path) || path === PROCESSES || path.startsWith("@muon/muon");
+  const isPublic = (path: string) =>
+    entries.has(path) || PROCESSES.test(path) || path.startsWith("@muon/muon");
   return tests.filter(({ path, installs }) => {
     const reached = new Set([path]);
     for (const file of reached) for (const imported of imports.get(file) ?? []) reached.add(imported);
@@ -42,19 +44,43 @@ export async function publicTestsIn(root: string): Promise<TestFile[]> {
 
 /**
  * Whether the tests of a checkout already run a test file of a release: neither the file nor a helper that it imports was
- * edited, and none of them finds other files of the project, such as fixtures or pages, by a path.
+ * edited, and none of them finds other files of the project, such as fixtures or pages, by a path. A file that has only
+ * moved into a folder of `tests/` is not edited.
  */
 export async function isUnedited(path: string, release: string, checkout: string): Promise<boolean> {
   const reached = new Set([path]);
   for (const file of reached) {
-    const read = (root: string): Promise<string> => readFile(join(root, file), "utf8").catch(() => "");
-    const text = await read(release);
-    if (text !== await read(checkout) || FINDS_FILES.test(text)) return false;
+    const [text, current] = await Promise.all([
+      textOf(join(release, file)),
+      textOf(await placeIn(checkout, file)),
+    ]);
+    if (withoutFolders(text) !== withoutFolders(current) || FINDS_FILES.test(text)) return false;
     // The tools start servers and runtimes, and expect nothing.
     const helpers = importsOf(file, text).filter((one) => isOfTests(one) && !one.startsWith("tools/"));
     for (const helper of helpers) reached.add(helper);
   }
   return true;
+}
+
+/** Returns where a file of a release is in a checkout. */
+async function placeIn(checkout: string, file: string): Promise<string> {
+  const same = join(checkout, file);
+  if (posix.dirname(file) !== "tests" || existsSync(same)) return same;
+  const folders = await readdir(join(checkout, "tests"));
+  return folders.map((folder) => join(checkout, "tests", folder, posix.basename(file))).find(existsSync) ??
+    same;
+}
+
+function textOf(file: string): Promise<string> {
+  return readFile(file, "utf8").catch(() => "");
+}
+
+/** Removes what a move changes: the way up in relative imports, and the line breaks that its length has caused. */
+function withoutFolders(text: string): string {
+  return text.replace(
+    /^import [^;]*;/gm,
+    (statement) => statement.replace(/(?<=")(\.\.?\/)+|,(?=\s*})|\s/g, ""),
+  );
 }
 
 function importsOf(path: string, text: string): string[] {
