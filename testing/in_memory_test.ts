@@ -10,7 +10,7 @@ import { databases } from "../os/db/databases.ts";
 import { kv } from "../os/mod.ts";
 import { UserKey } from "../runtime/system/user_key.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../testing.ts";
-import { spawnOn } from "../tests/processes.ts";
+import { spawnOn } from "../tests/support/processes.ts";
 import { currentRuntime } from "../tools/runtimes.ts";
 
 const root = await mkdtemp(join(tmpdir(), "muon-in-memory-"));

@@ -16,7 +16,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setImmediate } from "node:timers/promises";
-import { type Spawned, spawnOn } from "../tests/processes.ts";
+import { type Spawned, spawnOn } from "../tests/support/processes.ts";
 import { ROOT, type Runtime } from "./runtimes.ts";
 
 const SERVICE = "examples/greeter/main.ts";
@@ -30,7 +30,7 @@ const { devPrograms: versions } = JSON.parse(await readFile(join(ROOT, "package.
   devPrograms: Record<Runtime, string>;
 };
 const directory = await mkdtemp(join(tmpdir(), "muon-demo-"));
-// Runs after tests/processes.ts has killed the remaining processes, so that none of them writes to the directory any
+// Runs after tests/support/processes.ts has killed the remaining processes, so that none of them writes to the directory any
 // more.
 process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => process.exit(130));

@@ -6,7 +6,7 @@ import { createConnection } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { spawnOn } from "../tests/processes.ts";
+import { spawnOn } from "../tests/support/processes.ts";
 import { NEEDS_POSIX } from "../tests/support/systems.ts";
 
 describe("the demo", () => {

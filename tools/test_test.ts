@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
-import { spawnOn } from "../tests/processes.ts";
+import { spawnOn } from "../tests/support/processes.ts";
 import { currentRuntime, RUNTIMES } from "./runtimes.ts";
 
 const GOOD = `import { describe, test } from "node:test";

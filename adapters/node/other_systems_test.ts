@@ -8,7 +8,7 @@ import { createFileRegistry } from "../../runtime/registry/file/file.ts";
 import { UserKey } from "../../runtime/system/user_key.ts";
 import { ownSystem } from "../../testing/conformance/own_adapter.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { spawnOn, spawnProgram } from "../../tests/processes.ts";
+import { spawnOn, spawnProgram } from "../../tests/support/processes.ts";
 import { imitate, NEEDS_POSIX, systemError } from "../../tests/support/systems.ts";
 import { binaryOf, currentRuntime } from "../../tools/runtimes.ts";
 import { ownState } from "../../tools/test_state.ts";

@@ -16,7 +16,7 @@ import {
 import { definePlugin } from "../../plugin.ts";
 import { inMemory, VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
-import { spawnOn } from "../../tests/processes.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
 import { currentRuntime, RUNTIMES } from "../../tools/runtimes.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { orderPlaced } from "../../tests/fixtures/orders.ts";

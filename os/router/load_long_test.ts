@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { connect } from "../../mod.ts";
-import { spawnOn } from "../../tests/processes.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
 import { currentRuntime, RUNTIMES } from "../../tools/runtimes.ts";
 import { routed, router } from "../mod.ts";
 

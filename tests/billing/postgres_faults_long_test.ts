@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { without } from "../../tools/programs.ts";
 import { LAST_RELEASE } from "../../tools/releases.ts";
 import { psql } from "../../tools/servers/postgres.ts";
-import type { Spawned } from "../processes.ts";
+import type { Spawned } from "../support/processes.ts";
 import { release } from "../support/releases.ts";
 import { behindPgBouncer, withStandby } from "./databases.ts";
 import { type BillingOptions, billingProject } from "./project.ts";

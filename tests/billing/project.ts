@@ -10,7 +10,7 @@ import { basename, join } from "node:path";
 import { runNpm } from "../../tools/npm/run.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { folderWithPackages, packageFile } from "../layers/packages.ts";
-import { type Spawned, spawnProgram } from "../processes.ts";
+import { type Spawned, spawnProgram } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
 import type { Unpacked } from "../support/releases.ts";
 import { type Database, singleServer } from "./databases.ts";

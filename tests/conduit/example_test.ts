@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import { pathsIn } from "../../tools/files.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { tsc } from "../../tools/steps.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "../support/processes.ts";
 import { blocksOf } from "../support/snippets.ts";
 
 const EXAMPLE = join(ROOT, "examples", "conduit");

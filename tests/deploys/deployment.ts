@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Mesh, type MeshOptions, SILENT } from "../../mod.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { type Spawned, spawnOn } from "../processes.ts";
+import { type Spawned, spawnOn } from "../support/processes.ts";
 import { until } from "../support/registries.ts";
 
 /** The program of the nodes. */

@@ -21,7 +21,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { pathOf } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { type Spawned, spawnProgram } from "../processes.ts";
+import { type Spawned, spawnProgram } from "../support/processes.ts";
 import { takeTurn } from "../support/claim.ts";
 
 /**

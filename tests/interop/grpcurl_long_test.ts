@@ -14,7 +14,7 @@ import { binaryOf, currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { Ledger } from "../fixtures/ledger.ts";
 import { MirrorService } from "../fixtures/proto/fields_muon.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
 import { blocksOf } from "../support/snippets.ts";
 import { buildGo } from "./go.ts";

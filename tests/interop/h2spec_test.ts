@@ -7,7 +7,7 @@ import { limitsOf } from "../../runtime/model/policy.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import { without } from "../../tools/programs.ts";
 import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "../support/processes.ts";
 import { buildGo } from "./go.ts";
 
 async function h2spec(options: HostOptions): Promise<string> {

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { type CallOptions, createService, SILENT } from "../../mod.ts";
 import { ProtoShop, ShopService } from "../fixtures/proto_shop.ts";
 import { visit, VISITED } from "../fixtures/visit_shop.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 
 test("grpc-js and connect-node make and serve all four kinds of calls, with and without gzip", async () => {
   await using service = createService({ registry: "memory", broker: "memory", log: SILENT }).handle(

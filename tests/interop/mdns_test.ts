@@ -9,7 +9,7 @@ import { after, before, describe, test } from "node:test";
 import type { RegistryEvent, ServiceRecord } from "../../plugin.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, RUNTIMES } from "../../tools/runtimes.ts";
-import type { Spawned } from "../processes.ts";
+import type { Spawned } from "../support/processes.ts";
 import { Namespace } from "../support/namespace.ts";
 import { buildGo } from "./go.ts";
 

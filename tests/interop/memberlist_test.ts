@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { without } from "../../tools/programs.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "../support/processes.ts";
 import { eventually, KEY, OTHER_KEY, startMember } from "../support/gossip.ts";
 import { buildGo } from "./go.ts";
 

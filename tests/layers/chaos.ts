@@ -12,7 +12,7 @@ import { seeded } from "../../runtime/system/random.ts";
 import { inMemory } from "../../testing.ts";
 import { psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { breakableLink } from "../support/breakable_link.ts";
 import { installClients } from "./packages.ts";
 

@@ -9,7 +9,7 @@ import { without } from "../../tools/programs.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { psql } from "../../tools/servers/postgres.ts";
 import { tsc } from "../../tools/steps.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
 import { blockWith } from "../support/project.ts";
 import { blocksOf } from "../support/snippets.ts";

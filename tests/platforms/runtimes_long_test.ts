@@ -8,7 +8,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { ROOT, RUNTIMES, testCommand } from "../../tools/runtimes.ts";
 import { unpackedFromNpm } from "../../tools/servers/install.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "../support/processes.ts";
 import { sharedFolder } from "../support/shared.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 import { assertFirstDay } from "./first_day.ts";
@@ -27,8 +27,8 @@ const SUITES = [
   { file: "adapters/node/sqlite_test.ts" },
   { file: "os/store/kv_test.ts" },
   { file: "runtime/service/tls_renewal_test.ts" },
-  { file: "tests/async_context_test.ts" },
-  { file: "tests/requests_test.ts" },
+  { file: "tests/calls/async_context_test.ts" },
+  { file: "tests/doors/requests_test.ts" },
 ];
 
 /** Further tests for a runtime. `only` is a pattern for their names. */
@@ -36,10 +36,10 @@ const OWN_SUITES = {
   deno: [],
   bun: [
     { file: "runtime/broker/sqlite/sqlite_test.ts", only: "backup" },
-    { file: "tests/environment_test.ts", only: "no proxy" },
-    { file: "tests/large_messages_test.ts" },
-    { file: "tests/own_host_test.ts", only: "refuses a subprotocol" },
-    { file: "tests/tls_test.ts", only: "by its address|suggest TLS|sends its certificate" },
+    { file: "tests/process/environment_test.ts", only: "no proxy" },
+    { file: "tests/transports/large_messages_test.ts" },
+    { file: "tests/transports/own_host_test.ts", only: "refuses a subprotocol" },
+    { file: "tests/transports/tls_test.ts", only: "by its address|suggest TLS|sends its certificate" },
     { file: "toolkit/web/server_test.ts" },
   ],
   node: [{ file: "runtime/broker/sqlite/sqlite_test.ts" }],

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "../support/processes.ts";
 import { NEEDS_POSIX, systemError } from "../support/systems.ts";
 import { loadOnce } from "../../runtime/util/async.ts";
 import { loadPlugin } from "../../runtime/config/plugin_catalog.ts";

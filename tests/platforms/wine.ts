@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ROOT } from "../../tools/runtimes.ts";
 import { fromConda, unpackedFromNpm } from "../../tools/servers/install.ts";
-import type { SpawnOptions } from "../processes.ts";
+import type { SpawnOptions } from "../support/processes.ts";
 import { Namespace } from "../support/namespace.ts";
 
 /** Bun needs a library that Wine 8 lacks. This definition forwards the library's only function. */

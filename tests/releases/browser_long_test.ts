@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { TIMEOUT_PATH, timeoutIn } from "../../toolkit/browser/silence.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
 
 const SHOP = "tests/fixtures/releases/guarded_shop.ts";

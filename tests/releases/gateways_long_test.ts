@@ -8,7 +8,7 @@ import { connect, createService, Method, MuonError, Service, SILENT } from "../.
 import { Workflow, workflows } from "../../os/mod.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { RELEASES } from "../stored/release.ts";
 import { eventually } from "../support/command.ts";
 import { release } from "../support/releases.ts";

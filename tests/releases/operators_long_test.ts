@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { releaseIn } from "../stored/release.ts";
 import { eventually } from "../support/command.ts";
 import { startOrders } from "../support/failing_orders.ts";

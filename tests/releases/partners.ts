@@ -9,7 +9,7 @@ import { cpSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { type Spawned, spawnOn } from "../processes.ts";
+import { type Spawned, spawnOn } from "../support/processes.ts";
 import type { Unpacked } from "../support/releases.ts";
 
 const PARTNER = "tests/fixtures/releases/partner.ts";

@@ -1,4 +1,4 @@
-/** What a release keeps in files of SQLite. tests/releases_long_test.ts runs its processes on them. */
+/** What a release keeps in files of SQLite. tests/releases/releases_long_test.ts runs its processes on them. */
 // test: once
 import { join } from "node:path";
 import { testLive } from "../stored/live.ts";

@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
 
 const PROGRAM = "tests/fixtures/releases/values.ts";

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { currentRuntime } from "../../tools/runtimes.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 
 /** Returns the path of a backup beside the store's file. */
 function backupBeside(url: string): string {

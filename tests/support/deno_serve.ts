@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { binaryOf } from "../../tools/runtimes.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "./processes.ts";
 
 /** Serves a service of the fixture `on_deno.ts`. `folder`: where Deno keeps its default database. */
 export async function denoServe(

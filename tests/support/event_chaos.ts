@@ -18,7 +18,7 @@ import { ROOT, RUNTIMES } from "../../tools/runtimes.ts";
 import { type ClusterName, CLUSTERS, startCluster } from "../../tools/servers/clusters.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import type { ServerName } from "../../tools/servers/servers.ts";
-import { type Spawned, spawnOn } from "../processes.ts";
+import { type Spawned, spawnOn } from "./processes.ts";
 
 const FIXTURES = "tests/fixtures/chaos";
 /** Lanes of each of the two publishers. */

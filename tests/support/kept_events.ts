@@ -14,7 +14,7 @@ import { without } from "../../tools/programs.ts";
 import { currentRuntime, type Runtime, RUNTIMES } from "../../tools/runtimes.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import type { ServerName } from "../../tools/servers/servers.ts";
-import { type Spawned, spawnOn } from "../processes.ts";
+import { type Spawned, spawnOn } from "./processes.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 
 const [one, two] = RUNTIMES.filter((runtime) => runtime !== currentRuntime()) as [Runtime, Runtime];

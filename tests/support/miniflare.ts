@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { forEdge } from "../../tools/edge_build.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "./processes.ts";
 
 /** The options of a Worker that exports muon's class. */
 export const OBJECTS = { durableObjects: { MUON: { className: "MuonObject", useSQLite: true } } };

@@ -28,7 +28,7 @@ import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { SERVERS } from "../../tools/servers/servers.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
-import { spawnProgram } from "../processes.ts";
+import { spawnProgram } from "./processes.ts";
 import { mirror, openStore, until } from "./engines.ts";
 import { testFaults } from "./store_faults.ts";
 import { sharedServers, testStore, withStore } from "./stores.ts";

@@ -5,7 +5,7 @@
  */
 
 import { runCommand, type Runtime } from "../../tools/runtimes.ts";
-import { type Spawned, type SpawnOptions, spawnProgram } from "../processes.ts";
+import { type Spawned, type SpawnOptions, spawnProgram } from "./processes.ts";
 
 const UP = "ip link set lo up && ip route add 224.0.0.0/4 dev lo";
 

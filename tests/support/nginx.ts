@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { pathOf } from "../../tools/programs.ts";
-import { type Spawned, spawnProgram } from "../processes.ts";
+import { type Spawned, spawnProgram } from "./processes.ts";
 import { eventually } from "./command.ts";
 
 /** Starts nginx with the directives of its block `http`. It keeps all its files in `folder`. */

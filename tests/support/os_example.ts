@@ -12,7 +12,7 @@ import { testConfig } from "../../testing/conformance/config.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "./processes.ts";
 import { eventually, statusOf } from "./auth_world.ts";
 
 const here = currentRuntime();

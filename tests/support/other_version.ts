@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ROOT } from "../../tools/runtimes.ts";
 import { fromNpm } from "../../tools/servers/install.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "./processes.ts";
 import { copySources } from "./package.ts";
 
 /**

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, SILENT } from "../../mod.ts";
 import type { Runtime } from "../../tools/runtimes.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "./processes.ts";
 import { eventually } from "./command.ts";
 
 /** Timeout of the calls, in ms. */

@@ -11,7 +11,7 @@ import { tmpdir } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import process from "node:process";
 import { binaryOf, ROOT, RUNTIMES } from "../../tools/runtimes.ts";
-import { type Spawned, type SpawnOptions, spawnProgram } from "../processes.ts";
+import { type Spawned, type SpawnOptions, spawnProgram } from "./processes.ts";
 import { builtPackage } from "./package.ts";
 import { blocksOf } from "./snippets.ts";
 

@@ -13,7 +13,7 @@ import { connect, type Context, createService, type Mesh, Method, Service } from
 import { kv, lock } from "../../os/mod.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "./processes.ts";
 import { type FaultyStore, faultyStore, recovered } from "./faulty_store.ts";
 import { manualWall, withStore } from "./stores.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";

@@ -15,7 +15,7 @@ import { connect, SILENT, system } from "../../mod.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { checkLedger, keepLedger } from "./ledgers.ts";
 import { checkRun, drive, endOf } from "./scenario.ts";
 

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RUNTIMES } from "../../tools/runtimes.ts";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 
 const PROGRAM = "tests/workflows/rejections.ts";
 

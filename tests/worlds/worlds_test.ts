@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { spawnOn } from "../processes.ts";
+import { spawnOn } from "../support/processes.ts";
 import { sharedFolder } from "../support/shared.ts";
 import { runWorld, summaryOf, WORLDS } from "./worlds.ts";
 

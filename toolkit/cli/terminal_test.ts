@@ -1,7 +1,7 @@
 /** `muon` in a pseudo-terminal, which util-linux's `script` provides. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { spawnProgram } from "../../tests/processes.ts";
+import { spawnProgram } from "../../tests/support/processes.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
 

@@ -17,7 +17,7 @@ import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { spawnOn } from "../../tests/processes.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
 import { currentRuntime, ROOT, runCommand } from "../../tools/runtimes.ts";
 
 const Order = z.object({ id: z.string(), quantity: z.int().min(1) });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
-import { spawnProgram } from "../../tests/processes.ts";
+import { spawnProgram } from "../../tests/support/processes.ts";
 import { imitate } from "../../tests/support/systems.ts";
 import { binaryOf, currentRuntime, runCommand } from "../../tools/runtimes.ts";
 import { system } from "../../mod.ts";

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
-import { spawnOn } from "../../tests/processes.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
 
 /** Stands in for npm: notes its start, and takes a second to create the prefix. */
 const NPM = `#!/bin/sh

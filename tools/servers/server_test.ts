@@ -8,7 +8,7 @@ import { createConnection } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { spawnOn } from "../../tests/processes.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
 import { pathOf, without } from "../programs.ts";
 import { currentRuntime } from "../runtimes.ts";
 import { startServer } from "./server.ts";

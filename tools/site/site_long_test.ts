@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import type { Browser, Page } from "puppeteer-core";
-import { type Spawned, spawnOn } from "../../tests/processes.ts";
+import { type Spawned, spawnOn } from "../../tests/support/processes.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { targetsOf } from "../../tests/support/links.ts";
 import { copySources } from "../../tests/support/package.ts";

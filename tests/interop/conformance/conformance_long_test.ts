@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { without } from "../../../tools/programs.ts";
 import { currentRuntime, ROOT, runCommand } from "../../../tools/runtimes.ts";
-import { spawnProgram } from "../../processes.ts";
+import { spawnProgram } from "../../support/processes.ts";
 
 const FOLDER = join(ROOT, "tests", "interop", "conformance");
 

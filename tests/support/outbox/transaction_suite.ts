@@ -7,7 +7,7 @@ import { inMemory } from "../../../testing.ts";
 import { currentRuntime } from "../../../tools/runtimes.ts";
 import type { mysqlEvents } from "../../fixtures/mysql_orders.ts";
 import { events, orderPlaced, type postgresEvents, sqlite } from "../../fixtures/orders.ts";
-import { spawnOn } from "../../processes.ts";
+import { spawnOn } from "../processes.ts";
 
 /** Runs work in a transaction with the outbox. */
 export type Transact = (caller: Pick<Mesh, "use">, work: (step: Step) => unknown) => Promise<void>;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { spawnOn } from "../../../tests/processes.ts";
+import { spawnOn } from "../../../tests/support/processes.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 import { startNotes } from "../../../tests/support/notes.ts";
 import { currentRuntime } from "../../../tools/runtimes.ts";

@@ -9,7 +9,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { connect } from "../../../mod.ts";
-import { spawnOn } from "../../../tests/processes.ts";
+import { spawnOn } from "../../../tests/support/processes.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 
 const source = (version: number, needs = ".") =>

@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
-import { spawnOn } from "../../../tests/processes.ts";
+import { spawnOn } from "../../../tests/support/processes.ts";
 import { eventually } from "../../../tests/support/command.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 import { DebugPorts } from "./debug_ports.ts";

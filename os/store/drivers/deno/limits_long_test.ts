@@ -1,7 +1,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { spawnProgram } from "../../../../tests/processes.ts";
+import { spawnProgram } from "../../../../tests/support/processes.ts";
 import { binaryOf } from "../../../../tools/runtimes.ts";
 
 test("Deno's own KV takes the largest shared commits, and refuses only an oversized write", async () => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connect } from "../../../../mod.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
-import { spawnOn } from "../../../../tests/processes.ts";
+import { spawnOn } from "../../../../tests/support/processes.ts";
 import { mirror, openStore, until } from "../../../../tests/support/engines.ts";
 import { withStore } from "../../../../tests/support/stores.ts";
 import { without } from "../../../../tools/programs.ts";

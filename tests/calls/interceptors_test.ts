@@ -1,0 +1,204 @@
+/** Interceptors of a process, a class, a method and a subscription: which of them run, and in which order. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import {
+  connect,
+  createService,
+  type Interceptor,
+  Method,
+  MuonError,
+  Service,
+  type ServiceDefinition,
+  SILENT,
+  Subscribe,
+} from "../../mod.ts";
+import { edge } from "../../edge.ts";
+import { z } from "zod";
+
+const options = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
+
+const order: string[] = [];
+const named = (name: string): Interceptor => (next) => (invocation) => {
+  order.push(name);
+  return next(invocation);
+};
+const taken = () => order.splice(0).join(" ");
+
+const guard: Interceptor = (next) => (invocation) => {
+  if (invocation.definition?.metadata?.public !== "true" && !invocation.metadata.has("authorization")) {
+    throw new MuonError("unauthenticated", "log in first");
+  }
+  return next(invocation);
+};
+
+const heard: (() => void)[] = [];
+
+@Service("around", { interceptors: [named("class 1"), named("class 2")] })
+class Around {
+  @Method({ interceptors: [named("method 1"), named("method 2")] })
+  unary() {}
+
+  @Method({ output: z.number(), interceptors: [named("method")] })
+  async *stream() {
+    yield 1;
+  }
+
+  @Subscribe("around.event", { interceptors: [named("subscription 1"), named("subscription 2")] })
+  event() {
+    heard.shift()?.();
+  }
+}
+
+@Service("guarded", { interceptors: [guard] })
+class Guarded {
+  @Method({ output: z.string() })
+  secret() {
+    return "secret";
+  }
+
+  @Method({ output: z.string(), metadata: { public: "true" } })
+  open() {
+    return "open";
+  }
+
+  @Subscribe("guarded.event")
+  event() {
+    heard.shift()?.();
+  }
+}
+
+/** A service of its own: what its base guards stays guarded. */
+@Service("heir")
+class Heir extends Guarded {
+  @Method({ output: z.string() })
+  own() {
+    return "own";
+  }
+}
+
+@Service("other")
+class Other {
+  @Method({ output: z.string() })
+  hello() {
+    return "hello";
+  }
+}
+
+async function publish(mesh: Awaited<ReturnType<typeof connect>>, topic: string): Promise<void> {
+  const handled = new Promise<void>((resolve) => heard.push(resolve));
+  assert.equal((await mesh.publish(topic, {})).accepted, 1);
+  await handled;
+}
+
+describe("interceptors", () => {
+  test("of the process run outermost, then those of the class, then those of the method", async () => {
+    await using service = createService({ ...options, interceptors: [named("process")] }).handle(Around)
+      .subscribe("around.function", () => heard.shift()?.(), { interceptors: [named("function")] });
+    await service.start();
+    await using mesh = await connect(options);
+    const around = mesh.client<Around>("around");
+    await around.unary();
+    assert.equal(taken(), "process class 1 class 2 method 1 method 2");
+    for await (const _ of around.stream());
+    assert.equal(taken(), "process class 1 class 2 method");
+    await mesh.call("around", "Debug.Health");
+    assert.equal(taken(), "");
+    await publish(mesh, "around.event");
+    assert.equal(taken(), "process subscription 1 subscription 2");
+    await publish(mesh, "around.function");
+    assert.equal(taken(), "process function");
+  });
+
+  test("of a class guard its calls, and neither its events nor other services", async () => {
+    await using service = createService(options).handle(Guarded).handle(Heir).handle(Other);
+    await service.start();
+    await using mesh = await connect(options);
+    const guarded = mesh.client<Guarded>("guarded");
+    const heir = mesh.client<Heir>("heir");
+    const metadata = { authorization: "Bearer x" };
+    for (const call of [() => guarded.secret(), () => heir.secret(), () => heir.own()]) {
+      await assert.rejects(call(), { status: "unauthenticated" });
+    }
+    assert.equal(await guarded.secret(undefined, { metadata }), "secret");
+    assert.equal(await heir.own(undefined, { metadata }), "own");
+    assert.equal(await guarded.open(), "open", "the guard reads the method's metadata");
+    assert.equal(await mesh.client<Other>("other").hello(), "hello");
+    const handled = [0, 1].map(() => new Promise<void>((resolve) => heard.push(resolve)));
+    assert.equal((await mesh.publish("guarded.event", {})).accepted, 2);
+    await Promise.all(handled);
+  });
+
+  test("of a class and a method run on the edge", async () => {
+    const served = edge([Guarded, Other], { log: SILENT });
+    const call = async (path: string, headers = {}) => {
+      const request = new Request(`https://edge.example/${path}`, {
+        method: "POST",
+        headers: { "content-type": "application/json", ...headers },
+        body: "null",
+      });
+      const { status } = await served.fetch(request);
+      return status;
+    };
+    assert.equal(await call("guarded.Guarded/Secret"), 401);
+    assert.equal(await call("guarded.Guarded/Secret", { authorization: "Bearer x" }), 200);
+    assert.equal(await call("guarded.Guarded/Open"), 200);
+    assert.equal(await call("other.Other/Hello"), 200);
+  });
+
+  test("of a plain definition run like those of decorators, and are checked when the service starts", async () => {
+    const definition: ServiceDefinition = {
+      name: "plain",
+      version: "1",
+      handler: "Plain",
+      metadata: {},
+      forward: [],
+      interceptors: [named("class")],
+      endpoints: [{
+        name: "Plain.Hello",
+        member: "hello",
+        idempotent: true,
+        interceptors: [named("method")],
+      }],
+      subscriptions: [{ topic: "plain.event", member: "event", interceptors: [named("subscription")] }],
+    };
+    const members = { hello: () => "hello", event: () => heard.shift()?.() };
+    const service = createService(options).handle(definition, members);
+    await service.start();
+    await using mesh = await connect(options);
+    assert.equal(await mesh.call("plain", "Plain.Hello"), "hello");
+    assert.equal(taken(), "class method");
+    await publish(mesh, "plain.event");
+    assert.equal(taken(), "subscription");
+    await service.stop();
+
+    const [endpoint] = definition.endpoints;
+    const [subscription] = definition.subscriptions;
+    const interceptors = [undefined] as unknown as Interceptor[];
+    const wrong: readonly [ServiceDefinition, RegExp][] = [
+      [{ ...definition, interceptors }, /Cannot serve "plain": interceptors\[0\] must be a function/],
+      [{ ...definition, interceptors: undefined }, /Cannot serve "plain": interceptors must be an array/],
+      [
+        { ...definition, endpoints: [{ ...endpoint!, interceptors }] },
+        /Cannot serve "plain": member "hello": interceptors\[0\]/,
+      ],
+      [
+        { ...definition, subscriptions: [{ ...subscription!, interceptors }] },
+        /Cannot subscribe "plain" to "plain\.event": interceptors\[0\]/,
+      ],
+    ];
+    for (const [refused, message] of wrong) {
+      await assert.rejects(createService(options).handle(refused, members).start(), {
+        name: "TypeError",
+        message,
+      });
+    }
+    assert.throws(
+      () => createService({ ...options, interceptors }),
+      /Option "interceptors" of createService: interc/,
+    );
+    assert.throws(
+      () => createService({ ...options, name: "x" }).subscribe("x", () => {}, { interceptors }),
+      /subscribe to "x": interceptors\[0\]/,
+    );
+  });
+});

@@ -1,0 +1,241 @@
+/** Calls that wait for the thread of a real service. `overload_long_test.ts` has the peaks. */
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Hono } from "hono";
+import * as z from "zod";
+import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
+import { createGateway } from "../../toolkit/gateway/mod.ts";
+import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { eventually, startMuon } from "../support/command.ts";
+
+const cell = new Int32Array(new SharedArrayBuffer(4));
+const hold = (ms: number) => Atomics.wait(cell, 0, 0, ms);
+
+async function start({ transport = "ws", stopTimeout = 10_000, beforeStop = () => {} } = {}) {
+  const started: number[] = [];
+  @Service("busy")
+  class Busy {
+    @Method({
+      http: "POST /work",
+      input: z.object({ id: z.number(), holds: z.number() }),
+      output: z.number(),
+    })
+    work({ id, holds }: { id: number; holds: number }) {
+      started.push(id);
+      hold(holds);
+      return id;
+    }
+
+    /** Returns the values that the bytes have. */
+    @Method({ input: z.instanceof(Uint8Array), output: z.array(z.number()) })
+    values(bytes: Uint8Array) {
+      hold(10);
+      return [...new Set(bytes)];
+    }
+
+    @Method({ http: "GET /slow" })
+    async slow(_: void, { signal }: Context) {
+      await sleep(4_000, undefined, { signal });
+    }
+
+    @Method({ output: z.number() })
+    async meet(_: void, { signal }: Context) {
+      started.push(started.length);
+      await eventually(() => started.length >= 500 || signal.aborted);
+      return started.length;
+    }
+  }
+  const shared = { registry: "memory", broker: "memory", log: SILENT, transport } as const;
+  await using stack = new AsyncDisposableStack();
+  const mesh = stack.use(
+    await connect({ ...shared, policy: { retries: 0, timeout: 60_000 } }),
+  );
+  const service = stack.use(createService({ ...shared, stopTimeout, beforeStop }).handle(Busy));
+  await service.start();
+  const busy = mesh.client<Busy>("busy");
+  await busy.work({ id: -1, holds: 0 });
+  started.length = 0;
+  return Object.assign(stack.move(), { mesh, service, busy, started });
+}
+
+const ids = (count: number) => Array.from({ length: count }, (_, id) => id);
+
+for (const transport of ["ws", "grpc", "http", "mucp", "memory"]) {
+  test(`${transport}: calls that wait past their deadline do not run, and a later call does`, async () => {
+    await using node = await start({ transport });
+    // Over HTTP, this opens the connections. A node cannot see how long a connection waits to be accepted.
+    await Promise.all(ids(100).map((id) => node.busy.work({ id, holds: 0 })));
+    node.started.length = 0;
+    const results = await Promise.allSettled(
+      ids(100).map((id) => node.busy.work({ id, holds: 30 }, { timeout: 300 })),
+    );
+    assert.equal(await node.busy.work({ id: 100, holds: 0 }), 100);
+    assert.ok(results.some(({ status }) => status === "rejected"));
+    assert.ok(node.started.length < 50, `${node.started.length} handlers have run`);
+  });
+
+  test(`${transport}: calls keep their inputs while they wait`, async () => {
+    await using node = await start({ transport });
+    const results = ids(20).map((id) =>
+      node.busy.values(new Uint8Array(id % 2 === 0 ? 5_000 : 100_000).fill(id))
+    );
+    assert.deepEqual(await Promise.all(results), ids(20).map((id) => [id]));
+  });
+
+  test(`${transport}: a burst that fits into its timeout is answered whole`, async () => {
+    await using node = await start({ transport });
+    assert.deepEqual(await Promise.all(ids(100).map((id) => node.busy.work({ id, holds: 2 }))), ids(100));
+    if (transport === "ws" || transport === "memory") assert.deepEqual(node.started, ids(100));
+  });
+}
+
+test("a health check overtakes the calls that wait", async () => {
+  await using node = await start();
+  const calls = Promise.all(ids(60).map((id) => node.busy.work({ id, holds: 20 })));
+  await node.mesh.call("busy", "Debug.Health");
+  assert.ok(node.started.length < 40, `${node.started.length} handlers have run before it`);
+  await calls;
+});
+
+test("handlers that wait for each other all start", async () => {
+  await using node = await start();
+  assert.deepEqual(new Set(await Promise.all(ids(500).map(() => node.busy.meet()))), new Set([500]));
+});
+
+test("a stop begins when the calls that wait have run, however short its timeout is", async () => {
+  let ranBefore = 0;
+  await using node = await start({
+    stopTimeout: 300,
+    beforeStop: () => void (ranBefore = node.started.length),
+  });
+  const calls = Promise.all(ids(50).map((id) => node.busy.work({ id, holds: 20 })));
+  await node.mesh.call("busy", "Debug.Health");
+  await node.service.stop();
+  assert.deepEqual(await calls, ids(50));
+  assert.equal(ranBefore, 50);
+});
+
+test("at the end of its stop timeout, a service refuses later calls that wait as not run", async () => {
+  let calls = [];
+  await using node = await start({
+    stopTimeout: 500,
+    async beforeStop() {
+      calls = ids(200).map((id) => node.busy.work({ id, holds: 20 }).catch((error: MuonError) => error));
+      await eventually(() => node.started.length > 0);
+    },
+  });
+  await node.service.stop().catch(() => {});
+  const ran = node.started.length;
+  const errors = (await Promise.all(calls)).filter((result) => result instanceof MuonError);
+  assert.equal(node.started.length, ran, "no handler starts after the stop");
+  assert.equal(errors.length, 200 - ran);
+  assert.ok(
+    errors.length > 0 && errors.every((error) => error.status === "unavailable" && error.notProcessed),
+  );
+});
+
+test("at the gateway, a request that has waited is passed on in its own async context", async () => {
+  await using node = await start();
+  const user = new AsyncLocalStorage<number>();
+  const seen: (number | undefined)[] = [];
+  const mesh = await connect({
+    registry: "memory",
+    log: SILENT,
+    callInterceptors: [(next) => (call) => {
+      if (call.endpoint === "Busy.Work") seen.push(user.getStore());
+      hold(2);
+      return next(call);
+    }],
+  });
+  node.use(mesh);
+  const gateway = node.use(await createGateway({ mesh }));
+  const post = (body: string, headers = {}) =>
+    gateway.fetch(
+      new Request("http://localhost/work", {
+        method: "POST",
+        body,
+        headers: { "content-type": "application/json", ...headers },
+      }),
+    );
+  const statuses = (responses: Response[]) => new Set(responses.map(({ status }) => status));
+
+  const requests = ids(100).map((id) => user.run(id, () => post(JSON.stringify({ id, holds: 0 }))));
+  const malformed = post("{");
+  assert.deepEqual(statuses(await Promise.all(requests)), new Set([200]));
+  assert.deepEqual(seen, ids(100));
+  assert.equal((await malformed).status, 400);
+
+  seen.length = 0;
+  await Promise.all(
+    ids(500).map((id) => post(JSON.stringify({ id, holds: 0 }), { "connect-timeout-ms": "200" })),
+  );
+  await post(JSON.stringify({ id: 0, holds: 0 }));
+  assert.ok(seen.length < 400, `${seen.length} requests were passed on`);
+});
+
+/** Starts a gateway whose middleware holds the thread. */
+async function startSite() {
+  const node = await start();
+  const passed: number[] = [];
+  const app = new Hono().use(async (c, next) => {
+    passed.push(Number(c.req.query("id")));
+    hold(10);
+    await next();
+  });
+  app.get("/own", (c) => c.text("own"));
+  const origin = "https://app.example";
+  const web = defineWeb({ app, cors: [origin], errors: ({ status }) => ({ body: { problem: status } }) });
+  const gateway = node.use(await createGateway({ mesh: node.mesh, web }));
+  const send = (path: string, { headers = {}, ...init } = {}) =>
+    gateway.fetch(new Request(`http://localhost${path}`, { ...init, headers: { origin, ...headers } }));
+  const work = (id: number, headers = {}) =>
+    send(`/work?id=${id}`, {
+      method: "POST",
+      body: '{"holds":0}',
+      headers: { "content-type": "application/json", ...headers },
+    });
+  return Object.assign(node, { gateway, passed, origin, send, work });
+}
+
+test("at the gateway, requests wait before the middleware, and get the site's form of a refusal", async () => {
+  await using site = await startSite();
+  const responses = await Promise.all(ids(200).map((id) => site.work(id, { "connect-timeout-ms": "400" })));
+  assert.ok(site.passed.length < 100, `${site.passed.length} requests have passed`);
+  const refused = responses.filter(({ status }) => status === 429);
+  assert.equal(refused.length, 200 - site.passed.length);
+  assert.equal(refused[0].headers.get("access-control-allow-origin"), site.origin);
+  assert.deepEqual(await refused[0].json(), { problem: "resource_exhausted" });
+});
+
+test("at the gateway, a request whose client has left does not reach the middleware", async () => {
+  await using site = await startSite();
+  const left = new AbortController();
+  const requests = ids(60).map((id) => site.send(`/own?id=${id}`, id === 59 ? { signal: left.signal } : {}));
+  left.abort();
+  assert.deepEqual((await Promise.all(requests)).map(({ ok }) => ok), ids(60).map((id) => id < 59));
+  assert.ok(!site.passed.includes(59));
+});
+
+test("a gateway that drains answers the requests that wait before its middleware", async () => {
+  await using site = await startSite();
+  const responses = Promise.all(
+    ids(60).map((id) => site.work(id, { "connect-timeout-ms": id > 0 ? "60000" : "soon" })),
+  );
+  await eventually(() => site.passed.length > 0);
+  await site.gateway.drain(AbortSignal.timeout(30_000));
+  assert.deepEqual(site.passed, ids(60));
+  assert.deepEqual((await responses).map(({ status }) => status), ids(60).map((id) => id > 0 ? 200 : 400));
+});
+
+test("muon api --timeout limits the calls that it passes on, also with --api_web", async () => {
+  await using _node = await start();
+  for (const flags of ["", "--api_web tests/fixtures/slow_site.ts"]) {
+    await using api = startMuon(`api --api_address 127.0.0.1:0 --timeout 150ms ${flags}`, {
+      code: { registry: "memory", broker: "memory" },
+    });
+    const response = await fetch(`${await api.printed(/http:\S+/)}/slow`);
+    assert.equal(response.status, 504, await response.text());
+  }
+});

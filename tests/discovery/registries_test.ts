@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { createSystem } from "../../adapters/node/mod.ts";
+import { openNpmKv } from "../../adapters/node/kv.ts";
+import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
+import { currentRuntime } from "../../tools/runtimes.ts";
+import { greeter } from "../../testing/conformance/registry.ts";
+import { spawnOn } from "../support/processes.ts";
+
+const PROGRAM = "tests/fixtures/registrant.ts";
+
+test("a KV file that another process has locked is waited for until a timeout", async () => {
+  const home = await mkdtemp(join(tmpdir(), "muon-registries-"));
+  const address = join(home, "registry.db");
+  const system = createSystem();
+  const open = (timeout: number) => createDenoKvRegistry({ system, kv: openNpmKv, address, timeout });
+  {
+    await using patient = open(20_000);
+    await using hasty = open(300);
+    await using reader = open(20_000);
+    const nodes = async () =>
+      (await reader.getService("greeter")).flatMap(({ nodes }) => nodes.map(({ id }) => id));
+    await patient.register(greeter("1", "a"), { ttl: 60_000 });
+    assert.deepEqual(await nodes(), ["a"]);
+    await using locker = spawnOn("node", "tests/fixtures/locker.ts", { args: [address] });
+    locker.write("lock\n");
+    await locker.ready(/^lock done$/m);
+    const late = patient.register(greeter("1", "b"), { ttl: 60_000 });
+    await assert.rejects(hasty.register(greeter("1", "c"), { ttl: 60_000 }), /\[unavailable\].*registry\.db/);
+    assert.deepEqual(await nodes(), ["a"], "it can be read meanwhile");
+    locker.write("let go\n");
+    await late;
+    assert.ok((await nodes()).includes("b"));
+  }
+  await rm(home, { recursive: true });
+});
+
+test("a service that systemd started and a client in a login shell find each other without a setting", async () => {
+  const home = await mkdtemp(join(tmpdir(), "muon-registries-"));
+  const start = (id: string, env: Readonly<Record<string, string>>) =>
+    spawnOn(currentRuntime(), PROGRAM, { args: ["file", "default", id], env: { TMPDIR: home, ...env } });
+  try {
+    await using service = start("service", { XDG_RUNTIME_DIR: "" });
+    await service.ready(/^found service\.$/m);
+    await using client = start("client", { XDG_RUNTIME_DIR: join(home, "session") });
+    await client.ready(/^found client service\.$/m);
+  } finally {
+    await rm(home, { recursive: true, force: true });
+  }
+});

@@ -1,5 +1,0 @@
-// test: once
-// test: posix
-import { testChaos } from "./support/event_chaos.ts";
-
-testChaos({ events: 6_000, rounds: 1, pause: 120 });

@@ -1,0 +1,5 @@
+// test: once
+// test: posix
+import { testChaos } from "../support/event_chaos.ts";
+
+testChaos({ events: 6_000, rounds: 1, pause: 120 });

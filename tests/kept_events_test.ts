@@ -1,7 +1,0 @@
-// test: slow, on bun
-// test: posix
-import { testKeptEvents } from "./support/kept_events.ts";
-
-testKeptEvents({ name: "the default broker" });
-testKeptEvents({ name: "the jetstream broker", server: "nats", broker: "jetstream" });
-testKeptEvents({ name: "the redis broker", server: "redis", broker: "redis" });

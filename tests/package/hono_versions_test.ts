@@ -1,0 +1,159 @@
+/** A project uses the middleware and applications of its own Hono in the packed package, whichever release it has. */
+// test: once
+// test: installs
+// test: posix
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { ROOT } from "../../tools/runtimes.ts";
+import { builtPackage, copySources } from "../support/package.ts";
+import { blockWith, Project } from "../support/project.ts";
+
+const TSC = join(ROOT, "node_modules", "typescript", "bin", "tsc");
+
+const PROGRAM = `
+import { type Context, createService, jsonLogger, Method, type RouteEnv, Service } from "@muon/muon";
+import { edge } from "@muon/muon/edge";
+import { createClient } from "@muon/muon/browser";
+import { browserCalls, defineWeb } from "@muon/muon/web";
+import { Hono } from "hono";
+import { bearerAuth } from "hono/bearer-auth";
+import { cors } from "hono/cors";
+import { HTTPException } from "hono/http-exception";
+import { z } from "zod";
+
+@Service("shop")
+class Shop {
+  @Method({ input: z.object({ id: z.string() }), output: z.string(), http: "GET /c++/:id" })
+  item({ id }: { id: string }) {
+    return id;
+  }
+
+  @Method({ input: z.object({ text: z.string() }), output: z.string(), http: "POST /admin/notes" })
+  note({ text }: { text: string }, ctx: Context) {
+    return text + " by " + ctx.metadata.get("user");
+  }
+}
+
+const routes = () =>
+  new Hono<RouteEnv>()
+    .get("/peer", (c) => c.text(typeof c.env.peer.address))
+    .get("/refused", () => { throw new HTTPException(418, { message: "tea" }); })
+    .get("/broken", () => { throw new Error("broken"); });
+
+const lines: string[] = [];
+const log = jsonLogger((line) => void lines.push(line));
+const service = createService({ registry: "memory", broker: "memory", address: "127.0.0.1:0", log })
+  .handle(Shop)
+  .app((app) => app.use("*", cors()).route("/sub", routes()))
+  .app(new Hono().route("/whole", routes()));
+await service.start();
+const paths = ["/sub", "/whole"].flatMap((app) => [app + "/peer", app + "/refused", app + "/broken"]);
+for (const path of paths) {
+  const response = await fetch("http://" + service.address + path);
+  console.log(response.status + " " + response.headers.get("access-control-allow-origin"), await response.text());
+}
+console.log("logged: " + lines.filter((line) => line.includes("a route failed")).length);
+await service.stop();
+
+// The router of Hono 4.0 does not match this path.
+const item = await edge([Shop], { log }).fetch(new Request("https://shop.example/c++/7"));
+console.log(await item.text());
+
+const app = new Hono<{ Variables: { user: string } }>()
+  .use("*", cors())
+  .use("/admin/*", bearerAuth({ token: "staff" }), async (c, next) => {
+    await c.req.json();
+    c.set("user", "ada");
+    await next();
+  })
+  .route("/web", routes())
+  .notFound((c) => c.text("no such page", 404));
+const web = defineWeb({ app, metadata: { user: (c) => c.get("user") }, handlers: [browserCalls] });
+const site = createService({ registry: "memory", broker: "memory", publicAddress: "127.0.0.1:0", log, web }).handle(Shop);
+await site.start();
+const url = "http://" + site.publicAddress;
+for (const path of ["/web/peer", "/web/refused", "/web/broken", "/c++/7", "/missing"]) {
+  const response = await fetch(url + path);
+  console.log(response.status + " " + response.headers.get("access-control-allow-origin"), await response.text());
+}
+console.log("logged: " + lines.filter((line) => line.includes("a route failed")).length);
+for (const token of ["staff", "guest"]) {
+  const headers = { authorization: "Bearer " + token, "content-type": "application/json" };
+  const response = await fetch(url + "/admin/notes", { method: "POST", headers, body: '{"text":"REST"}' });
+  const typed = await createClient<Shop>("shop", { url, token }).note({ text: "typed" }).catch((error) => error.status);
+  console.log(response.status + " " + await response.text(), typed);
+}
+await site.stop();
+`;
+
+/** Uses the members that Hono 5 has removed. */
+const FOR_HONO_4 = `
+import { createService, SILENT } from "@muon/muon";
+
+const legacy = (request, extra) => new Response(new URL(request.url).pathname + " " + typeof extra);
+let fired;
+const service = createService({ name: "site", registry: "memory", broker: "memory", address: "127.0.0.1:0", log: SILENT })
+  .app((app) => {
+    app.mount("/old", legacy).mount("/slash/", legacy, () => 7);
+    app.basePath("/v1").mount("/old", legacy);
+    app.use("/items/*", (_, next) => next());
+    app.get("/items/:id", ({ req }) => new Response(req.routePath + " " + req.matchedRoutes.map(({ path }) => path)));
+    app.notFound((context) => context.json(context.req.matchedRoutes, 404));
+    const { addEventListener } = globalThis;
+    globalThis.addEventListener = (_, listener) => fired = listener;
+    app.fire();
+    globalThis.addEventListener = addEventListener;
+  });
+await service.start();
+for (const path of ["/old/a", "/old", "/slash/", "/v1/old/b", "/items/7", "/missing"]) {
+  console.log(await (await fetch("http://" + service.address + path)).text());
+}
+const response = await new Promise((respondWith) => fired({ request: new Request("http://localhost/old/c"), respondWith }));
+console.log(await response.text());
+await service.stop();
+`;
+const OF_HONO_4 =
+  "/a object\n/ object\n/ number\n/b object\n/items/:id /items/*,/items/:id\n[]\n/c undefined\n";
+
+const OF_ROUTES = "200 * string\n418 * tea\n500 * Internal Server Error\n";
+const OF_WEB = `${OF_ROUTES}200 * "7"
+404 * no such page
+logged: 3
+200 "REST by ada" typed by ada
+401 Unauthorized unauthenticated
+`;
+const EXPECTED = `${OF_ROUTES}${OF_ROUTES}logged: 2\n"7"\n${OF_WEB}`;
+
+for (
+  const [version, install, run] of [
+    ["4.0", "npm install", "deno run -A"],
+    ["4.6", "bun add", "bun"],
+    ["4", "pnpm add", "bun"],
+    ["5", "npm install", "deno run -A"],
+  ]
+) {
+  test(`with Hono ${version} by ${install}, routes have the right types and responses`, async () => {
+    await using project = await Project.of("greeter");
+    await project.sh(`${install} ${(await builtPackage()).tarball} hono@${version} zod @types/node@24`);
+    await project.write("tsconfig.json", await blockWith("docs/start.md", "// tsconfig.json"));
+    await project.write("routes.ts", PROGRAM);
+    await project.sh(`node "${TSC}"`);
+    assert.equal(await project.sh(`${run} routes.ts`), EXPECTED);
+    await project.write("for_hono_4.mjs", FOR_HONO_4);
+    assert.equal(await project.sh(`${run} for_hono_4.mjs`), OF_HONO_4);
+    if (version === "5") {
+      await project.sh("bun build --target=bun routes.ts --outfile=../bundle.js");
+      assert.equal(await project.sh("bun --no-install ../bundle.js"), EXPECTED);
+    }
+  });
+}
+
+test("a Deno project that links a clone gives it its own Hono", async () => {
+  await using project = await Project.of("greeter", "{}");
+  await copySources(join(project.parent, "muon"));
+  const config = await blockWith("docs/guides/install.md", '"scopes"');
+  await project.write("deno.json", config.replaceAll("/path/to/muon", "../muon"));
+  await project.write("routes.ts", PROGRAM);
+  assert.equal(await project.sh("deno run -A --check routes.ts"), EXPECTED);
+});

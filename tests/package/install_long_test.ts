@@ -1,0 +1,82 @@
+/** The ways in that build muon without an installed checkout. */
+// test: once
+// test: posix
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { sourcesOf } from "../../toolkit/cli/project_template.ts";
+import { without } from "../../tools/programs.ts";
+import { RUNTIMES } from "../../tools/runtimes.ts";
+import { assertContainersServe } from "../support/dockerfiles.ts";
+import { copySources, repository } from "../support/package.ts";
+import { blockWith, Project } from "../support/project.ts";
+
+test("Bun builds a git URL that it trusts", { skip: without("git") }, async () => {
+  await using project = await Project.of("greeter");
+  const command = await blockWith("docs/guides/install.md", "bun add --trust");
+  await project.sh(command.replace("/path/to/muon", await repository()));
+  await project.assertGreets("bun");
+  await project.sh("test -f node_modules/@muon/muon/dist/mod.d.ts && bunx --bun muon version");
+});
+
+test("npm packs a fresh clone, and leaves it unchanged", { skip: without("git") }, async () => {
+  await using project = await Project.of("greeter");
+  await project.sh(`git clone -q ${await repository()} ../muon`);
+  assert.equal(
+    await project.sh("cd ../muon && npm pack --silent && git status --short"),
+    "muon-muon-0.1.0.tgz\n",
+  );
+  await project.sh("pnpm add ../muon/muon-muon-0.1.0.tgz zod");
+  await project.assertGreets("bun");
+});
+
+for (const runtime of RUNTIMES) {
+  test(`muon new of a clone makes a project for ${runtime}`, async () => {
+    await using project = await Project.of("greeter", `{ "links": ["../muon"] }`);
+    await copySources(join(project.parent, "muon"));
+    await project.assertCreates("deno run -A --config app/deno.json muon/toolkit/cli/muon.ts", runtime);
+  });
+}
+
+test(
+  "a global install from git works with the flag that its error names",
+  { skip: without("git") },
+  async () => {
+    await using project = await Project.of("greeter");
+    const install = `npm install -g git+file://${await repository()} --prefix`;
+    assert.match(await project.sh(`! ${install} ../refused 2>&1`), /add --install-links/);
+    assert.match(
+      await project.sh(`${install} ../global --install-links && ../global/bin/muon version`),
+      /0\.1\.0/,
+    );
+  },
+);
+
+test(
+  "without scripts, the command of a git install says how to get a build",
+  { skip: without("git") },
+  async () => {
+    await using project = await Project.of("greeter");
+    await project.sh(`npm install --ignore-scripts git+file://${await repository()}`);
+    assert.match(await project.sh("! npx muon 2>&1"), /again without --ignore-scripts/);
+  },
+);
+
+test("Deno runs, checks and tests a project that links a clone, and serves muon's page", async () => {
+  const config = (await blockWith("docs/guides/install.md", "// deno.json")).replaceAll(
+    "/path/to/muon",
+    "./vendor/muon",
+  );
+  await using project = await Project.of("greeter", config);
+  await copySources(join(project.folder, "vendor", "muon"));
+  await assertContainersServe(project);
+  const entries = ["os", "os/services", "plugin", "edge", "gateway", "protobuf"];
+  const imports = entries.map((entry) => `import "@muon/muon/${entry}";\n`).join("");
+  await project.write("main_test.ts", imports + sourcesOf("greeter")["main_test.ts"]);
+  await project.sh("deno check && deno test -A");
+  await using web = project.start(
+    `${/"muon": "(.*)"/.exec(config)![1]} web --web_address 127.0.0.1:0 --json`,
+  );
+  const [, url] = await web.ready(/"url":"(.*?)"/);
+  assert.equal((await fetch(`${url}/packages/preact/hooks.js`)).status, 200);
+});

@@ -1,0 +1,104 @@
+/** Reads which files a start loads from the import declarations, as no runtime lists them. */
+
+// test: once
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { join, posix } from "node:path";
+import { test } from "node:test";
+import { ROOT } from "../../tools/runtimes.ts";
+
+/** Import and export declarations from relative paths, except of types alone. */
+const IMPORTS = /^(?:import|export)\s(?!type\s)[^;"']*?\sfrom\s+"(\.[^"]+)";|^import\s+"(\.[^"]+)";/gm;
+
+/** Those, and `import()`: what a bundler follows. */
+const ALL_IMPORTS = new RegExp(`${IMPORTS.source}|\\bimport\\("(\\.[^"]+)"\\)`, "gm");
+/** Import declarations of Node's modules, except of types alone. */
+const NODE_IMPORTS = /^import\s(?!type\s)[^;"']*?"(node:[^"]+)";/gm;
+
+/** Returns the files that are loaded with some others, without following the imports of `except`. */
+async function loadedWith(
+  files: readonly string[],
+  except?: string,
+  imports = IMPORTS,
+): Promise<ReadonlySet<string>> {
+  const loaded = new Set(files);
+  for (const file of loaded) {
+    if (file === except) continue;
+    const text = (await readFile(join(ROOT, file), "utf8")).replaceAll(/^ *\/?\*.*/gm, "");
+    for (const [, named, bare, later] of text.matchAll(imports)) {
+      loaded.add(posix.join(file, "..", named ?? bare ?? later!));
+    }
+  }
+  return loaded;
+}
+
+const DEFAULTS = [
+  "mod.ts",
+  "runtime/registry/file/file.ts",
+  "runtime/broker/sqlite/sqlite.ts",
+  "runtime/transport/ws/ws.ts",
+  "runtime/transport/http/http.ts",
+  "runtime/transport/mucp/mucp.ts",
+  "runtime/transport/grpc/grpc.ts",
+  "adapters/node/mod.ts",
+];
+
+test("a service that uses the defaults loads no code of other registries and brokers, of Go Micro's protocol, or of HTTP/2", async () => {
+  const loaded = await loadedWith(DEFAULTS, "deprecated/mod.ts");
+  assert.ok(loaded.has("runtime/transport/http/server.ts"));
+  const others = [...loaded].filter((file) =>
+    /^toolkit|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|runtime\/http2|(mucp|grpc)\/(server|connection)/
+      .test(
+        file,
+      )
+  );
+  assert.deepEqual(others, []);
+});
+
+test("importing muon loads the default plugins but the broker, so that a start waits for no further files", async () => {
+  const loaded = await loadedWith(["mod.ts"]);
+  assert.deepEqual(DEFAULTS.filter((file) => /registry|transport/.test(file) && !loaded.has(file)), []);
+  assert.ok(loaded.size <= 400, `${loaded.size} modules: load what few programs use by import()`);
+});
+
+test("importing the OS loads only the decorator and the client of workflows, and not their engine", async () => {
+  const loaded = [...await loadedWith(["mod.ts", "os/mod.ts", "testing.ts"])];
+  assert.deepEqual(
+    loaded.filter((file) => file.startsWith("os/workflow/")).sort(),
+    ["client", "endpoints", "flow", "options", "schemas", "workflow"].map((name) => `os/workflow/${name}.ts`),
+  );
+});
+
+test("a bundle imports only those of Node's modules that load quickly on Bun", async () => {
+  // A bundler moves each declaration to the top, also from a module that is never loaded.
+  const bundled = await loadedWith(["mod.ts"], undefined, ALL_IMPORTS);
+  assert.ok(bundled.has("adapters/node/peers.ts"));
+  const slow: string[] = [];
+  for (const file of bundled) {
+    for (const [, name] of (await readFile(join(ROOT, file), "utf8")).matchAll(NODE_IMPORTS)) {
+      if (!/^node:(os|path|process|timers)$/.test(name!)) slow.push(`${name} in ${file}`);
+    }
+  }
+  assert.deepEqual(slow, [], "use process.getBuiltinModule");
+});
+
+test("a bundle for the edge has no packed CBOR", async () => {
+  const bundled = [...await loadedWith(["edge.ts"], undefined, ALL_IMPORTS)];
+  assert.ok(bundled.includes("runtime/codec/cbor/cbor.ts"));
+  assert.deepEqual(bundled.filter((file) => file.startsWith("runtime/codec/packed/")), []);
+});
+
+test("the deprecated exports add only code that cannot be loaded later", async () => {
+  const current = await loadedWith(DEFAULTS, "deprecated/mod.ts");
+  const needed =
+    /^deprecated\/(edge|registries)|\/memory(\b|_schedule)|broker\/(http\/|inbox|fair_loop|envelope|dead_letters)|registry\/cache|log_tape/;
+  assert.deepEqual(
+    [...await loadedWith(DEFAULTS)].filter((file) => !current.has(file) && !needed.test(file)),
+    [],
+  );
+});
+
+test("the test entry loads the default plugins, as a virtual clock does not wait for an import", async () => {
+  const loaded = await loadedWith(["testing.ts"]);
+  assert.deepEqual(DEFAULTS.filter((file) => file.startsWith("runtime/") && !loaded.has(file)), []);
+});
