@@ -81,7 +81,7 @@ export function runCommand(runtime: Runtime, script: string, args: readonly stri
 
 /**
  * Returns the command that runs one test file and writes a JUnit report. Errors that Deno would ignore go to a second
- * file, named like the report with `.uncaught` appended (tools/uncaught.ts).
+ * file, named like the report with `.uncaught` appended (tools/test/uncaught.ts).
  *
  * @param script The file's path, absolute or from the project's root.
  * @param options `report`: absolute path of the report. `timeout`: maximum duration of a test in ms, for runtimes with
@@ -110,7 +110,7 @@ export function testCommand(
           "--no-check",
           // Deno's own KV passes the tests of the denokv registry, too.
           "--unstable-kv",
-          `--preload=${join(ROOT, "tools", "uncaught.ts")}`,
+          `--preload=${join(ROOT, "tools", "test", "uncaught.ts")}`,
           `--junit-path=${report}`,
           ...bail ? ["--fail-fast"] : [],
           path,

@@ -11,17 +11,17 @@ import { runCommand } from "./runtimes.ts";
 import { setUp } from "./setup.ts";
 
 const FILES: Readonly<Record<string, string>> = {
-  demo: "tools/demo.ts",
-  test: "tools/test.ts",
+  demo: "tools/demo/main.ts",
+  test: "tools/test/main.ts",
   "test:released": "tools/released_tests/main.ts",
   mutate: "tools/mutate/main.ts",
-  ok: "tools/ok.ts",
-  check: "tools/check.ts",
-  build: "tools/build.ts",
+  ok: "tools/check/ok.ts",
+  check: "tools/check/main.ts",
+  build: "tools/build/main.ts",
   site: "tools/site/main.ts",
-  exports: "tools/write_exports.ts",
+  exports: "tools/check/write_exports.ts",
   bench: "bench/main.ts",
-  simulate: "tools/simulate.ts",
+  simulate: "tools/simulate/main.ts",
   servers: "tools/servers/main.ts",
 };
 

@@ -65,7 +65,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The groups of tools/test_groups.ts. A test compares the two lists.
+        # The groups of tools/test/groups.ts. A test compares the two lists.
         group:
           - platforms
           - cassandra

@@ -11,7 +11,7 @@ import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { spawnOn, spawnProgram } from "../../tests/support/processes.ts";
 import { imitate, NEEDS_POSIX, systemError } from "../../tests/support/systems.ts";
 import { binaryOf, currentRuntime } from "../../tools/runtimes.ts";
-import { ownState } from "../../tools/test_state.ts";
+import { ownState } from "../../tools/test/state.ts";
 import { stateDirectory } from "./state_directory.ts";
 import { windowsFiles } from "./windows_files.ts";
 import { listenError } from "../web/address.ts";

@@ -1,6 +1,6 @@
 /**
  * What stands in for a process in the package's build for the edge, so that a service file bundles as it is. See
- * `tools/edge_build.ts`.
+ * `tools/build/edge.ts`.
  *
  * @module
  */

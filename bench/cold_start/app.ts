@@ -39,7 +39,7 @@ const PACKAGES: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * Makes an app, muon as `tools/build.ts` makes it for npm.
+ * Makes an app, muon as `tools/build/main.ts` makes it for npm.
  *
  * @param name A file of `apps/`, without its ending.
  * @param options `form`; `directory`: where, an empty folder; `runtime`: what it is for.
@@ -92,7 +92,7 @@ export async function installMuon(modules: string): Promise<void> {
       "-A",
       "--no-check",
       "--quiet",
-      join(ROOT, "tools", "build.ts"),
+      join(ROOT, "tools", "build", "main.ts"),
       built,
     ]);
   }

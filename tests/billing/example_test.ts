@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { without } from "../../tools/programs.ts";
-import { tsc } from "../../tools/steps.ts";
+import { tsc } from "../../tools/check/steps.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { type BillingProject, billingProject, TSX } from "./project.ts";
 

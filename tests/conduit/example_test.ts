@@ -6,7 +6,7 @@ import { basename, dirname, join } from "node:path";
 import { after, before, test } from "node:test";
 import { pathsIn } from "../../tools/files.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
-import { tsc } from "../../tools/steps.ts";
+import { tsc } from "../../tools/check/steps.ts";
 import { spawnProgram } from "../support/processes.ts";
 import { blocksOf } from "../support/snippets.ts";
 

@@ -21,7 +21,7 @@ import { serveOs } from "../../os/services.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
-import { forEdge } from "../../tools/edge_build.ts";
+import { forEdge } from "../../tools/build/edge.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { ownSystem } from "../../testing/conformance/own_adapter.ts";
 import { type Clock, type Environment, type Greeter, serve } from "../fixtures/edge/greeter.ts";

@@ -8,7 +8,7 @@ import { after, before, describe, test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { psql } from "../../tools/servers/postgres.ts";
-import { tsc } from "../../tools/steps.ts";
+import { tsc } from "../../tools/check/steps.ts";
 import { spawnProgram } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
 import { blockWith } from "../support/project.ts";

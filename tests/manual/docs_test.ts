@@ -16,7 +16,7 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import type { Logger } from "../../mod.ts";
 import { binaryOf, currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { tsc } from "../../tools/steps.ts";
+import { tsc } from "../../tools/check/steps.ts";
 import { runMuon } from "../support/run_muon.ts";
 import { blocksOf, type Snippet, snippetsOf } from "../support/snippets.ts";
 import { pathsIn } from "../../tools/files.ts";
@@ -139,7 +139,14 @@ describe("the pages", () => {
   });
 
   test("the files of tests on the pages pass", async () => {
-    const runner = [join(ROOT, "tools", "test.ts"), "--ci", "--root", scratch, "--runtime", currentRuntime()];
+    const runner = [
+      join(ROOT, "tools", "test", "main.ts"),
+      "--ci",
+      "--root",
+      scratch,
+      "--runtime",
+      currentRuntime(),
+    ];
     await promisify(execFile)(binaryOf("deno"), ["run", "-A", "--no-check", "--quiet", ...runner], {
       env: { ...process.env, NO_COLOR: "1" },
     }).catch(({ stdout, stderr }) => assert.fail(`${stdout}${stderr}`));

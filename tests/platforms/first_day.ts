@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { runNpm } from "../../tools/npm/run.ts";
 import { ROOT, type Runtime } from "../../tools/runtimes.ts";
-import { ownState } from "../../tools/test_state.ts";
+import { ownState } from "../../tools/test/state.ts";
 import { spawnProgram } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
 import { blockWith } from "../support/project.ts";

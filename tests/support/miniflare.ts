@@ -4,7 +4,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { forEdge } from "../../tools/edge_build.ts";
+import { forEdge } from "../../tools/build/edge.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { spawnProgram } from "./processes.ts";
 

@@ -29,7 +29,7 @@ export async function assertPassWith(name: string, version: string, files: reado
       await symlink(join(source, entry), join(copy, "node_modules", entry), "junction");
     }
     const args = [...files, "--runtime=bun", "--jobs=1"];
-    await using tests = spawnOn("deno", join(copy, "tools", "test.ts"), { args, cwd: copy });
+    await using tests = spawnOn("deno", join(copy, "tools", "test", "main.ts"), { args, cwd: copy });
     assert.equal(await tests.exited, 0, tests.stdout + tests.stderr);
     assert.match(tests.stdout, /^[1-9]\d* passed, 0 failed/m);
   } finally {

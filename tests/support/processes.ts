@@ -28,7 +28,7 @@ const PATIENCE = 30_000;
 
 const running = new Set<ChildProcessWithoutNullStreams>();
 
-// The last guard; a test stops what it starts. tools/test.ts ends what even this does not reach.
+// The last guard; a test stops what it starts. tools/test/main.ts ends what even this does not reach.
 process.on("exit", () => {
   for (const child of running) child.kill("SIGKILL");
 });

@@ -26,7 +26,7 @@ test("each world passes, with the same packets and results on every runtime", as
 });
 
 test("the task prints the summary of a world", async () => {
-  await using task = spawnOn("bun", "tools/simulate.ts", { args: ["drain", "--seeds", "1"] });
+  await using task = spawnOn("bun", "tools/simulate/main.ts", { args: ["drain", "--seeds", "1"] });
   const summary = summaryOf("drain", await runWorld("drain", { seeds: 1 }));
   assert.deepEqual([await task.exited, task.stdout], [0, `${summary}\n`], task.stderr);
 });

@@ -11,7 +11,7 @@ import { z } from "zod";
 import { createService } from "../../mod.ts";
 import { config, configStore, kv, lock } from "../../os/mod.ts";
 import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
-import { bundlePage } from "../../tools/build_page.ts";
+import { bundlePage } from "../../tools/build/page.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { eventually } from "../../tests/support/command.ts";

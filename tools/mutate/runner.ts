@@ -6,7 +6,7 @@
 
 import { chmodSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { killAll, type Outcome, runFile } from "../test_file.ts";
+import { killAll, type Outcome, runFile } from "../test/file.ts";
 import { readSample } from "./sample.ts";
 import { PASSABLE, type Settings } from "./settings.ts";
 

@@ -115,7 +115,7 @@ function build() {
 /** @param {string} folder Has the sources and the tools. */
 function buildFrom(folder) {
   const loader = bun === undefined ? ["--import", "tsx"] : [];
-  run(folder, bun ?? process.execPath, [...loader, "tools/build.ts", join(ROOT, "dist")]);
+  run(folder, bun ?? process.execPath, [...loader, "tools/build/main.ts", join(ROOT, "dist")]);
   run(folder, bun ?? process.execPath, [...loader, "tools/site/write_llms.ts", join(ROOT, "llms.txt")]);
 }
 

@@ -21,9 +21,9 @@ import { parseArgs } from "node:util";
 import { asCount, fromRoot } from "../flag_values.ts";
 import { hasCommit, LAST_RELEASE, unpack } from "../releases.ts";
 import { ROOT } from "../runtimes.ts";
-import { Output } from "../test_output.ts";
-import type { TestFile } from "../test_plan.ts";
-import { ownState } from "../test_state.ts";
+import { Output } from "../test/output.ts";
+import type { TestFile } from "../test/plan.ts";
+import { ownState } from "../test/state.ts";
 import { ACCEPTED } from "./accepted.ts";
 import { isUnedited, publicTestsIn } from "./selection.ts";
 import { replaceSource } from "./tree.ts";
@@ -60,7 +60,7 @@ async function main(): Promise<boolean> {
   }
 
   // The release's own runner sets the variables that its tests read.
-  const { killAll, runFile }: typeof import("../test_file.ts") = await import(
+  const { killAll, runFile }: typeof import("../test/file.ts") = await import(
     pathToFileURL(join(root, "tools", "test_file.ts")).href
   );
   process.prependListener("exit", killAll);

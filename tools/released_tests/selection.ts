@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { pathsIn } from "../files.ts";
-import { readTestFile, type TestFile } from "../test_plan.ts";
+import { readTestFile, type TestFile } from "../test/plan.ts";
 import { entriesIn, isOfTests } from "./tree.ts";
 
 /** Tests of the project's own tools, and tests that take hours. */

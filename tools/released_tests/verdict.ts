@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Outcome } from "../test_file.ts";
+import type { Outcome } from "../test/file.ts";
 
 /** A test of the release that fails, although no correct program breaks. */
 export interface AcceptedFailure {

@@ -8,7 +8,7 @@ import { cp, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/pro
 import { dirname, join } from "node:path";
 import { pathsIn } from "../files.ts";
 import { binaryOf, ROOT } from "../runtimes.ts";
-import { step } from "../steps.ts";
+import { step } from "../check/steps.ts";
 import { deadLinks } from "./dead_links.ts";
 import { installTools } from "./install.ts";
 import { llmsText } from "./llms.ts";

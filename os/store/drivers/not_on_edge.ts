@@ -1,5 +1,5 @@
 /**
- * What stands in for the stores that need a process, in the package's build for the edge. See `tools/edge_build.ts`.
+ * What stands in for the stores that need a process, in the package's build for the edge. See `tools/build/edge.ts`.
  *
  * @module
  */

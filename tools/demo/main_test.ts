@@ -6,8 +6,8 @@ import { createConnection } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { spawnOn } from "../tests/support/processes.ts";
-import { NEEDS_POSIX } from "../tests/support/systems.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
+import { NEEDS_POSIX } from "../../tests/support/systems.ts";
 
 describe("the demo", () => {
   let directory: string;
@@ -20,7 +20,7 @@ describe("the demo", () => {
   const registries = async () => (await readdir(directory)).filter((name) => name.startsWith("muon-demo-"));
 
   test("shows a service and its clients on three runtimes", async () => {
-    await using demo = spawnOn("deno", "tools/demo.ts", { env: { TMPDIR: directory } });
+    await using demo = spawnOn("deno", "tools/demo/main.ts", { env: { TMPDIR: directory } });
     assert.equal(await demo.exited, 0, demo.stdout + demo.stderr);
     const at = (text: string) => {
       const index = demo.stdout.indexOf(text);
@@ -44,7 +44,7 @@ describe("the demo", () => {
   });
 
   test("takes its processes along when it is interrupted", { skip: NEEDS_POSIX }, async () => {
-    await using demo = spawnOn("deno", "tools/demo.ts", { env: { TMPDIR: directory } });
+    await using demo = spawnOn("deno", "tools/demo/main.ts", { env: { TMPDIR: directory } });
     const [, port] = await demo.ready(/deno \| +address +127\.0\.0\.1:(\d+)/);
     assert.equal((await registries()).length, 1);
     assert.equal(await demo.stop("SIGTERM"), 130);

@@ -7,7 +7,7 @@
 import { mkdir, symlink } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 import process from "node:process";
-import { which } from "./programs.ts";
+import { which } from "../programs.ts";
 
 /** What every test may use: Node, npm, and tools that even the smallest Debian has. */
 const ALWAYS =

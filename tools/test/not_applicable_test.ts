@@ -7,12 +7,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
-import { binaryOf, currentRuntime, runCommand, RUNTIMES } from "./runtimes.ts";
-import { runFile } from "./test_file.ts";
+import { binaryOf, currentRuntime, runCommand, RUNTIMES } from "../runtimes.ts";
+import { runFile } from "./file.ts";
 
 const IMPORTS = `import { describe, test } from "node:test";
 import { ifApplicable, notApplicable } from "${new URL(
-  "../testing/conformance/not_applicable.ts",
+  "../../testing/conformance/not_applicable.ts",
   import.meta.url,
 )}";
 const lacking = ifApplicable(async () => { await null; notApplicable('it lacks <a> & "b"'); });
@@ -96,7 +96,7 @@ describe("a test that does not apply", () => {
   }
 
   test("is counted in the summary of each runtime, and not in the last line", () => {
-    const { file, args, env } = runCommand(currentRuntime(), "tools/test.ts", [
+    const { file, args, env } = runCommand(currentRuntime(), "tools/test/main.ts", [
       `--root=${root}`,
       `--runtime=${RUNTIMES.join(",")}`,
       "--ci",

@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { before, describe, test } from "node:test";
 import process from "node:process";
 import { promisify } from "node:util";
-import { binaryOf, ROOT } from "./runtimes.ts";
+import { binaryOf, ROOT } from "../runtimes.ts";
 
 // A small project in the shape of this one. A line that ends in `//! rule` is one that the rule must complain about;
 // every other line must pass.
@@ -296,11 +296,11 @@ describe("the lint plugin", () => {
   before(async () => {
     const root = await mkdtemp(join(tmpdir(), "muon-lint-"));
     try {
-      await mkdir(join(root, "tools"));
+      await mkdir(join(root, "tools", "check"), { recursive: true });
       for (const name of ["floors.ts", "lint_plugin.ts", "lint_scope.ts"]) {
-        await copyFile(join(ROOT, "tools", name), join(root, "tools", name));
+        await copyFile(join(ROOT, "tools", "check", name), join(root, "tools", "check", name));
       }
-      const config = { lint: { plugins: ["./tools/lint_plugin.ts"], rules: { tags: [] } } };
+      const config = { lint: { plugins: ["./tools/check/lint_plugin.ts"], rules: { tags: [] } } };
       await writeFile(join(root, "deno.json"), JSON.stringify(config));
       for (const [file, text] of Object.entries(PROJECT)) {
         await mkdir(dirname(join(root, file)), { recursive: true });

@@ -5,10 +5,10 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parse } from "yaml";
-import { pathsIn } from "./files.ts";
-import { ROOT, RUNTIMES } from "./runtimes.ts";
-import { groupOf, GROUPS } from "./test_groups.ts";
-import { readTestFile, runtimesOf } from "./test_plan.ts";
+import { pathsIn } from "../files.ts";
+import { ROOT, RUNTIMES } from "../runtimes.ts";
+import { groupOf, GROUPS } from "./groups.ts";
+import { readTestFile, runtimesOf } from "./plan.ts";
 
 const read = (path) => readFileSync(join(ROOT, path), "utf8");
 const files = (await pathsIn(ROOT)).filter((path) => path.endsWith("_test.ts"))

@@ -10,11 +10,11 @@ import { mkdtemp, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { readReport, type Report } from "./junit.ts";
-import type { ProgramName } from "./programs.ts";
-import { type Command, ROOT, type Runtime, testCommand } from "./runtimes.ts";
-import { ownState } from "./test_state.ts";
-import { hasCode } from "../runtime/system/system_error.ts";
-import { killProcess } from "../toolkit/process/child_process.ts";
+import type { ProgramName } from "../programs.ts";
+import { type Command, ROOT, type Runtime, testCommand } from "../runtimes.ts";
+import { ownState } from "./state.ts";
+import { hasCode } from "../../runtime/system/system_error.ts";
+import { killProcess } from "../../toolkit/process/child_process.ts";
 
 /** How a file is run. */
 export interface RunOptions {

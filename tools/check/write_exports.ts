@@ -11,8 +11,8 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type Manifest, typesWithoutExports, withoutComments } from "./check_exports.ts";
-import { EDGE_EXPORTS, EDGE_FOLDER } from "./edge_build.ts";
-import { ROOT } from "./runtimes.ts";
+import { EDGE_EXPORTS, EDGE_FOLDER } from "../build/edge.ts";
+import { ROOT } from "../runtimes.ts";
 
 /** The member `paths`, up to the brace that closes it. The rest of the file has comments, so it is kept as text. */
 const PATHS = /^ {4}"paths": \{[^}]*\}/m;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { debianPackages, findProgram, type ProgramName, PROGRAMS } from "./programs.ts";
+import { debianPackages, findProgram, type ProgramName, PROGRAMS } from "../programs.ts";
 
 const missing = (Object.keys(PROGRAMS) as ProgramName[]).filter((name) => findProgram(name) === undefined);
 console.log(debianPackages(missing).join(" "));

@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
-import { without } from "./programs.ts";
-import { ROOT } from "./runtimes.ts";
-import { fromConda } from "./servers/install.ts";
+import { without } from "../programs.ts";
+import { ROOT } from "../runtimes.ts";
+import { fromConda } from "../servers/install.ts";
 
 test("actionlint accepts the workflow", { skip: without("micromamba") }, () => {
   const actionlint = join(fromConda("actionlint=1.7.12"), "bin", "actionlint");

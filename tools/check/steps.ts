@@ -7,7 +7,7 @@
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import process from "node:process";
-import { binaryOf, ROOT } from "./runtimes.ts";
+import { binaryOf, ROOT } from "../runtimes.ts";
 
 /** A program's path and its arguments. */
 export type Program = readonly [file: string, ...args: string[]];

@@ -10,7 +10,7 @@
  * @module
  */
 
-import { NOT_APPLICABLE } from "../testing/conformance/not_applicable.ts";
+import { NOT_APPLICABLE } from "../../testing/conformance/not_applicable.ts";
 
 /** The results of a test file. */
 export interface Report {

@@ -5,10 +5,10 @@
  */
 
 import process from "node:process";
-import { debianPackages, PROGRAMS } from "./programs.ts";
-import { RUNTIMES } from "./runtimes.ts";
-import type { Program } from "./servers/servers.ts";
-import type { Outcome } from "./test_file.ts";
+import { debianPackages, PROGRAMS } from "../programs.ts";
+import { RUNTIMES } from "../runtimes.ts";
+import type { Program } from "../servers/servers.ts";
+import type { Outcome } from "./file.ts";
 
 /** Time between two lines of progress in a log, in ms. A terminal has one line, which changes every second. */
 const LOG_EVERY = 10_000;

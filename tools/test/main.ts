@@ -9,7 +9,7 @@
  * ```
  *
  * `test` runs most files on one runtime. `test:all` is `--all`, and `--rest` leaves out of it what `test` runs. `test:long`
- * is `--long`. test_plan.ts says what each command runs, and test_groups.ts has the groups. A file that a part of its
+ * is `--long`. plan.ts says what each command runs, and groups.ts has the groups. A file that a part of its
  * path names runs on all its runtimes.
  *
  * What does not run counts as failed: a file without tests, and a file that fails outside of its tests or does not end in
@@ -32,13 +32,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { createBarePath } from "./bare_path.ts";
-import { pathsIn } from "./files.ts";
-import type { Runtime } from "./runtimes.ts";
-import { killAll, runFile } from "./test_file.ts";
-import { readTestFlags, type TestFlags } from "./test_flags.ts";
-import { groupOf } from "./test_groups.ts";
-import { Output } from "./test_output.ts";
-import { quickest, readTestFile, runtimesOf, type TestFile } from "./test_plan.ts";
+import { pathsIn } from "../files.ts";
+import type { Runtime } from "../runtimes.ts";
+import { killAll, runFile } from "./file.ts";
+import { readTestFlags, type TestFlags } from "./flags.ts";
+import { groupOf } from "./groups.ts";
+import { Output } from "./output.ts";
+import { quickest, readTestFile, runtimesOf, type TestFile } from "./plan.ts";
 
 /** Imports of the files that take longest: they start processes or servers, or run a conformance suite. */
 const SLOW = /from "[^"]*(processes\.ts|child_process|programs\.ts|support\/|conformance\/)/;

@@ -1,5 +1,5 @@
 /**
- * tools/test.ts loads this module before each test file on Deno. Deno's `node:test` ignores two kinds of errors and
+ * tools/test/main.ts loads this module before each test file on Deno. Deno's `node:test` ignores two kinds of errors and
  * lets the file pass: those that the file's own code throws once it has a test, and those thrown by a timer or a
  * listener. Bun and Node fail on them. This module writes them to the file that `MUON_TEST_UNCAUGHT` names.
  *

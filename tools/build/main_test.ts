@@ -7,10 +7,10 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
-import { spawnOn } from "../tests/support/processes.ts";
-import { builtPackage } from "../tests/support/package.ts";
-import { binaryOf, currentRuntime, ROOT } from "./runtimes.ts";
-import { NEEDS_POSIX } from "../tests/support/systems.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
+import { builtPackage } from "../../tests/support/package.ts";
+import { binaryOf, currentRuntime, ROOT } from "../runtimes.ts";
+import { NEEDS_POSIX } from "../../tests/support/systems.ts";
 
 const CONSUMER = `
 import { connect, createService, Method, Service } from "@muon/muon";

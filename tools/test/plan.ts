@@ -16,7 +16,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { type Runtime, RUNTIMES } from "./runtimes.ts";
+import { type Runtime, RUNTIMES } from "../runtimes.ts";
 
 /**
  * Which tests a command runs. `quick` and `rest` have no run in common, and are `all` together. `named` is for files that

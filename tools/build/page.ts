@@ -7,7 +7,7 @@
 import { build } from "esbuild";
 import { readFile } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { ROOT } from "./runtimes.ts";
+import { ROOT } from "../runtimes.ts";
 
 const PAGE = join(ROOT, "toolkit", "web", "page");
 

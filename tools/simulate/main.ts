@@ -7,8 +7,8 @@
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { SimulationError } from "../testing.ts";
-import { runWorld, summaryOf, WORLDS } from "../tests/worlds/worlds.ts";
+import { SimulationError } from "../../testing.ts";
+import { runWorld, summaryOf, WORLDS } from "../../tests/worlds/worlds.ts";
 
 const { values, positionals } = parseArgs({
   options: { seeds: { type: "string", default: "100" }, seed: { type: "string" } },

@@ -26,7 +26,7 @@ import {
   type Visitor,
 } from "./lint_scope.ts";
 
-const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
+const ROOT = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
 const TIME = "take time from Clock (runtime/system/clock.ts)";
 const CHANCE =

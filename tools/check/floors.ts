@@ -126,14 +126,14 @@ export function climbs(
   const no = (why: string) => `${from} may not import ${to}: ${why}`;
   if (to.startsWith("..")) return no("it lies outside of the project");
   if (here.floor === "none") {
-    return `${from} stands on no floor: move it, or give its folder a place in tools/floors.ts`;
+    return `${from} stands on no floor: move it, or give its folder a place in tools/check/floors.ts`;
   }
   if (here.floor === TOP) {
     return from.startsWith("examples/") && there.floor === "leaf"
       ? no("an example uses what a user has, mod.ts")
       : undefined;
   }
-  if (there.floor === "none") return no("that file stands on no floor (tools/floors.ts)");
+  if (there.floor === "none") return no("that file stands on no floor (tools/check/floors.ts)");
   if (here.floor === "leaf") {
     return there.floor === "leaf" || there.floor === 0
       ? undefined
@@ -160,7 +160,7 @@ export function climbs(
     );
   }
   if (!options.type && climbsLayers(from, to)) {
-    return no("within a floor, a folder imports only the folders of lower layers (tools/floors.ts)");
+    return no("within a floor, a folder imports only the folders of lower layers (tools/check/floors.ts)");
   }
   return undefined;
 }

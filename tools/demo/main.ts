@@ -16,8 +16,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setImmediate } from "node:timers/promises";
-import { type Spawned, spawnOn } from "../tests/support/processes.ts";
-import { ROOT, type Runtime } from "./runtimes.ts";
+import { type Spawned, spawnOn } from "../../tests/support/processes.ts";
+import { ROOT, type Runtime } from "../runtimes.ts";
 
 const SERVICE = "examples/greeter/main.ts";
 const CLIENT = "examples/greeter/client.ts";

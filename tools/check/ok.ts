@@ -10,7 +10,7 @@
 
 import { join } from "node:path";
 import process from "node:process";
-import { ROOT } from "./runtimes.ts";
+import { ROOT } from "../runtimes.ts";
 import { deno, step } from "./steps.ts";
 
 const args = process.argv.slice(2).filter((arg) => arg !== "--no-tests");
@@ -21,6 +21,6 @@ const tool = (name: string, ...rest: string[]) =>
 // Run every step, even after a failure, to report all problems at once.
 let good = await step("fmt", deno("fmt", "--check"));
 good = await step("lint", deno("lint")) && good;
-good = await step("check", tool("check.ts"), { shown: true }) && good;
-if (tests) good = await step("test", tool("test.ts", "--all", ...args), { shown: true }) && good;
+good = await step("check", tool("check/main.ts"), { shown: true }) && good;
+if (tests) good = await step("test", tool("test/main.ts", "--all", ...args), { shown: true }) && good;
 process.exit(good ? 0 : 1);

@@ -1,5 +1,5 @@
 /**
- * Reads the command line of the test runner. `test.ts` describes the flags.
+ * Reads the command line of the test runner. `main.ts` describes the flags.
  *
  * @module
  */
@@ -7,10 +7,10 @@
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { asCount, asRuntime, fromRoot } from "./flag_values.ts";
-import { ROOT, type Runtime, RUNTIMES } from "./runtimes.ts";
-import { GROUPS } from "./test_groups.ts";
-import type { Scope } from "./test_plan.ts";
+import { asCount, asRuntime, fromRoot } from "../flag_values.ts";
+import { ROOT, type Runtime, RUNTIMES } from "../runtimes.ts";
+import { GROUPS } from "./groups.ts";
+import type { Scope } from "./plan.ts";
 
 /** What the command line asks for. */
 export interface TestFlags {

@@ -10,8 +10,8 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { basename, dirname, join, relative } from "node:path";
 import process from "node:process";
-import { filesIn } from "./files.ts";
-import { ROOT } from "./runtimes.ts";
+import { filesIn } from "../files.ts";
+import { ROOT } from "../runtimes.ts";
 import { deno, step, tsc } from "./steps.ts";
 
 // The checkout lacks the packages of these examples. `tests/billing/` and `tests/conduit/` check their types.
@@ -30,7 +30,8 @@ for (const config of files.filter((file) => basename(file) === "tsconfig.json"))
   const project = folder === "" ? await withoutTests(config) : config;
   good = await step(`tsc -p ${folder || "."}`, tsc("-p", project, "--pretty", "false")) && good;
 }
-good = await step("exports", deno("run", "-A", "--no-check", join(ROOT, "tools", "check_exports.ts"))) &&
+good =
+  await step("exports", deno("run", "-A", "--no-check", join(ROOT, "tools", "check", "check_exports.ts"))) &&
   good;
 process.exit(good ? 0 : 1);
 

@@ -15,14 +15,14 @@ import { build as bundle, type BuildOptions, type Metafile, stop, transform } fr
 import { copyFile, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import process from "node:process";
-import { bundlePage } from "./build_page.ts";
-import { EDGE_CHUNKS, EDGE_EXPORTS, EDGE_FOLDER, EDGE_STARTS, forEdge } from "./edge_build.ts";
+import { bundlePage } from "./page.ts";
+import { EDGE_CHUNKS, EDGE_EXPORTS, EDGE_FOLDER, EDGE_STARTS, forEdge } from "./edge.ts";
 import { mergeChunks } from "./merge_chunks.ts";
-import { unbuiltFiles } from "./npm/unbuilt.ts";
+import { unbuiltFiles } from "../npm/unbuilt.ts";
 import { pruneDeclarations } from "./prune_declarations.ts";
 import { makeImportsStatic } from "./static_imports.ts";
-import { step } from "./steps.ts";
-import { currentRuntime, ROOT } from "./runtimes.ts";
+import { step } from "../check/steps.ts";
+import { currentRuntime, ROOT } from "../runtimes.ts";
 
 /** The programs in `package.json`. They are in the folder `bin`, and share the library's chunks. */
 const MAINS = ["toolkit/cli/muon.js", "toolkit/codegen/protoc_main.js"];
@@ -200,7 +200,7 @@ async function split() {
   return { folder, metafile: metafile! };
 }
 
-/** Writes the build of `edge_build.ts`. Users bundle it again, so only what their bundles all have is merged. */
+/** Writes the build of `edge.ts` in this folder. Users bundle it again, so only what their bundles all have is merged. */
 async function buildForEdge(): Promise<void> {
   const entries = Object.entries(exports).flatMap(([name, target]) =>
     typeof target !== "string" && EDGE_EXPORTS.test(name) ? target.default.replace("./dist/", "") : []

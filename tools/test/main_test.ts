@@ -7,8 +7,8 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
-import { spawnOn } from "../tests/support/processes.ts";
-import { currentRuntime, RUNTIMES } from "./runtimes.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
+import { currentRuntime, RUNTIMES } from "../runtimes.ts";
 
 const GOOD = `import { describe, test } from "node:test";
 import assert from "node:assert/strict";
@@ -19,7 +19,7 @@ describe("group", () => { test("one", () => {}); test("two", () => {}); });
 
 const PROGRAMS = `import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
-import { without } from "${new URL("programs.ts", import.meta.url)}";
+import { without } from "${new URL("../programs.ts", import.meta.url)}";
 `;
 
 /** A test that notes its start and its end in the file `order` of its folder. */
@@ -105,7 +105,7 @@ describe("the test runner", () => {
 
   const run = (...args: string[]) => runIn({}, ...args);
   const runIn = async (env: Readonly<Record<string, string>>, ...args: string[]) => {
-    await using runner = spawnOn("deno", "tools/test.ts", {
+    await using runner = spawnOn("deno", "tools/test/main.ts", {
       args: [`--root=${root}`, ...args],
       env: { CI: "", PATH: join(root, "bin") + delimiter + process.env.PATH, ...env },
     });

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { isDeepStrictEqual } from "node:util";
 import { importCycles } from "./import_cycles.ts";
-import { ROOT } from "./runtimes.ts";
+import { ROOT } from "../runtimes.ts";
 
 /** What is read of `package.json` and `deno.json`. */
 export interface Manifest {
