@@ -85,7 +85,7 @@ function controlLineBreaks({ renderer: { rules } }) {
     const render = rules[name];
     rules[name] = (tokens, at, ...rest) => {
       const token = tokens[at];
-      if (/^--?\w{1,32}$/.test(token.content)) token.attrSet("class", "flag");
+      if (/^--?[\w-]{1,32}$/.test(token.content)) token.attrSet("class", "flag");
       const html = render(tokens, at, ...rest);
       return token.content.length > 20 ? html.replaceAll(/(?<=\w)\/(?=\w)/g, "/<wbr>") : html;
     };
