@@ -1,3 +1,4 @@
+// test: heavy
 import { smoke } from "../smoke.ts";
 import question from "./question.ts";
 

@@ -1,4 +1,5 @@
 /** Calls that wait for the thread of a real service. `overload_long_test.ts` has the peaks. */
+// test: heavy
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";

@@ -1,4 +1,5 @@
 /** The Hono application of `web` covers methods, however they are called. */
+// test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";

@@ -1,4 +1,5 @@
 /** One request cannot stall or end a process. */
+// test: heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";

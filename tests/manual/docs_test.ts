@@ -5,6 +5,7 @@
  * (README's run as processes in examples_test.ts). What the snippets are to the compiler is checked once, on Deno.
  */
 // test: slow, on deno
+// test: heavy
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

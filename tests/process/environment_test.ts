@@ -1,4 +1,5 @@
 /** Services in surroundings that are not of their making: proxies, clusters, few files. */
+// test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm } from "node:fs/promises";

@@ -4,6 +4,7 @@
  */
 
 // test: once
+// test: heavy
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

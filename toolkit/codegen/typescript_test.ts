@@ -1,5 +1,6 @@
 /** The types of a running service, checked by the compiler where a caller uses them. */
 // test: slow, on bun
+// test: heavy
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

@@ -2,6 +2,7 @@
 // The package exports its types only under paths without ".js", and Deno does not look for them elsewhere.
 // @ts-types="@modelcontextprotocol/sdk/client/index"
 // test: slow, on bun
+// test: heavy
 import { Client } from "@modelcontextprotocol/sdk/client/index.js";
 // @ts-types="@modelcontextprotocol/sdk/client/stdio"
 import { StdioClientTransport } from "@modelcontextprotocol/sdk/client/stdio.js";

@@ -1,4 +1,5 @@
 /** `muon sidecar` over real ports. `tests/interop/sidecar_test.ts` runs it with Python and Go. */
+// test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync } from "node:fs";

@@ -1,5 +1,6 @@
 /** The demo shows what it should, and leaves nothing behind, whether it ends by itself or is interrupted. */
 // test: once
+// test: heavy
 import assert from "node:assert/strict";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { createConnection } from "node:net";

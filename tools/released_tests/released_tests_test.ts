@@ -116,7 +116,7 @@ test("a test that has only moved into a folder of tests/ is unedited", async () 
     "tests/elsewhere_test.ts": 'import { a } from "../mod.ts";',
   });
   const checkout = treeOf({
-    "tests/calls/moved_test.ts": 'import {\n  a,\n  b,\n} from "../../mod.ts";\ncheck(1);',
+    "tests/calls/moved_test.ts": '// test: heavy\nimport {\n  a,\n  b,\n} from "../../mod.ts";\ncheck(1);',
     "tests/calls/changed_test.ts": 'import { a } from "../../mod.ts";\ncheck(2);',
     "tests/calls/elsewhere_test.ts": 'import { a } from "../../plugin.ts";',
   });

@@ -54,7 +54,7 @@ export async function isUnedited(path: string, release: string, checkout: string
       textOf(join(release, file)),
       textOf(await placeIn(checkout, file)),
     ]);
-    if (withoutFolders(text) !== withoutFolders(current) || FINDS_FILES.test(text)) return false;
+    if (essenceOf(text) !== essenceOf(current) || FINDS_FILES.test(text)) return false;
     // The tools start servers and runtimes, and expect nothing.
     const helpers = importsOf(file, text).filter((one) => isOfTests(one) && !one.startsWith("tools/"));
     for (const helper of helpers) reached.add(helper);
@@ -75,12 +75,10 @@ function textOf(file: string): Promise<string> {
   return readFile(file, "utf8").catch(() => "");
 }
 
-/** Removes what a move changes: the way up in relative imports, and the line breaks that its length has caused. */
-function withoutFolders(text: string): string {
-  return text.replace(
-    /^import [^;]*;/gm,
-    (statement) => statement.replace(/(?<=")(\.\.?\/)+|,(?=\s*})|\s/g, ""),
-  );
+/** Removes the lines for the runner, and what a move changes: the way up in imports, and their line breaks. */
+function essenceOf(text: string): string {
+  return text.replace(/^\/\/ test: .*\n/gm, "")
+    .replace(/^import [^;]*;/gm, (statement) => statement.replace(/(?<=")(\.\.?\/)+|,(?=\s*})|\s/g, ""));
 }
 
 function importsOf(path: string, text: string): string[] {

@@ -1,5 +1,6 @@
 /** Tests that do not apply: what each runtime shows of them, and how the runner counts them. */
 // test: once
+// test: heavy
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

@@ -9,8 +9,8 @@
  * | `// test: slow, on node` | Node        |                        | the other two |
  * | `*_long_test.ts`         |             |                        | all three     |
  *
- * `// test: installs` moves a file from the first column to the second. `// test: alone` runs a file after the others,
- * with no file beside it. `// test: posix` skips a file on Windows.
+ * `// test: installs` and `// test: heavy` move a file from the first column to the second. `// test: alone` runs a file after
+ * the others, with no file beside it. `// test: posix` skips a file on Windows.
  *
  * @module
  */
@@ -34,13 +34,22 @@ export interface TestFile {
   readonly alone: boolean;
   /** Whether the file packs or installs the package, or builds a binary or a Go program. */
   readonly installs: boolean;
+  /** Whether the file takes several seconds of CPU time. */
+  readonly heavy: boolean;
   /** Whether the file needs Linux or macOS, for example for `sh` or signals. */
   readonly posix: boolean;
   /** The only runtime of a slow file outside of `test:long`. */
   readonly slowOn: Runtime | undefined;
 }
 
-const MARKS = ["once", "alone", "installs", "posix", ...RUNTIMES.map((runtime) => `slow, on ${runtime}`)];
+const MARKS = [
+  "once",
+  "alone",
+  "installs",
+  "heavy",
+  "posix",
+  ...RUNTIMES.map((runtime) => `slow, on ${runtime}`),
+];
 
 /** Each entry gets a fifth of the files in `test`. Node has one entry, because it takes longest to load a file. */
 const SHARES: readonly Runtime[] = ["deno", "deno", "bun", "bun", "node"];
@@ -61,6 +70,7 @@ export function readTestFile(path: string, text: string): TestFile {
     once: marks.includes("once"),
     alone: marks.includes("alone"),
     installs: marks.includes("installs"),
+    heavy: marks.includes("heavy"),
     posix: marks.includes("posix"),
     slowOn: RUNTIMES.find((runtime) => marks.includes(`slow, on ${runtime}`)),
   };
@@ -80,8 +90,8 @@ export function quickest(among: readonly Runtime[]): Runtime {
   return among.includes("bun") ? "bun" : among[0]!;
 }
 
-function quickRuntimes({ path, installs }: TestFile, all: readonly Runtime[]): readonly Runtime[] {
-  if (installs || all.length === 0) return [];
+function quickRuntimes({ path, installs, heavy }: TestFile, all: readonly Runtime[]): readonly Runtime[] {
+  if (installs || heavy || all.length === 0) return [];
   if (path.startsWith("adapters/")) return all;
   // The path alone decides, so that a new file moves no other file to another runtime.
   const hash = createHash("sha256").update(path).digest().readUInt32BE();

@@ -24,8 +24,19 @@ test("test, the rest of test:all and test:long run each file exactly once on eac
 });
 
 test("test runs the adapters on all runtimes, and each other file on one", () => {
-  for (const file of files.filter(({ path, installs }) => !installs && !path.endsWith("_long_test.ts"))) {
+  const ordinary = files.filter(({ path, installs, heavy }) =>
+    !installs && !heavy && !path.endsWith("_long_test.ts")
+  );
+  for (const file of ordinary) {
     assert.equal(on(file, "quick").length, file.path.startsWith("adapters/") ? 3 : 1, file.path);
+  }
+});
+
+test("test leaves the heavy files to the rest of test:all, and they are few", () => {
+  const heavy = files.filter((file) => file.heavy);
+  assert.ok(heavy.length > 0 && heavy.length < quick.length / 10, `${heavy.length} files`);
+  for (const file of heavy) {
+    assert.deepEqual([on(file, "quick"), on(file, "rest").length > 0], [[], true], file.path);
   }
 });
 

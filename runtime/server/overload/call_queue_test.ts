@@ -1,4 +1,5 @@
 // test: once
+// test: heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { burst, ModelNode, type Plan, type Result, steady } from "../../../tests/support/event_loop.ts";

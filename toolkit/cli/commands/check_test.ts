@@ -1,4 +1,5 @@
 /** `muon check FILE`, which starts the file with `--describe`. */
+// test: heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
