@@ -1,5 +1,5 @@
 /**
- * Describes muon.v1 messages as text, for tests and for the examples in `docs/reference/protocol.md`.
+ * Describes muon.v1 messages as text, for tests and for the examples in `contributing/protocol.md`.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * The marks and limits of packed CBOR. See "Packed CBOR" in `docs/reference/protocol.md`.
+ * The marks and limits of packed CBOR. See "Packed CBOR" in `contributing/protocol.md`.
  *
  * @module
  */

@@ -27,7 +27,7 @@ function assertRefused(bytes: Uint8Array, detail: RegExp): void {
 }
 
 test("the example of the protocol's reference is read", () => {
-  const page = readFileSync(new URL("../../../docs/reference/protocol.md", import.meta.url), "utf8");
+  const page = readFileSync(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
   const [, hex, value] = /```packed\n([^#]+)# (.+)\n```/.exec(page)!;
   assert.deepEqual(decodePacked(fromHex(hex!.replaceAll(/\s/g, "")), Infinity), JSON.parse(value!));
 });

@@ -1,5 +1,5 @@
 /**
- * The frame types of muon.v1, and the encoding of the longer payloads. See `docs/reference/protocol.md`.
+ * The frame types of muon.v1, and the encoding of the longer payloads. See `contributing/protocol.md`.
  *
  * @module
  */

@@ -1,6 +1,6 @@
 /**
  * Routes and metadata keys are sent once per connection. After that, a number refers to them. See "Values" in
- * `docs/reference/protocol.md`.
+ * `contributing/protocol.md`.
  *
  * @module
  */

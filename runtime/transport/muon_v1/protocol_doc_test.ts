@@ -16,9 +16,9 @@ interface Example {
 
 /** The messages in the page's block of hex. */
 async function examples(): Promise<Example[]> {
-  const page = await readFile(new URL("../../../docs/reference/protocol.md", import.meta.url), "utf8");
+  const page = await readFile(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
   const block = /```muon\n([\s\S]*?)```/.exec(page);
-  assert.ok(block !== null, "docs/reference/protocol.md has a block of examples");
+  assert.ok(block !== null, "contributing/protocol.md has a block of examples");
   return block[1]!.trim().split(/\n\n/).map((message) => {
     const [from, ...rest] = message.split("\n");
     return {
@@ -80,7 +80,7 @@ function render({ from, bytes, lines }: Example): string {
   return [from, ...digits, ...lines.map((line) => `# ${line}`)].join("\n");
 }
 
-describe("docs/reference/protocol.md", () => {
+describe("contributing/protocol.md", () => {
   test("the examples in protocol.md match a real conversation and its explanation", async () => {
     const said = await conversation();
     assert.equal((await examples()).map(render).join("\n\n"), said.map(render).join("\n\n"));
@@ -116,12 +116,12 @@ describe("docs/reference/protocol.md", () => {
       undefined,
     ]);
     assert.equal(end.calls[3]!.signal.reason.detail, "enough");
-    const page = await readFile(new URL("../../../docs/reference/protocol.md", import.meta.url), "utf8");
+    const page = await readFile(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
     assert.ok(page.includes(`call 3 has the \`traceparent\`\n\`${end.calls[1]!.traceparent}\``));
   });
 
   test("CREDIT, HEADER and a traced CALL, which that exchange had no need of, are as it says", async () => {
-    const page = await readFile(new URL("../../../docs/reference/protocol.md", import.meta.url), "utf8");
+    const page = await readFile(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
     const traced = /`(82 [\da-f ]+)` is CALL 1/.exec(page)![1]!;
     assert.deepEqual(new Explainer().explain(hex(traced)), [
       "CALL 1 TRACED a b c timeout=0 traceparent=00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01 body=",

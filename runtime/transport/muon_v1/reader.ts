@@ -6,7 +6,7 @@
 
 import { text } from "../../util/bytes.ts";
 
-/** The peer has violated the protocol in `docs/reference/protocol.md`. The connection is closed. */
+/** The peer has violated the protocol in `contributing/protocol.md`. The connection is closed. */
 export class ProtocolError extends Error {
   override readonly name = "ProtocolError";
 }

@@ -1,6 +1,6 @@
 /**
  * The state machine of one muon.v1 connection. It does no I/O: it receives messages and the time, and passes batches to
- * a {@link Wire}. See `docs/reference/protocol.md`.
+ * a {@link Wire}. See `contributing/protocol.md`.
  *
  * @module
  */

@@ -1,7 +1,7 @@
 /**
  * A caller's token is sent once per connection. After that, a number refers to it, so neither side encodes, decodes or
  * checks it again. The table only shortens frames: guards decide about each call as before. See "Stored tokens" in
- * `docs/reference/protocol.md`.
+ * `contributing/protocol.md`.
  *
  * @module
  */
