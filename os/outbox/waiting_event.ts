@@ -131,7 +131,7 @@ export function encodeWaiting(
     at,
   };
   checkSize(waiting, partsOf(how.context).broker?.can?.maxEvent);
-  partsOf(how.context).countWritten?.(topic.name);
+  partsOf(how.context).countWritten?.(topic.name, how.parent?.invocation?.service);
   return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
 }
 

@@ -395,13 +395,15 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     const { client, target } = this.#plan;
     target.stats ??= client.calls.of({ ...this.#made, listed: true });
     target.stats.succeed(at - this.#life.began);
+    target.stats.senders.count(this.parent?.service);
   }
 
   /** The call, for statistics and logs. */
   get #made(): MadeCall {
     const { service, attempt, node, traceparent } = this;
     const { endpoint, listed } = this.#route ?? { endpoint: this.endpoint, listed: false };
-    return { service, endpoint, listed, began: this.#life.began, attempt, node, traceparent };
+    const from = this.parent?.service;
+    return { service, endpoint, from, listed, began: this.#life.began, attempt, node, traceparent };
   }
 
   get #where(): Where {

@@ -11,6 +11,7 @@ import type { MuonError } from "../model/errors.ts";
 import type { Node } from "../model/record.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import { StatsTable } from "../model/stats_table.ts";
+import { Senders } from "../model/senders.ts";
 import { isSampled, traceIdOf } from "../model/trace.ts";
 import type { Clock } from "../system/clock.ts";
 import { type Logger, mayWrite, roundMs, writes } from "../system/log.ts";
@@ -22,6 +23,8 @@ export interface MadeCall {
   readonly service: string;
   /** Name of the endpoint on the wire. */
   readonly endpoint: string;
+  /** The service whose handler made the call. @default {no handler made it} */
+  readonly from?: string | undefined;
   /** Whether a record or a definition contains the endpoint. */
   readonly listed: boolean;
   /** When it began, in ms on the steady clock. */
@@ -40,6 +43,8 @@ export class MadeStats extends CallStats {
   retries = 0;
   readonly service: string;
   readonly endpoint: string;
+  /** The services that made the calls. */
+  readonly senders: Senders = new Senders();
 
   readonly #budget: RetryBudget;
 
@@ -115,8 +120,11 @@ export class MadeCalls {
     const { service, endpoint, traceparent } = call;
     const { status, detail, where: { node, attempts } = {} } = error;
     const ms = this.#clock.now() - call.began;
-    if (declaredOf(error) !== undefined) return this.of({ ...call, listed: true }).succeed(ms);
-    this.of(call).fail(status, ms);
+    const isDeclared = declaredOf(error) !== undefined;
+    const stats = this.of(isDeclared ? { ...call, listed: true } : call);
+    stats.senders.count(call.from, isDeclared ? undefined : status);
+    if (isDeclared) return stats.succeed(ms);
+    stats.fail(status, ms);
     this.#debug("outgoing call failed", call, error);
     // A call of a sampled trace has a span, which records the error.
     if (this.#recorder === undefined || isDebug(endpoint)) return;

@@ -32,6 +32,7 @@ import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames, LIMITS } from "../model/policy.ts";
 import { type AnySchema, schemaProblem, validate } from "../model/schema.ts";
+import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";
 import { withoutNull } from "../util/without_null.ts";
@@ -106,6 +107,8 @@ export interface TopicStats {
   readonly topic: string;
   /** Its publications to the broker. */
   readonly stats: CallStats;
+  /** The services that published its events, or wrote them to outboxes. */
+  readonly senders: Senders;
   /** The events that the process wrote to outboxes, and its publications from outboxes. @default {there are none} */
   outbox?: { written: number; relayed: number };
 }
@@ -113,7 +116,11 @@ export interface TopicStats {
 /** Publishes events. */
 export class Publisher {
   readonly #options: PublisherOptions;
-  readonly #stats = new StatsTable<TopicStats>((topic) => ({ topic, stats: new CallStats() }));
+  readonly #stats = new StatsTable<TopicStats>((topic) => ({
+    topic,
+    stats: new CallStats(),
+    senders: new Senders(),
+  }));
   readonly #traces: Traced;
   #warnedOfKey = false;
   #warnedOfRequired = false;
@@ -129,8 +136,9 @@ export class Publisher {
   }
 
   /** Counts an event that this process has written to an outbox, or has published from an outbox. */
-  countOutbox(topic: string, what: "written" | "relayed"): void {
+  countOutbox(topic: string, what: "written" | "relayed", writer?: string): void {
     const counts = this.#stats.of(topic, false);
+    counts.senders.count(writer);
     counts.outbox ??= { written: 0, relayed: 0 };
     counts.outbox[what]++;
   }
@@ -212,12 +220,16 @@ export class Publisher {
       // after `publish`.
       const run = captureContext(system.platform);
       const receipt = await untilAborted(Promise.resolve(run(handle, invocation)), signal) as Receipt;
-      this.#stats.of(name, receipt?.accepted > 0).stats.ok++;
+      const { stats, senders } = this.#stats.of(name, receipt?.accepted > 0);
+      stats.ok++;
+      senders.count(service);
       span?.end();
       return receipt;
     } catch (error) {
       const { status, detail } = MuonError.from(error);
-      this.#stats.of(name, false).stats.fail(status);
+      const { stats, senders } = this.#stats.of(name, false);
+      stats.fail(status);
+      senders.count(service, status);
       if (span !== undefined) span.end({ status, detail });
       else {
         const ms = system.clock.now() - started;

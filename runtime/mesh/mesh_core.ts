@@ -130,7 +130,7 @@ export class MeshCore implements Mesh, Outgoing {
         os: components.os,
         services,
         tls: options.tls,
-        countWritten: (topic) => this.#publisher.countOutbox(topic, "written"),
+        countWritten: (topic, writer) => this.#publisher.countOutbox(topic, "written", writer),
       },
       caller: this.#plainCaller(),
       brokerName: components.brokerName ?? (() => broker.name),
@@ -292,12 +292,12 @@ export class MeshCore implements Mesh, Outgoing {
     const counts = (stats: CallStats) => ({ requests: stats.ok + stats.errors, errors: stats.errors });
     return {
       calls: Array.from(this.#client.stats, (stats) => {
-        const { service, endpoint } = stats;
-        return { service, endpoint, ...counts(stats), ...mistakesOf(stats) };
+        const { service, endpoint, senders: { shares } } = stats;
+        return { service, endpoint, ...counts(stats), ...mistakesOf(stats), shares };
       }),
       published: Array.from(
         this.#publisher.stats,
-        ({ topic, stats, outbox }) => ({ topic, ...counts(stats), ...outbox }),
+        ({ topic, stats, outbox, senders: { shares } }) => ({ topic, ...counts(stats), ...outbox, shares }),
       ),
     };
   }

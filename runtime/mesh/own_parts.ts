@@ -17,8 +17,8 @@ export type OwnParts = Pick<Components, "broker" | "recorder" | "os"> & {
   readonly tls: DialTlsOptions | undefined;
   /** The services that the mesh belongs to. A mesh from `connect` has none. */
   readonly services?: readonly ServiceDefinition[] | undefined;
-  /** Counts an event that this process writes to an outbox. */
-  readonly countWritten: (topic: string) => void;
+  /** Counts an event that this process writes to an outbox. `writer` is the service whose handler writes it. */
+  readonly countWritten: (topic: string, writer: string | undefined) => void;
   /** Whether the resources are checked for the start of a service, and not for `/readyz`. */
   readonly isStarting?: () => boolean;
 };

@@ -16,6 +16,7 @@ import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema.ts";
 import { storedSchema } from "../model/stored_schema.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
+import type { Share } from "../model/senders.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { WorkflowDescription } from "../model/workflow.ts";
@@ -101,6 +102,8 @@ export interface Traffic {
     readonly requests: number;
     readonly errors: number;
     readonly mistakes?: Mistakes["mistakes"];
+    /** The calls that the process's other services have made. @default {there are none} */
+    readonly shares?: readonly Share[];
   }[];
   /** Published events. All services of the process share them. */
   readonly published: readonly {
@@ -111,6 +114,8 @@ export interface Traffic {
     readonly relayed?: number;
     /** Events that the process wrote to an outbox, also in transactions that were rolled back. @default {0} */
     readonly written?: number;
+    /** The events that the process's other services have published or written. @default {there are none} */
+    readonly shares?: readonly Share[];
   }[];
   /** Deliveries of events by subscription. */
   readonly handled: readonly {
@@ -385,9 +390,13 @@ function trafficOf(service: string, { traffic }: DebugInfo): Traffic {
   const { calls = [], published = [], handled = [] } = traffic?.() ?? {};
   const busiest = <T extends { readonly requests: number }>(rows: readonly T[]): readonly T[] =>
     rows.length <= MOST_ROWS ? rows : rows.toSorted((a, b) => b.requests - a.requests).slice(0, MOST_ROWS);
+  const withOthers = <T extends { readonly shares?: readonly Share[] }>({ shares = [], ...row }: T) => {
+    const others = shares.filter(({ from }) => from !== service);
+    return others.length === 0 ? row : { ...row, shares: others };
+  };
   return {
-    calls: busiest(calls.filter(({ endpoint }) => !isDebug(endpoint))),
-    published: busiest(published),
+    calls: busiest(calls.filter(({ endpoint }) => !isDebug(endpoint))).map(withOthers),
+    published: busiest(published).map(withOthers),
     handled: busiest(handled.filter((row) => row.service === service)),
   };
 }

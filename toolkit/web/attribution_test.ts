@@ -7,12 +7,13 @@ import { event, kv } from "../../os/mod.ts";
 import type { Stats } from "../../plugin.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
-import { eventually } from "../../tests/support/command.ts";
+import { eventually, runMuon } from "../../tests/support/command.ts";
 import { createGateway } from "../gateway/mod.ts";
 import { readCommandLine } from "../process/command_line.ts";
 import type { Update } from "./model.ts";
 import { Monitor } from "./monitor.ts";
 import { readStats } from "./stats.ts";
+import { Traffic } from "./traffic.ts";
 
 @Service("orders")
 class Orders {
@@ -86,6 +87,66 @@ test("an event of an outbox counts for the process that wrote it, and not for th
   assert.deepEqual(shown({ ...row, requests: 0, relayed: 0 }), [once]);
   assert.deepEqual(shown(once), [once], "a node of an earlier release");
 });
+
+for (const other of ["archive", "warehouse"]) {
+  test(`calls and events count for the service whose handler made them, in a process with ${other}`, async () => {
+    @Service("shop")
+    class Shop {
+      @Method()
+      async place(_, ctx) {
+        await ctx.client(other).keep();
+        await ctx.client(other).fail().catch(() => {});
+        await ctx.publish("placed", {});
+        await ctx.use(kv("totals", z.number())).set("1", 5, { publish: event("totalled", 5) });
+      }
+    }
+    @Service(other)
+    class Other {
+      @Method()
+      async keep(_, ctx) {
+        await ctx.publish("kept", {});
+      }
+
+      @Method()
+      fail() {
+        throw new Error("a bug");
+      }
+    }
+    const { clock, options } = virtualProcess();
+    await using both = createService(options).handle(Shop).handle(Other);
+    await both.start();
+    await both.call("shop", "Shop.Place");
+    await clock.advance(1_000);
+
+    const code = { system: options.system, broker: "memory" };
+    const { topics } = JSON.parse(await runMuon("events --json", { code }));
+    assert.deepEqual(
+      topics.map(({ topic, publishedBy, events }) => [topic, publishedBy, events]),
+      [["kept", [other], 1], ["placed", ["shop"], 1], ["totalled", ["shop"], 1]],
+    );
+
+    const counted = readStats(await both.call(other, "Debug.Stats"));
+    assert.deepEqual(
+      counted.calls.map((
+        { from, endpoint, requests, errors },
+      ) => [from, endpoint.split(".")[1], requests, errors]),
+      [
+        ["shop", "Keep", 1, 0],
+        ["shop", "Fail", 1, 1],
+        [undefined, "Place", 1, 0],
+      ],
+    );
+    const traffic = new Traffic();
+    traffic.add({ record: { name: other }, node: { id: "1" } }, counted, {
+      time: 1,
+      share: 1,
+      shared: false,
+    });
+    const shown = traffic.topics([], { subscription: () => undefined });
+    assert.deepEqual(shown.map(({ publishers }) => publishers), [[other], ["shop"], ["shop"]]);
+    assert.ok(traffic.edges(shown).some(({ from, to }) => from === "shop" && to === other));
+  });
+}
 
 test("the calls of a gateway count for the service with routes in its process", async () => {
   const { clock, options } = virtualProcess();

@@ -19,6 +19,12 @@ export interface Counts {
   readonly latency: readonly number[];
 }
 
+/** Says who has sent the calls or events of a row. */
+interface Sender {
+  /** Another service in the node's process. @default {the node's own service} */
+  readonly from?: string;
+}
+
 /** What a node counted since it started. */
 export interface Counted {
   /** Start of the process, in s since the epoch. */
@@ -29,8 +35,8 @@ export interface Counted {
   /** Upper bounds of {@link Counts.latency}, in s. */
   readonly buckets: readonly number[];
   readonly endpoints: ReadonlyMap<string, Counts>;
-  readonly calls: readonly Stats["traffic"]["calls"][number][];
-  readonly published: readonly Stats["traffic"]["published"][number][];
+  readonly calls: readonly (Stats["traffic"]["calls"][number] & Sender)[];
+  readonly published: readonly (Stats["traffic"]["published"][number] & Sender)[];
   readonly handled: readonly Stats["traffic"]["handled"][number][];
 }
 
@@ -55,6 +61,7 @@ export function readStats(value: unknown): Counted {
       const named = Object.fromEntries(texts) as Record<K, string>;
       return [{
         ...named,
+        ...typeof row.from === "string" && { from: row.from },
         requests: count(row.requests),
         errors: count(count(row.errors) - count(row.mistakes)),
       }];
@@ -66,17 +73,32 @@ export function readStats(value: unknown): Counted {
     inflight: count(stats.inflight),
     buckets: list(stats.buckets).map(count),
     endpoints: new Map(endpoints),
-    calls: rows(traffic.calls, ["service", "endpoint"]),
-    published: rows(list(traffic.published).flatMap(ownEvents), ["topic"]),
+    calls: rows(list(traffic.calls).flatMap(bySender), ["service", "endpoint"]),
+    published: rows(list(traffic.published).flatMap(ownEvents).flatMap(bySender), ["topic"]),
     handled: rows(traffic.handled, ["service", "topic", "queue"]),
   };
 }
 
 /** Counts an event of an outbox for the process that wrote it, and not for the process that relayed it. */
 function ownEvents(row: unknown): readonly unknown[] {
-  const { topic, requests, errors, relayed, written } = fields(row);
+  const { topic, requests, errors, relayed, written, shares } = fields(row);
   const own = count(requests) - count(relayed) + count(written);
-  return own > 0 ? [{ topic, requests: own, errors }] : [];
+  return own > 0 ? [{ topic, requests: own, errors, shares }] : [];
+}
+
+/** Splits a row into the shares of the process's other services, and the rest. */
+function bySender(row: unknown): readonly unknown[] {
+  const { shares: given, mistakes, ...whole } = fields(row);
+  const shares = list(given).map(fields);
+  if (shares.length === 0) return [row];
+  const rest = (of: "requests" | "errors") =>
+    shares.reduce((left, share) => left - count(share[of]), count(whole[of]));
+  return [
+    ...shares.map(({ from, requests, errors }) => ({ ...whole, from, requests, errors })),
+    ...rest("requests") > 0
+      ? [{ ...whole, mistakes, requests: rest("requests"), errors: rest("errors") }]
+      : [],
+  ];
 }
 
 /** The fields of an object; none, if it is something else. */

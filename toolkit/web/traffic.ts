@@ -61,11 +61,16 @@ export class Traffic {
       this.#handled.add({ service, topic, queue }, row, at);
     }
     if (shared) return;
-    for (const [to, rows] of Map.groupBy(calls, (call) => call.service)) {
-      this.#calls.add({ from: service, to }, sumOf(rows), at);
+    const senderOf = ({ from = service }: { readonly from?: string }) => from;
+    for (const [from, made] of Map.groupBy(calls, senderOf)) {
+      for (const [to, rows] of Map.groupBy(made, (call) => call.service)) {
+        this.#calls.add({ from, to }, sumOf(rows), at);
+      }
     }
-    for (const [topic, rows] of Map.groupBy(published, (row) => row.topic)) {
-      this.#published.add({ service, topic }, sumOf(rows), at);
+    for (const [from, sent] of Map.groupBy(published, senderOf)) {
+      for (const [topic, rows] of Map.groupBy(sent, (row) => row.topic)) {
+        this.#published.add({ service: from, topic }, sumOf(rows), at);
+      }
     }
   }
 

@@ -3,6 +3,7 @@ import type { CommandLine, Description, Stats } from "../../process/command_line
 import { breakingChanges, type EndpointDescription, type ServiceRecord } from "../../../plugin.ts";
 import { type DataChange, dataChanges } from "../../../runtime/model/data_changes.ts";
 import { isVoid, type Schema } from "../../inspect/json_schema.ts";
+import { readStats } from "../../web/stats.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
 import { namesFile } from "../described_services.ts";
@@ -210,7 +211,7 @@ async function callersOf(io: Io, line: Line): Promise<ReadonlyMap<string, readon
       signal: io.signal,
     })
   ) {
-    const calls = Array.isArray(value?.traffic?.calls) ? value.traffic.calls : [];
+    const calls = readStats(value).calls.filter(({ from }) => from === undefined);
     for (const { service, endpoint } of calls) {
       const key = `${service} ${endpoint}`;
       callers.set(key, (callers.get(key) ?? new Set()).add(`${record.name} ${record.version}`));

@@ -139,9 +139,9 @@ async function publishersOf(
   const own = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
   const found = new Map<string, Publishers>();
   for (const { record, value } of await eachNode<Stats>(line, own, { endpoint: "Debug.Stats", signal })) {
-    for (const { topic, requests } of readStats(value).published) {
+    for (const { topic, requests, from = record.name } of readStats(value).published) {
       const all = found.get(topic) ?? { services: new Set(), events: 0, rate: 0 };
-      all.services.add(record.name);
+      all.services.add(from);
       all.events += requests;
       all.rate += requests / Math.max(1, value!.uptime);
       found.set(topic, all);
