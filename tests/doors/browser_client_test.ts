@@ -156,4 +156,8 @@ test("a page of another origin calls through muon api", { skip: without("chromiu
   await page.addScriptTag({ content: script });
   const refused = `muon.createClient("seats", { url: "${url}" }).hold().catch((error) => error.message)`;
   assert.match(await page.evaluate(refused), /^\[unavailable\].*--api_cors/);
+
+  await page.evaluate(`globalThis.fetch = () => Promise.reject(new TypeError("Failed to fetch")); null`);
+  const sameSite = `muon.createClient("seats", { url: "/" }).hold().catch((error) => error.detail)`;
+  assert.equal(await page.evaluate(sameSite), "the connection to /seats/hold has failed: check the network");
 });

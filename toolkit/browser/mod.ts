@@ -104,7 +104,9 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
   const late = () => stop(new CallError("deadline_exceeded", `no response within ${timeout} ms`));
   const timer = timeout <= MAX_TIMER ? setTimeout(late, timeout) : undefined;
   const fail = (cause: unknown): never => {
-    const detail = `the connection to ${url} has failed: check the network, and the gateway's --api_cors`;
+    // A browser does not say whether CORS was the cause. For a path on the page's own site, CORS plays no part.
+    const cors = /^\/[^/]/.test(url) ? "" : ", and the gateway's --api_cors";
+    const detail = `the connection to ${url} has failed: check the network${cors}`;
     stop(cause instanceof CallError ? cause : new CallError("unavailable", detail, { cause }));
     throw control.signal.reason;
   };
