@@ -136,6 +136,28 @@ test("the answers of a method with few calls do not hide that the calls of anoth
   assert.deepEqual(calls(), [10, 1]);
 });
 
+test("another method waits behind the method that fills a connection, though a third has few calls there", async () => {
+  const { call, calls, connections, clock } = createPool();
+  await call("Write", { times: ROOM });
+  connections[0].inflight = 16;
+  for (const endpoint of ["Write", "Write", "Ping"]) {
+    countUnanswered(connections[0], { service: "feed", endpoint }, clock);
+  }
+  await call("Commit");
+  assert.deepEqual(calls(), [17]);
+});
+
+test("the count of unanswered calls leaves no timer once they are answered", async () => {
+  const clock = new VirtualClock();
+  const connection = Object.assign(new FakeConnection(), { inflight: ROOM });
+  const ends = [1, 2].map(() => countUnanswered(connection, { service: "feed", endpoint: "Write" }, clock));
+  for (const left of [1, 0]) {
+    ends.pop()();
+    await clock.advance(FLOW_CHECK);
+    assert.equal(clock.pending, left);
+  }
+});
+
 test("methods that connect at once keep the limit of a node, and the rest use connections with room", async () => {
   const { call, calls } = createPool();
   await call("Hang", { times: ROOM });

@@ -16,7 +16,7 @@ for (const { commit, folder, skip } of releasesSince("d510b07").map(release)) {
   for (const transport of commit === "d510b07" ? ["ws"] : ["ws", "grpc"]) {
     test(`${transport}: a node of ${commit} serves streams over extra connections`, { skip }, async () => {
       await using feed = await startFeed(transport, { node: await load() });
-      const streams = await openStreams(COUNT, () => feed.call("Feed"));
+      const streams = await openStreams(COUNT, () => feed.client.feed());
       await feed.call("Publish");
       for (const stream of streams) assert.equal((await stream.next()).value, "news");
       assert.equal(feed.state.peers.size, Math.ceil(COUNT / LIMITS.maxStreams));

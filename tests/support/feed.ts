@@ -106,6 +106,8 @@ export async function startFeed(
   const how = node === caller ? {} : { address: scheme + service.address };
   return Object.assign(stack.move(), {
     state,
+    /** A call by address knows only from this client's definition that a method streams. */
+    client: mesh.client(caller.definitionOf(createFeed(caller, state).constructor), how),
     call: (method: string) => mesh.call("feed", `Feed.${method}`, undefined, how),
   });
 }
