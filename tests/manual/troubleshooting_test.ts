@@ -11,8 +11,9 @@ import { promisify } from "node:util";
 import { build, stop } from "esbuild";
 import * as z from "zod";
 import { connect, createService, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
-import { allow, Every, Workflow, workflows } from "../../os/mod.ts";
+import { allow, auth, Every, Workflow, workflows } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, simulate, VirtualClock } from "../../testing.ts";
+import { createClient } from "../../toolkit/browser/mod.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 
 @Service("shop")
@@ -194,8 +195,17 @@ const MISTAKES = {
     callError((shop) => shop.echo("a".repeat(5 * 2 ** 20))),
   "internal error …": () => httpError("Fail"),
   "pages of … may not call this service": () => httpError("Echo", { origin: "http://localhost:5173" }),
+  "the connection to … has failed": async () => {
+    const stopped = await withShop((_, { address }) => address);
+    return await messageOf(createClient("shop", { url: `http://${stopped}` }).echo("a"));
+  },
   "Cannot call … without a token": () => httpError("Secret"),
   "the token is not valid": () => httpError("Secret", { authorization: "Bearer wrong" }),
+  "created a signing key in the store": () =>
+    logOf(async (options) => {
+      await using mesh = await connect(options);
+      await mesh.use(auth).issue({ id: "ada" });
+    }),
   "the setting … is missing": () =>
     startError({ uses: [{ name: "sql", open: ({ setting }) => setting("sql") }] }),
   "this node is not ready": () =>
