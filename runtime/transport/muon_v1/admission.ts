@@ -6,38 +6,77 @@
  * @module
  */
 
+import { type Link, LinkedList } from "../../util/linked_list.ts";
+
 /** A message that may have to wait before its first part is sent. */
 export interface Large {
   /** Called when the message may be sent. */
   admitted(): void;
 }
 
+/** A message that waits, and its size. */
+interface Waiting {
+  readonly message: Large;
+  readonly bytes: number;
+}
+
 /** Messages of up to 1/16 of the receiver's limit are medium-sized. A quarter of the limit is reserved for them. */
 const MEDIUM = 16;
 
-/** A queue for messages of similar size: first come, first served. */
+/** How many of the newest messages start first for each old message that is too late, and the most that may. */
+export const OVERTAKERS: { readonly each: number; readonly most: number } = { each: 8, most: 128 };
+
+/**
+ * A queue for messages of similar size: first come, first served, until one misses its deadline. The connection then
+ * carries less than it gets, and each message would start just too late. So the newest messages go first for a while.
+ */
 class Lane {
   room = 0;
-  readonly #waiting = new Map<Large, number>();
+  readonly #waiting = new LinkedList<Waiting>();
+  readonly #links = new Map<Large, Link<Waiting>>();
+  /** The messages that are being sent, and that were the oldest when they started after a wait. */
+  readonly #startedInOrder = new Set<Large>();
+  #overtakers = 0;
   #used = 0;
 
   enter(message: Large, bytes: number): boolean {
-    if (this.#waiting.size === 0 && this.#used + bytes <= this.room) {
-      this.#used += bytes;
-      return true;
+    if (this.#waiting.size === 0) {
+      this.#overtakers = 0;
+      if (this.#used + bytes <= this.room) {
+        this.#used += bytes;
+        return true;
+      }
     }
-    this.#waiting.set(message, bytes);
+    this.#links.set(message, this.#waiting.add({ message, bytes }));
     return false;
   }
 
-  leave(message: Large, bytes: number): void {
-    if (!this.#waiting.delete(message)) this.#used -= bytes;
-    for (const [next, size] of this.#waiting) {
-      if (this.#used + size > this.room) return;
-      this.#waiting.delete(next);
-      this.#used += size;
-      next.admitted();
+  leave(message: Large, bytes: number, isLate: boolean): void {
+    const link = this.#links.get(message);
+    // Only old messages count, so that a message without a deadline is not passed for ever.
+    const isOld = link === undefined ? this.#startedInOrder.delete(message) : link === this.#waiting.first;
+    if (isLate && isOld) this.#overtakers = Math.min(OVERTAKERS.most, this.#overtakers + OVERTAKERS.each);
+    if (link === undefined) this.#used -= bytes;
+    else this.#remove(link);
+    this.#startWhatFits();
+  }
+
+  #startWhatFits(): void {
+    while (this.#waiting.size > 0) {
+      const link = this.#overtakers > 0 ? this.#waiting.last! : this.#waiting.first!;
+      const { message, bytes } = link.value;
+      if (this.#used + bytes > this.room) return;
+      if (this.#overtakers > 0) this.#overtakers--;
+      else this.#startedInOrder.add(message);
+      this.#remove(link);
+      this.#used += bytes;
+      message.admitted();
     }
+  }
+
+  #remove(link: Link<Waiting>): void {
+    this.#links.delete(link.value.message);
+    this.#waiting.delete(link);
   }
 }
 
@@ -71,9 +110,13 @@ export class Admission {
     return false;
   }
 
-  /** Called once for each {@link Admission.enter}, when the message is completely sent or was dropped. */
-  leave(message: Large, bytes: number): void {
-    if (!this.#early.delete(message)) this.#lane(bytes).leave(message, bytes);
+  /**
+   * Called once for each {@link Admission.enter}, when the message is completely sent or was dropped.
+   *
+   * @param isLate Whether it was dropped at its call's deadline.
+   */
+  leave(message: Large, bytes: number, isLate = false): void {
+    if (!this.#early.delete(message)) this.#lane(bytes).leave(message, bytes, isLate);
   }
 
   #lane(bytes: number): Lane {

@@ -209,7 +209,7 @@ export class Outbox implements Large, Sendable {
     const length = this.#large;
     this.#large = 0;
     this.#barred = false;
-    this.#sender.admission.leave(this, length);
+    this.#sender.admission.leave(this, length, this.#error?.status === "deadline_exceeded");
   }
 
   #push(chunk: Chunk): void {
