@@ -18,9 +18,9 @@ type Tried = readonly string[] | undefined;
 
 /** Picks a node. Returns `undefined` if the call has to wait, for the registry or for the schemas of a version. */
 export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
-  const { client: { selector, near }, options, target } = plan;
+  const { client: { selector }, options, target } = plan;
   if (options?.address !== undefined) return pickOfAddress(options.address, options.transport);
-  const nearby = near?.(contextOf(plan, tried));
+  const nearby = pickNear(plan, tried);
   if (nearby !== undefined) return nearby;
   if (selector.ready(target.service) !== undefined || unchecked(plan) !== undefined) return undefined;
   return pickKnown(plan, tried);
@@ -33,12 +33,21 @@ export async function pickLater(plan: CallPlan, tried: Tried, signal: AbortSigna
   for (let checked = unchecked(plan); checked !== undefined; checked = unchecked(plan)) {
     await untilAborted(checked, signal);
   }
-  return pickKnown(plan, tried);
+  // The process may have begun to stop meanwhile.
+  return pickNear(plan, tried) ?? pickKnown(plan, tried);
 }
 
 /** Whether the selector knows another node for the call. */
 export function knowsAnother(plan: CallPlan, tried: Tried): boolean {
   return plan.client.selector.untried(contextOf(plan, tried));
+}
+
+/**
+ * Picks a node in this process. Like the selector, it picks a node that has failed if no other is left: the node may only
+ * have closed its port, because its stop began while the call was on its way.
+ */
+function pickNear(plan: CallPlan, tried: Tried): Pick | undefined {
+  return plan.client.near?.(contextOf(plan, tried && knowsAnother(plan, tried) ? tried : undefined));
 }
 
 function pickKnown(plan: CallPlan, tried: Tried): Pick {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect as dial } from "node:net";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import {
   connect,
@@ -14,6 +15,8 @@ import {
   SILENT,
 } from "../../mod.ts";
 import type { MuonError } from "../../mod.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
+import { ownSystem } from "../../testing/conformance/own_adapter.ts";
 
 /** Long enough that a test which waits for it fails. */
 const NEVER = 600_000;
@@ -149,4 +152,66 @@ test("a stop answers each request that is on its way over HTTP", async () => {
   });
   await service.stop();
   assert.deepEqual((await Promise.all(answers)).filter((answered) => !answered), []);
+});
+
+describe("a handler's call to its own process succeeds if the stop begins", () => {
+  @Service("stock")
+  class Stock {
+    @Method()
+    count() {
+      return 3;
+    }
+  }
+
+  @Service("shop")
+  class Shop {
+    @Method()
+    buy(_, ctx) {
+      return this.handle(ctx);
+    }
+  }
+
+  /** Begins the stop. Resolves when the node has left the registry and has told its callers to go. */
+  async function stopDuring(service, ctx) {
+    void service.stop();
+    await aborted(ctx.stopping);
+    await sleep(50);
+  }
+
+  async function buy(handle, more) {
+    const shop = new Shop();
+    const service = createService({ ...options, ...more }).handle(Stock).handle(shop);
+    shop.handle = (ctx) => handle(ctx, () => stopDuring(service, ctx));
+    await service.start();
+    try {
+      return await service.call("shop", "Shop.Buy");
+    } finally {
+      await service.stop();
+    }
+  }
+
+  test("after the call has picked its connection", async () => {
+    const count = await buy((ctx, stop) =>
+      ctx.call("stock", "Stock.Count", undefined, { credentials: () => stop().then(() => ({})) })
+    );
+    assert.equal(count, 3);
+  });
+
+  test("while the call waits for the registry", async () => {
+    const memory = createMemoryRegistry({ system: await ownSystem() });
+    const gone = Promise.withResolvers();
+    async function* watch(how) {
+      if (how?.service === "stock") await gone.promise;
+      yield* memory.watch(how);
+    }
+    const registry = new Proxy(memory, {
+      get: (_, key) => key === "watch" ? watch : memory[key]?.bind?.(memory) ?? memory[key],
+    });
+    const count = await buy((ctx, stop) => {
+      const counted = ctx.call("stock", "Stock.Count");
+      void stop().then(gone.resolve);
+      return counted;
+    }, { registry });
+    assert.equal(count, 3);
+  });
 });
