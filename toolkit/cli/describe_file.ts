@@ -66,6 +66,6 @@ export async function describeFile<T>(
     });
   }
   throw new CommandError(`${file} does not describe a service`, {
-    next: "pass the entry file that starts the services with run(…), which knows --describe",
+    next: "start its services with run(…), which knows --describe",
   });
 }
