@@ -176,7 +176,7 @@ class RegistrySelector implements Selector {
       throw this.#refused(call, nobodyKnown(call, registry));
     }
     watch.used = true;
-    const strategy = call.strategy === undefined ? this.#strategy : this.#strategyOf(call);
+    const strategy = this.#strategyOf(call);
     const eligible = watch.nodes.eligible(call, strategy.subset !== true);
     if (eligible.classes.length === 0) {
       this.#refuseVersions(call, watch.nodes.all);
@@ -214,7 +214,7 @@ class RegistrySelector implements Selector {
     if (watch === undefined || watch.nodes.all.length === 0) {
       return decisionIn(nobodyKnown(call, { ...registry, ...this.#skipped(call.service) }));
     }
-    const strategy = call.strategy === undefined ? this.#strategy : this.#strategyOf(call);
+    const strategy = this.#strategyOf(call);
     const eligible = watch.nodes.eligible(call, strategy.subset !== true);
     return eligible.classes.length === 0
       ? decisionIn(noneFits(call, this.#filters, watch.nodes.all, registry))
@@ -222,7 +222,7 @@ class RegistrySelector implements Selector {
   }
 
   untried(call: PickContext): boolean {
-    const strategy = call.strategy === undefined ? this.#strategy : this.#strategyOf(call);
+    const strategy = this.#strategyOf(call);
     const eligible = this.#watches.get(call.service)?.nodes.eligible(call, strategy.subset !== true);
     // Nodes that were tried are eligible only if no other is left.
     const node = eligible?.classes[0]?.nodes[0];
@@ -235,9 +235,9 @@ class RegistrySelector implements Selector {
     return watch === undefined || watch.nodes.all.length === 0 ? Promise.resolve() : watch.refresh();
   }
 
-  /** The strategy that a call asks for. */
+  /** The strategy that a call asks for, or else the selector's own. */
   #strategyOf({ strategy, service, endpoint }: PickContext): Strategy {
-    if (typeof strategy !== "string") return strategy!;
+    if (typeof strategy !== "string") return strategy ?? this.#strategy;
     let known = this.#strategies.get(strategy);
     if (known === undefined) {
       try {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isError } from "../model/errors.ts";
+import { isError, textOf } from "../model/errors.ts";
 import type { PeerTlsOptions, Platform } from "./platform.ts";
 
 /**
@@ -107,4 +107,10 @@ export function neverConnected(error: unknown): boolean {
   return /client error \(Connect\)|TLS handshake failed|wrong version number|packet length too long/.test(
     error.message,
   ) || neverConnected(error.cause);
+}
+
+/** Returns the text of an error of `fetch`. Node's only says "fetch failed", and has the reason in its cause. */
+export function whyFetchFailed(error: unknown): string {
+  if (!isError(error)) return textOf(error);
+  return isError(error.cause) ? `${error.message}: ${error.cause.message}` : error.message;
 }

@@ -5,7 +5,7 @@
  */
 
 import type { Clock, Timer } from "../../system/clock.ts";
-import { isError, textOf } from "../../model/errors.ts";
+import { whyFetchFailed } from "../../system/fetch.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Subscriber } from "./wire.ts";
 
@@ -220,7 +220,7 @@ export class Sender {
         }
         // The first failure may come from a reused connection that the other side has closed.
         if (again) continue;
-        const reason = reasonOf(error);
+        const reason = whyFetchFailed(error);
         this.#missed(subscriber, "subscriber cannot be reached", reason);
         return { type: "gone", reason };
       }
@@ -252,10 +252,4 @@ function detailOf(text: string): string {
     // Not JSON: return the text.
   }
   return text.slice(0, 200);
-}
-
-function reasonOf(error: unknown): string {
-  if (!isError(error)) return textOf(error);
-  // Node's `fetch` only says "fetch failed". The reason is in the cause.
-  return isError(error.cause) ? `${error.message}: ${error.cause.message}` : error.message;
 }

@@ -6,8 +6,8 @@
 
 import { readBody, tooLarge } from "../../util/body.ts";
 import type { Clock } from "../../system/clock.ts";
-import { isError, MuonError, textOf, type Where } from "../../model/errors.ts";
-import { neverConnected } from "../../system/fetch.ts";
+import { MuonError, type Where } from "../../model/errors.ts";
+import { neverConnected, whyFetchFailed } from "../../system/fetch.ts";
 import type { Peer } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
 import { headersRefusal } from "../metadata_limit.ts";
@@ -308,16 +308,10 @@ function unreachable(
   cause: unknown,
   { where, notProcessed }: { readonly where: Where; readonly notProcessed: boolean },
 ): MuonError {
-  return new MuonError("unavailable", `no response from ${where.address}: ${reasonOf(cause)}`, {
+  return new MuonError("unavailable", `no response from ${where.address}: ${whyFetchFailed(cause)}`, {
     id: "muon.http",
     where,
     notProcessed,
     cause,
   });
-}
-
-function reasonOf(error: unknown): string {
-  if (!isError(error)) return textOf(error);
-  // Node's fetch throws "fetch failed", with the reason as its cause.
-  return isError(error.cause) ? `${error.message}: ${error.cause.message}` : error.message;
 }
