@@ -18,9 +18,9 @@ type Tried = readonly string[] | undefined;
 
 /** Picks a node. Returns `undefined` if the call has to wait, for the registry or for the schemas of a version. */
 export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
-  const { client: { selector }, options, target } = plan;
+  const { client: { selector, near }, options, target } = plan;
   if (options?.address !== undefined) return pickOfAddress(options.address, options.transport);
-  const nearby = pickNear(plan, tried);
+  const nearby = near?.(contextOf(plan, tried));
   if (nearby !== undefined) return nearby;
   if (selector.ready(target.service) !== undefined || unchecked(plan) !== undefined) return undefined;
   return pickKnown(plan, tried);
@@ -33,8 +33,7 @@ export async function pickLater(plan: CallPlan, tried: Tried, signal: AbortSigna
   for (let checked = unchecked(plan); checked !== undefined; checked = unchecked(plan)) {
     await untilAborted(checked, signal);
   }
-  // The process may have begun to stop meanwhile.
-  return pickNear(plan, tried) ?? pickKnown(plan, tried);
+  return pickKnown(plan, tried);
 }
 
 /** Whether the selector knows another node for the call. */
@@ -42,15 +41,10 @@ export function knowsAnother(plan: CallPlan, tried: Tried): boolean {
   return plan.client.selector.untried(contextOf(plan, tried));
 }
 
-/**
- * Picks a node in this process. Like the selector, it picks a node that has failed if no other is left: the node may only
- * have closed its port, because its stop began while the call was on its way.
- */
-function pickNear(plan: CallPlan, tried: Tried): Pick | undefined {
-  return plan.client.near?.(contextOf(plan, tried && knowsAnother(plan, tried) ? tried : undefined));
-}
-
 function pickKnown(plan: CallPlan, tried: Tried): Pick {
+  // If the process has begun to stop during the call, its own node may have failed only because its port is closed.
+  const nearby = plan.client.near?.(contextOf(plan, knowsAnother(plan, tried) ? tried : undefined));
+  if (nearby !== undefined) return nearby;
   const { service, versions } = plan.target;
   if (service.startsWith(DATABASES)) refuseDatabase(plan);
   const pick = plan.client.selector.pick(contextOf(plan, tried));

@@ -214,4 +214,13 @@ describe("a handler's call to its own process succeeds if the stop begins", () =
     }, { registry });
     assert.equal(count, 3);
   });
+
+  test("and the own node is full, while another node has room", async () => {
+    await using other = createService(options).handle(Stock);
+    await other.start();
+    const count = await buy((ctx, stop) => stop().then(() => ctx.call("stock", "Stock.Count")), {
+      maxConcurrentCalls: 1,
+    });
+    assert.equal(count, 3);
+  });
 });
