@@ -15,6 +15,7 @@ import type {
   HostOptions,
   MessageSocket,
   Peer,
+  PipeliningPeer,
   Protocol,
   RequestHead,
 } from "../../runtime/system/host.ts";
@@ -172,15 +173,26 @@ class BunSocket extends EventSocket implements MessageSocket {
  * The client of a request. Its address is read only when needed, as that is slow. Bun knows it until the request is
  * answered.
  */
-class BunPeer implements Peer {
+class BunPeer implements PipeliningPeer {
   /** Released when the address is read. Otherwise a WebSocket would keep its request in memory. */
   #request: Request | undefined;
   readonly #server: BunServer<Data>;
+  readonly #hasUserAgent: boolean;
   #address = "";
 
   constructor(request: Request, server: BunServer<Data>) {
     this.#request = request;
     this.#server = server;
+    this.#hasUserAgent = request.headers.has("user-agent");
+  }
+
+  /**
+   * Bun does not show whether a request follows, and {@link https://github.com/oven-sh/bun/pull/38128 | cannot hold it}.
+   * Browsers, `fetch` and the usual HTTP libraries name themselves, and do not pipeline. Load generators and bare
+   * sockets, which may pipeline, do not name themselves.
+   */
+  get mayPipeline(): boolean {
+    return !this.#hasUserAgent;
   }
 
   get address(): string {

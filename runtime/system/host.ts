@@ -15,6 +15,12 @@ export interface Peer {
   readonly identity?: string | undefined;
 }
 
+/** A peer of a server that closes the connection if a pipelined request arrives before the last response is complete. */
+export interface PipeliningPeer extends Peer {
+  /** Whether the client may have sent its next request already. @default {false} */
+  readonly mayPipeline?: boolean;
+}
+
 /** Callbacks of a {@link MessageSocket}. */
 export interface MessageSocketEvents {
   /** Called for each binary message. The receiver owns the bytes. */

@@ -2,6 +2,8 @@
 // test: heavy
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
+import { connect as connectTcp } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Hono } from "hono";
@@ -99,6 +101,61 @@ test("a health check overtakes the calls that wait", async () => {
   assert.ok(node.started.length < 40, `${node.started.length} handlers have run before it`);
   await calls;
 });
+
+/** Opens a connection to a node, for requests that have only the headers that a test names. */
+async function openSocket(node) {
+  const [hostname, port] = node.service.address.split(":");
+  const socket = connectTcp(Number(port), hostname).setEncoding("utf8");
+  node.defer(() => void socket.destroy());
+  await once(socket, "connect");
+  return socket;
+}
+
+function workRequest(input, headers = []) {
+  const body = JSON.stringify(input);
+  return [
+    "POST /busy.Busy/Work HTTP/1.1",
+    "host: muon",
+    "content-type: application/json",
+    `content-length: ${body.length}`,
+    ...headers,
+    "",
+    body,
+  ].join("\r\n");
+}
+
+test("pipelined HTTP requests are all answered, although they make the event loop late", async () => {
+  await using node = await start();
+  const socket = await openSocket(node);
+  socket.write(ids(10).map((id) => workRequest({ id, holds: 30 })).join(""));
+  let text = "";
+  const answers = () => Array.from(text.matchAll(/\r\n\r\n(\d)/g), ([, id]) => Number(id));
+  for await (const chunk of socket) {
+    text += chunk;
+    if (answers().length === 10) break;
+  }
+  assert.deepEqual(answers(), ids(10));
+});
+
+for (const header of ["user-agent: curl/8", "connect-timeout-ms: 60000"]) {
+  test(`a health check overtakes HTTP requests with the header ${header}`, async () => {
+    await using node = await start();
+    const sockets = await Promise.all(ids(60).map(() => openSocket(node)));
+    const sendAll = (holds) =>
+      Promise.all(sockets.map((socket, id) => {
+        socket.write(workRequest({ id, holds }, [header]));
+        return once(socket, "data");
+      }));
+    // After this, the node has accepted all connections.
+    await sendAll(0);
+    node.started.length = 0;
+    const calls = sendAll(20);
+    await eventually(() => node.started.length > 0);
+    await node.mesh.call("busy", "Debug.Health");
+    assert.ok(node.started.length < 40, `${node.started.length} handlers have run before it`);
+    await calls;
+  });
+}
 
 test("handlers that wait for each other all start", async () => {
   await using node = await start();

@@ -89,7 +89,10 @@ export class CallQueue implements SlicedWork {
     const now = this.#lastArrival = this.#clock.now();
     const mustWait = this.#slices.arrived(now, this.#watch.delay(now)) || lane.waiting.isOverloaded;
     lane.pacer.arrived(call.head.timeout);
-    if (this.size === 0 && !mustWait && lane.pacer.isWithinBatch) {
+    // Waiting could cost a pipelining caller its connection. Without a deadline, its calls can wait in the socket instead.
+    const mayStart = (this.size === 0 && !mustWait) ||
+      (call.peer?.mayPipeline && call.deadline === undefined);
+    if (mayStart && lane.pacer.isWithinBatch) {
       this.#atOnce(now, proceed);
       return lane.pacer.started(now);
     }

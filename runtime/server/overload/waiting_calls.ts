@@ -11,6 +11,7 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
+import type { PipeliningPeer } from "../../system/host.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
 import { type Link, LinkedList } from "../../util/linked_list.ts";
 
@@ -35,6 +36,8 @@ const URGENT = 0.5;
 export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over" | "signal"> {
   /** Has its timeout. */
   readonly head: Pick<IncomingCall["head"], "timeout">;
+  /** Who calls, if that is known. */
+  readonly peer?: PipeliningPeer;
 }
 
 /** A call that waits for the thread. */
