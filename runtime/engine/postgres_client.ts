@@ -9,6 +9,7 @@
 
 import type { Sql } from "postgres";
 import type { Clock } from "../system/clock.ts";
+import { KeptPlans } from "./postgres_plans.ts";
 import { PostgresSockets } from "./postgres_sockets.ts";
 
 /** The function that the package exports. */
@@ -20,10 +21,6 @@ export const TOO_MANY_CONNECTIONS = "53300";
 const BACKOFF = 0.2;
 /** How long a pool stays at a single connection at least, in ms. It may grow again when that connection has closed. */
 const SHRUNK = 60_000;
-/** The number of prepared statements that a pool runs before the server plans them again. */
-const PLAN_USES = 1_000;
-/** How often a pool tries to reach all connections that have such plans. */
-const DISCARD_ROUNDS = 5;
 
 /** The open clients of each process. */
 const CLIENTS = new WeakMap<Clock, Set<PostgresClient>>();
@@ -65,8 +62,7 @@ export class PostgresClient {
   readonly #replaced = new Set<FixedPool>();
   /** The connections that have completed a statement since the last call of {@link PostgresClient.hasReceived}. */
   readonly #completed = new Set<number>();
-  /** The prepared statements since the plans were last discarded: their number, and the connections that ran them. */
-  #planned = { uses: 0, connections: new Set<number>() };
+  readonly #plans = new KeptPlans(async () => (await this.query("DISCARD PLANS", [], false)).state.pid);
   #pool: FixedPool;
   #listener: FixedPool | undefined;
 
@@ -130,27 +126,10 @@ export class PostgresClient {
   readonly #succeeded = ({ state }: Partial<Result<unknown>>): void =>
     void this.#completed.add(state?.pid ?? 0);
 
-  /**
-   * The server keeps a statement's plan until the table is next analyzed. A plan that was made for a small table scans
-   * all rows, however large the table has become. So the plans are discarded from time to time.
-   */
   readonly #usedPlan = (result: Result<unknown>): void => {
     this.#succeeded(result);
-    const { connections } = this.#planned;
-    connections.add(result.state.pid);
-    if (++this.#planned.uses < PLAN_USES) return;
-    this.#planned = { uses: 0, connections: new Set() };
-    this.#discardPlans(connections).catch(() => {});
+    this.#plans.used(result.state.pid);
   };
-
-  /** The package chooses the connection for each `DISCARD`, and may pass over a busy connection. A closed one is never reached. */
-  async #discardPlans(connections: Set<number>): Promise<void> {
-    const length = connections.size;
-    for (let round = 0; round < DISCARD_ROUNDS && connections.size > 0; round++) {
-      const results = await Promise.all(Array.from({ length }, () => this.query("DISCARD PLANS", [], false)));
-      for (const { state } of results) connections.delete(state.pid);
-    }
-  }
 
   /** Version 3 of the package fails a statement for which its pool cannot grow. */
   readonly #failed = (error: unknown): void => {

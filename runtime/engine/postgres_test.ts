@@ -101,24 +101,40 @@ test("after 1,000 prepared statements, plans are discarded once for each connect
   assert.equal(await discardsDuring(1_000), 1);
 });
 
-test("a connection that was passed over gets a further DISCARD, but a closed connection only a few", async () => {
-  for (const [reached, expected] of [[[0, 1], 2], [[0, 0, 0, 1], 4], [[], 10]]) {
-    let discards = 0;
-    const respond = (statement, [pid]) =>
-      Promise.resolve({ state: { pid: statement === "DISCARD PLANS" ? reached[discards++] ?? 0 : pid } });
-    const client = new PostgresClient({
-      postgres: () => ({
-        unsafe: (statement, parameters) => ({ execute: () => respond(statement, parameters) }),
-      }),
-      server: "db",
-      settings: {},
-      connections: 2,
-      clock: new VirtualClock(),
-      onClose() {},
-    });
-    for (let n = 0; n < 1_100; n++) await client.query("SELECT", [n % 2], true);
-    assert.equal(discards, expected);
-  }
+/** Returns a client of two connections. A statement names its connection, and `reached` chooses that of each DISCARD. */
+function discardingClient(reached) {
+  let discards = 0;
+  const respond = (statement, [pid]) =>
+    Promise.resolve({ state: { pid: statement === "DISCARD PLANS" ? reached(discards++) : pid } });
+  const client = new PostgresClient({
+    postgres: () => ({
+      unsafe: (statement, parameters) => ({ execute: () => respond(statement, parameters) }),
+    }),
+    server: "db",
+    settings: {},
+    connections: 2,
+    clock: new VirtualClock(),
+    onClose() {},
+  });
+  /** Runs statements on these connections by turns. Returns the number of DISCARDs so far. */
+  return async (count, pids) => {
+    for (let n = 0; n < count; n++) await client.query("SELECT", [pids[n % pids.length]], true);
+    return discards;
+  };
+}
+
+test("a busy connection that was passed over gets a further DISCARD when it has completed its statement", async () => {
+  let isBusy = true;
+  const run = discardingClient((n) => isBusy ? 0 : n % 2);
+  await run(1_000, [0, 1]);
+  assert.equal(await run(200, [0]), 2);
+  isBusy = false;
+  assert.equal(await run(200, [0, 1]), 4);
+});
+
+test("a connection that no DISCARD reaches causes a limited number of them", async () => {
+  const run = discardingClient(() => 0);
+  assert.equal(await run(1_900, [0, 1]), 40);
 });
 
 test("a connection that completes statements does not hide the silence of another", async () => {
