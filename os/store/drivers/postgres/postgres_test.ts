@@ -289,6 +289,10 @@ describe("the store postgres", { skip }, () => {
       const { url, name } = newDatabase();
       {
         await using store = await openStore(url);
+        // If the origin's row and the first entry are inserted at once, the server may add 20 empty pages. The planner
+        // would then take the grown table for nearly empty, too.
+        await store.kv.get("a/1");
+        await until(() => psql({ url }, "SELECT count(*) FROM muon_kv") === "1");
         await store.kv.commit(put("a/1"));
         psql({ url }, "ALTER TABLE muon_kv SET (autovacuum_enabled = off); ANALYZE muon_kv");
         // The server keeps a statement's plan after five executions on a connection.
