@@ -133,6 +133,7 @@ describe("the test runner", () => {
       const said = (file: string, what: RegExp) =>
         assert.match(stdout, new RegExp(`${runtime}: fails/${file}_test\\.ts\\n${what.source}`));
       said("assert", /FAILED {2}fails\n[^]*boom/);
+      assert.match(stdout, new RegExp(`^Failed on ${runtime}: fails/assert_test\\.ts: fails \\(.*boom`, "m"));
       said("empty", /FAILED {2}it ended with/);
       said("throws", /FAILED {2}[^]*thrown beside the tests/);
       said("timer", /FAILED {2}[^]*thrown by a timer/);

@@ -12,6 +12,8 @@ import type { Outcome } from "./file.ts";
 
 /** Time between two lines of progress in a log, in ms. A terminal has one line, which changes every second. */
 const LOG_EVERY = 10_000;
+/** How many characters of an error the summary repeats. */
+const ERROR_LENGTH = 400;
 
 /** The output of one run. */
 export class Output {
@@ -63,8 +65,8 @@ export class Output {
     this.#showSkipped();
     const failed = [...this.#outcomes, ...this.#repeats].filter(({ failed }) => failed.length > 0);
     // With the first failure of each file, because a CI service may keep only the end of a long log.
-    for (const { runtime, file, failed: [first] } of failed) {
-      this.#print(`Failed on ${runtime}: ${file}: ${first!.split("\n")[0]}`);
+    for (const { runtime, file, failed: [first], output } of failed) {
+      this.#print(`Failed on ${runtime}: ${file}: ${first!.split("\n")[0]}${firstError(output)}`);
     }
     const total = this.#total();
     this.#print(`\n${total.passed} passed, ${total.failed} failed`);
@@ -124,6 +126,13 @@ export class Output {
   #print(text: string): void {
     process.stdout.write(`${this.#terminal ? "\r\x1b[K" : ""}${text}\n`);
   }
+}
+
+/** Returns the beginning of the first error that a runtime has printed, to be appended to a line. */
+function firstError(output: string): string {
+  const start = output.search(/^ *(?:error|\w*Error(?: \[\w+\])?): /m);
+  if (start < 0) return "";
+  return ` (${output.slice(start).replaceAll(/\s+/g, " ").trim().slice(0, ERROR_LENGTH)})`;
 }
 
 function sum(
