@@ -11,8 +11,18 @@ import { CommandError } from "./command.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./dev/program.ts";
 import { clean } from "./view/style.ts";
 
-/** How long a file has to describe its services, in ms. */
+/** How long a file has at least to describe its services, in ms. */
 const PATIENCE = 15_000;
+
+/** Options of {@link describeFile}. */
+export interface DescribeOptions {
+  /** The flag that the file gets. */
+  readonly flag: "--describe" | "--describe=proto";
+  /** Ends the file's process. */
+  readonly signal: AbortSignal;
+  /** The command's `--timeout`, in ms. */
+  readonly timeout: number | undefined;
+}
 
 /**
  * Runs a file with a flag that makes it print its services as JSON. A file that ignores the command line starts its
@@ -22,7 +32,7 @@ const PATIENCE = 15_000;
  */
 export async function describeFile<T>(
   file: string,
-  { flag, signal }: { readonly flag: "--describe" | "--describe=proto"; readonly signal: AbortSignal },
+  { flag, signal, timeout = 0 }: DescribeOptions,
 ): Promise<readonly T[]> {
   const path = resolve(file);
   const env = {
@@ -32,14 +42,15 @@ export async function describeFile<T>(
     MUON_BROKER: "memory",
     NO_COLOR: "1",
   };
-  const [stdout, stderr] = await new Promise<[string, string]>((done) => {
+  const patience = Math.min(Math.max(PATIENCE, Math.ceil(timeout)), 2 ** 31 - 1);
+  const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
     const args = [...argumentsFor(path), path, flag];
     execFile(
       process.execPath,
       args,
-      { env, signal, timeout: PATIENCE, killSignal: "SIGKILL", maxBuffer: Infinity },
-      (_, out, err) => {
-        done([out, err]);
+      { env, signal, timeout: patience, killSignal: "SIGKILL", maxBuffer: Infinity },
+      (error, out, err) => {
+        done([out, err, error?.killed === true]);
       },
     );
   });
@@ -65,7 +76,11 @@ export async function describeFile<T>(
       status: "failed_precondition",
     });
   }
-  throw new CommandError(`${file} does not describe a service`, {
-    next: "start its services with run(…), which knows --describe",
-  });
+  const next = "start its services with run(…), which knows --describe";
+  if (isLate) {
+    throw new CommandError(`${file} has not described a service within ${patience / 1000} s`, {
+      next: `${next}, or give a slow file more time with --timeout 1m`,
+    });
+  }
+  throw new CommandError(`${file} does not describe a service`, { next });
 }

@@ -7,7 +7,7 @@
 import type { CommandLine, Description } from "../process/command_line.ts";
 import { metadataOf } from "../inspect/unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
-import { describeFile } from "./describe_file.ts";
+import { describeFile, type DescribeOptions } from "./describe_file.ts";
 import { type Described, describeRecord } from "./nodes.ts";
 import { allServices, findService } from "./services.ts";
 import { pathExists } from "./local_file.ts";
@@ -44,15 +44,16 @@ export async function describedServices(
     return await Promise.all(records.map((record) => describeRecord(line, record, signal)));
   };
   if (line.words.length === 0) return await running();
+  const options = { flag: "--describe", signal, timeout: line.flags.timeout } as const;
   const described: Described[] = [];
   for (const word of new Set(line.words)) {
-    described.push(...await (namesFile(io, word) ? servicesOfFile(word, signal) : running(word)));
+    described.push(...await (namesFile(io, word) ? servicesOfFile(word, options) : running(word)));
   }
   return described;
 }
 
-async function servicesOfFile(file: string, signal: AbortSignal): Promise<readonly Described[]> {
-  const services = await describeFile<Omit<Description, "node">>(file, { flag: "--describe", signal });
+async function servicesOfFile(file: string, options: DescribeOptions): Promise<readonly Described[]> {
+  const services = await describeFile<Omit<Description, "node">>(file, options);
   return services.map((service) => ({
     name: service.name,
     version: service.version,

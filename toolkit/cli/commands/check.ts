@@ -82,7 +82,11 @@ interface Compared {
 }
 
 async function pairsOfFile(io: Io, line: Line, file: string): Promise<Compared> {
-  const services = await describeFile<Described>(file, { flag: "--describe", signal: io.signal });
+  const services = await describeFile<Described>(file, {
+    flag: "--describe",
+    signal: io.signal,
+    timeout: line.flags.timeout,
+  });
   const registry = await line.registry();
   const pairs: Pair[] = [];
   const alone: Described[] = [];

@@ -34,7 +34,11 @@ export default defineCommand({
     for (const path of [file, against ?? file]) {
       if (!pathExists(path)) throw wrongUse(`There is no file ${path}`, "muon help proto");
     }
-    const sources = await describeFile<ProtoSource>(file, { flag: "--describe=proto", signal: io.signal });
+    const sources = await describeFile<ProtoSource>(file, {
+      flag: "--describe=proto",
+      signal: io.signal,
+      timeout: line.flags.timeout,
+    });
     const source = choose(sources, { file, service });
     if (against === undefined) {
       await writeOutput(io, io.json && out === undefined ? `${jsonLine(source)}\n` : source.proto, out);
