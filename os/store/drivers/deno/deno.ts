@@ -4,7 +4,10 @@
  * @module
  */
 
+import { backoff } from "../../../../runtime/model/policy.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
+import { isLocked, LOCKED } from "../../../../runtime/registry/denokv/access.ts";
+import { sleep } from "../../../../runtime/system/clock.ts";
 import type { DenoKvStore } from "../../../../runtime/system/kv_store.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
@@ -14,6 +17,23 @@ import { Database } from "./database.ts";
 import { GroupCommit } from "./group_commit.ts";
 import { HeadPoll } from "./head_poll.ts";
 import { MAX_VALUE, VERSION } from "./limits.ts";
+
+/** How long the store tries to open a file that another process has locked, in ms. */
+const OPENING = 5_000;
+
+/** Deno KV does not wait for the lock of a file that another process is creating. */
+async function openWhenFree(system: System, address: string | undefined): Promise<DenoKvStore | undefined> {
+  const { platform, clock, random } = system;
+  const deadline = clock.now() + OPENING;
+  for (let attempt = 1;; attempt++) {
+    try {
+      return await platform.openDenoKv?.(address);
+    } catch (error) {
+      if (!isLocked(error) || clock.now() >= deadline) throw error;
+    }
+    await sleep(clock, backoff(LOCKED, attempt, random.next()));
+  }
+}
 
 function backendOf(database: Database, system: System, log: Logger): Backend {
   const poll = new HeadPoll(database, system.clock, log);
@@ -46,7 +66,7 @@ export default definePlugin({
   async create({ address, namespace, system, log }) {
     const { platform, clock } = system;
     const connect = async (): Promise<DenoKvStore> => {
-      const kv = await platform.openDenoKv?.(address);
+      const kv = await openWhenFree(system, address);
       if (kv?.atomic === undefined) {
         throw new TypeError(`${platform.runtime} has no Deno KV: choose another store with --kv`);
       }
