@@ -42,7 +42,8 @@ test("a server that demands a client certificate causes errors that say so, and 
     [{ db: `opensearch:https://${at}` }, writeRow],
     [{ db: `cassandra://${at}/shop?tls=true&dc=one` }, writeRow],
   ];
-  const messages = await Promise.all(uses.map(async ([settings, use]) => {
+  // One after the other: loading the other clients would use up a store's timeout on a busy machine.
+  const messages = await Array.fromAsync(uses, async ([settings, use]) => {
     await using mesh = await connect({
       registry: "memory",
       broker: "memory",
@@ -51,7 +52,7 @@ test("a server that demands a client certificate causes errors that say so, and 
       settings,
     });
     return await use(mesh).then(() => "accepted", ({ message }) => message);
-  }));
+  });
   assert.deepEqual(messages.filter((message) => !/certificate/i.test(message)), []);
 
   // The client of NATS meets this state only now and then: see runtime/engine/early_alerts.ts.

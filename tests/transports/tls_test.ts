@@ -7,6 +7,7 @@ import { connect as connectTls } from "node:tls";
 import { Hono } from "hono";
 import { connect, type Context, createService, type ServiceDefinition, SILENT, system } from "../../mod.ts";
 import type { MeshTls } from "../../plugin.ts";
+import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
 import { RENEWAL } from "../../runtime/service/tls_renewal.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
@@ -159,8 +160,9 @@ test("invalid keys and certificates are rejected by name before the service list
 });
 
 test("events are published over TLS only if the publisher trusts the subscriber's CA", async () => {
+  await using registry = createMemoryRegistry({ system: await system() });
   const shared = {
-    registry: "memory",
+    registry,
     broker: "http",
     log: SILENT,
     tls: { cert: SERVER_CERT, key: SERVER_KEY, ca: CA_CERT },
@@ -169,10 +171,15 @@ test("events are published over TLS only if the publisher trusts the subscriber'
   const service = createService({ ...shared, name: "test.hearing" })
     .subscribe("secure.said", (event) => heard.resolve(event));
   await service.start();
-  await using mesh = await connect({ registry: "memory", broker: "http", log: SILENT, tls: { ca: CA_CERT } });
+  await using mesh = await connect({
+    ...shared,
+    tls: { ca: CA_CERT },
+    // On a busy machine, the handshake may take longer than the 500 ms that a publisher waits.
+    system: { ...await system(), clock: new VirtualClock() },
+  });
   assert.equal((await mesh.publish("secure.said", "over TLS")).accepted, 1);
   assert.equal(await heard.promise, "over TLS");
-  await using stranger = await connect({ registry: "memory", broker: "http", log: SILENT });
+  await using stranger = await connect({ registry, broker: "http", log: SILENT });
   assert.equal((await stranger.publish("secure.said", "in vain")).accepted, 0, "nobody it trusts");
   await service.stop();
 });
