@@ -113,7 +113,7 @@ function run(command: Command, timeout: number): Promise<{ ended: string; output
     );
     const child = spawn(command.file, command.args, {
       cwd: ROOT,
-      env: { ...Object.fromEntries(inherited), NO_COLOR: "1", ...command.env },
+      env: { ...Object.fromEntries(inherited), NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1", ...command.env },
       stdio: ["ignore", "pipe", "pipe"],
       // On Windows, this would open a console for each program that the test starts.
       detached: process.platform !== "win32",

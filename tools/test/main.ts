@@ -41,7 +41,7 @@ import { Output } from "./output.ts";
 import { quickest, readTestFile, runtimesOf, type TestFile } from "./plan.ts";
 
 /** Imports of the files that take longest: they start processes or servers, or run a conformance suite. */
-const SLOW = /from "[^"]*(processes\.ts|child_process|programs\.ts|support\/|conformance\/)/;
+const SLOW = /from "[^"]*(processes\.ts|child_process|programs\.ts|support\/|conformance\/|suite\.ts)/;
 
 let flags: TestFlags;
 let files: readonly TestFile[];
