@@ -81,20 +81,17 @@ export async function makeApp(
   return file;
 }
 
+/** Where the checkout has the tool that builds the package, and where an earlier commit may have it. */
+const BUILD_TOOLS = ["tools/build/main.ts", "tools/build.ts"];
+
 /** Copies the built package into a folder `node_modules`. The first variant of a question builds the package. */
 export async function installMuon(modules: string): Promise<void> {
   const home = join(modules, "@muon", "muon");
   // With `--against`, the variants come from two trees.
   const built = join(settings().shared, `dist-${basename(ROOT)}`);
   if (!existsSync(built)) {
-    await exec(binaryOf("deno"), [
-      "run",
-      "-A",
-      "--no-check",
-      "--quiet",
-      join(ROOT, "tools", "build", "main.ts"),
-      built,
-    ]);
+    const tool = BUILD_TOOLS.map((path) => join(ROOT, path)).find((path) => existsSync(path))!;
+    await exec(binaryOf("deno"), ["run", "-A", "--no-check", "--quiet", tool, built]);
   }
   await cp(built, join(home, "dist"), { recursive: true });
   await cp(join(ROOT, "package.json"), join(home, "package.json"));
