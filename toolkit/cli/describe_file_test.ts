@@ -5,6 +5,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { assertGolden } from "../../tests/support/command.ts";
 import { runMuon } from "../../tests/support/run_muon.ts";
 
 const SLOW_FILE = `setTimeout(() => {
@@ -21,7 +22,7 @@ test("a file that loads slowly is reported as late, and --timeout gives it more 
     run("proto", file, "--timeout=1s"),
     ...["proto", "check", "types"].map((command) => run(command, file, "--timeout=2m")),
   ]);
-  assert.equal(late.code, 1);
-  assert.match(late.text, /slow\.mjs has not described a service within 15 s\n.*--timeout 1m/);
+  const shown = late.text.replace(file, "slow.mjs");
+  assertGolden("real/slow_file", `$ muon proto slow.mjs --timeout=1s\n${shown}exit ${late.code}\n`);
   for (const { text, code } of patient) assert.equal(code, 0, text);
 });
