@@ -42,7 +42,7 @@ export async function describeFile<T>(
     MUON_BROKER: "memory",
     NO_COLOR: "1",
   };
-  const patience = Math.min(Math.max(PATIENCE, Math.ceil(timeout)), 2 ** 31 - 1);
+  const patience = Math.max(PATIENCE, Math.ceil(timeout));
   const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
     const args = [...argumentsFor(path), path, flag];
     execFile(
