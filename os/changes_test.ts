@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AuthWorld, bearer, eventually } from "../tests/support/auth_world.ts";
+import { until } from "../testing/conformance/real_time.ts";
+import { AuthWorld, bearer } from "../tests/support/auth_world.ts";
 import { auth, authChanged, type RecordedChange, routeChanged } from "./mod.ts";
 import { routerDefinition } from "./router/service.ts";
 import { authDefinition, serveOs } from "./services.ts";
@@ -60,7 +61,7 @@ test("each change of a rule, account, token, key or route is logged and publishe
     "key.rotated KEY ada",
     ...["route.created", "route.updated", "route.deleted"].map((action) => `${action} canary ada`),
   ];
-  await eventually(async () => (await world.clock.advance(500), changes.length >= expected.length));
+  await until(async () => (await world.clock.advance(500), changes.length >= expected.length));
   const summary = ({ action, id, author }: RecordedChange) =>
     `${action} ${id.length > 40 ? "KEY" : id} ${author}`;
   assert.deepEqual(changes.map(summary).sort(), expected.toSorted());

@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { test } from "node:test";
 import { system } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
-import { eventually } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { responseOn } from "../../tests/support/raw_http.ts";
 import { LINGER } from "../web/bounds.ts";
 import { serveNet } from "./net_host.ts";
@@ -65,5 +65,5 @@ test("a 408 ends the connection, and a client that sends on is cut off", async (
   assert.equal(response.headers.get("connection"), "close");
   assert.ifError(await client.send(LARGE / 2));
   await clock.advance(LINGER);
-  await eventually(async () => Boolean(await client.send(1)));
+  await until(async () => Boolean(await client.send(1)));
 });

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { eventually } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { responseOn, socketTo } from "../../tests/support/raw_http.ts";
 import { serveNet } from "./net_host.ts";
 
@@ -36,18 +36,16 @@ test("an exposed host closes connections whose headers or body stall, and keeps 
   const [stalls, trickles, slow] = await Promise.all(
     [`${head("/stalls", 9)}a`, `${head("/trickles", 16)}a`, `${head("/slow", 1)}a`].map(open),
   );
-  await eventually(() =>
-    Object.values(read).join() === "1,1,1,2" && idle.bytesRead > 0 && again.bytesRead > 0
-  );
+  await until(() => Object.values(read).join() === "1,1,1,2" && idle.bytesRead > 0 && again.bytesRead > 0);
   for (let second = 1; second < 15; second++) {
     await clock.advance(1_000);
     if (second === 2) again.write("POST / HTTP/1.1\r\nx: ");
     else if (second > 2) again.write("a");
     headers.write("a");
     trickles.write("a");
-    await eventually(() => read["/trickles"] === second + 1);
+    await until(() => read["/trickles"] === second + 1);
   }
-  await eventually(() => [silent, headers, again, stalls].every(({ destroyed }) => destroyed));
+  await until(() => [silent, headers, again, stalls].every(({ destroyed }) => destroyed));
   const responses = [idle, trickles, slow].map((socket) => responseOn(socket));
   idle.write(`${head("/", 1)}a`);
   trickles.write("a");

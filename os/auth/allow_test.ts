@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import {
   accountOf,
   allow,
@@ -181,7 +182,7 @@ test("a service's token goes with its calls, but not with events or to unlisted 
   await tokens.revoke((await orders.forgotten()).authorization!.slice("Bearer ".length));
   await world.clock.advance(2_000);
   assert.equal(await statusOf(orders.place()), "unauthenticated");
-  await eventually(async () => await statusOf(orders.place()) === "ok");
+  await until(async () => await statusOf(orders.place()) === "ok");
   const careful = await world.mesh({ callInterceptors: [serviceToken("billing", { to: ["stock"] })] });
   const sent = await careful.client<Orders>("orders", { credentials: careful.use(osCredentials) })
     .forgotten();

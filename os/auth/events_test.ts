@@ -6,7 +6,8 @@ import { z } from "zod";
 import { type Context, type Interceptor, Method, Service, SILENT, Subscribe } from "../../mod.ts";
 import { Metadata } from "../../plugin.ts";
 import { isCredential } from "../../runtime/events/event_credentials.ts";
-import { AuthWorld, bearer, eventually } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, bearer } from "../../tests/support/auth_world.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
 import { createGateway, events } from "../../toolkit/gateway/mod.ts";
@@ -96,7 +97,7 @@ async function start(world: AuthWorld, { publisher = {}, subscriber = {} } = {})
   });
   const next = async (sent: unknown) => {
     await sent;
-    await eventually(async () => (await world.clock.advance(10), results.length > 0 && headers.length > 0));
+    await until(async () => (await world.clock.advance(10), results.length > 0 && headers.length > 0));
     return { result: results.shift(), header: headers.shift() };
   };
   const raw = (header: object) =>

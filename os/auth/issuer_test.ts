@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { edge, Method, Service } from "../../edge.ts";
 import { jsonLogger, SILENT } from "../../mod.ts";
-import { bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { KEY, LOGIN, METADATA, openId } from "../../tests/support/openid.ts";
 import { identifyBy } from "../../toolkit/gateway/authorize.ts";
@@ -133,7 +134,7 @@ test("with the URL of a key set, the gateway needs no metadata, and takes any is
   const { account } = await (await open("/keys"))({ header: (name) => metadata[name] ?? null });
   assert.deepEqual([account.scopes, w.fetches(METADATA)], [["read"], 0]);
   await open("/none");
-  await eventually(() => w.world.logged(/keys cannot be fetched/).length > 0);
+  await until(() => w.world.logged(/keys cannot be fetched/).length > 0);
   assert.equal(w.world.logged(/is not the URL of a key set/).length, 1);
 });
 

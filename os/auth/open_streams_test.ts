@@ -5,7 +5,8 @@ import { test } from "node:test";
 import { MuonError, recheck, SILENT } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { createVirtualSystem } from "../../testing.ts";
-import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { Issuers } from "../../tests/support/issuers.ts";
 import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
@@ -204,7 +205,7 @@ for (const ending of ["a refusal", "another account", "the client"]) {
       await elapse(clock, 10_000);
       assert.match(await response.text(), /permission for this call has ended/);
     }
-    await eventually(() => signal.aborted);
+    await until(() => signal.aborted);
     asked.length = 0;
     await elapse(clock, 10_000);
     assert.deepEqual(asked, []);

@@ -10,7 +10,8 @@ import { z } from "zod";
 import { type Context, Method, Service } from "../../mod.ts";
 import { system } from "../../preset.ts";
 import { type AuthHarness, testAuth } from "../../testing/conformance/auth.ts";
-import { AuthWorld, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
 import { accountOf, allow, auth, osCredentials, serviceToken } from "../mod.ts";
 import { authDefinition, serveOs } from "../services.ts";
 
@@ -207,7 +208,7 @@ describe("with oidc-provider", () => {
     await world.clock.advance(3_500_000);
     world.clock.jump(-3_500_000);
     await auth.verify(unseen);
-    await eventually(() => world.logged(/known keys are used/).length === 1);
+    await until(() => world.logged(/known keys are used/).length === 1);
     await world.clock.advance(100_000);
     assert.equal(await statusOf(auth.verify(known)), "unavailable");
     state.down = false;
@@ -222,7 +223,7 @@ describe("with oidc-provider", () => {
     await auth.verify(old);
     await rotate({ keep: false });
     await world.clock.advance(300_000);
-    await eventually(async () => await statusOf(auth.verify(old)) === "unauthenticated");
+    await until(async () => await statusOf(auth.verify(old)) === "unauthenticated");
     const { requests } = state;
     for (let n = 0; n < 5; n++) await assert.rejects(auth.verify(old));
     assert.equal(state.requests, requests);

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { UserKey } from "../../runtime/system/user_key.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
-import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { kvDefinition } from "../kv/service.ts";
 import { auth, configStore, osCredentials } from "../mod.ts";
 import { authDefinition, OS_PARTS, remoteConfigStore, serveOs } from "../services.ts";
@@ -168,5 +169,5 @@ test("a process logs in again after a change of its account has revoked its toke
   await admin.updateAccount({ id: "eve", scopes: ["app", "more"] });
   await world.clock.advance(2_000);
   assert.equal(await read(), "unauthenticated");
-  await eventually(async () => await read() === "ok");
+  await until(async () => await read() === "ok");
 });

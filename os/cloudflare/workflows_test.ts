@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { edge } from "../../edge.ts";
-import { eventually } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
 import { shopWith } from "../../tests/support/workflow_world.ts";
 import { Keys } from "../workflow/store/keys.ts";
@@ -108,7 +108,7 @@ test("an operator counts the failed runs of a Worker, reads their values, and re
     return await (await fetch(`${worker.url}/.muon/workflows${query}`, how)).json();
   };
   await call(worker, "POST /orders", 52);
-  const { failures } = await eventually(async () => (await ask("")).find(({ failed }) => failed === 52));
+  const { failures } = await until(async () => (await ask("")).find(({ failed }) => failed === 52));
   const fulfil = "?service=orders&workflow=fulfil";
   assert.deepEqual((await ask(`${fulfil}&id=0&action=values`))[0].value, [["cents", "900"]]);
 
@@ -119,7 +119,7 @@ test("an operator counts the failed runs of a Worker, reads their values, and re
   const first = await ask(`${group}&action=retry`, selected);
   const second = await ask(`${group}&action=retry`, first);
   assert.deepEqual([selected.count, first.done, first.count, second.done, second.count], [52, 50, 2, 2, 0]);
-  await eventually(async () => (await ask(`${fulfil}&state=done&limit=99`)).runs.length === 52);
+  await until(async () => (await ask(`${fulfil}&state=done&limit=99`)).runs.length === 52);
 });
 
 describe("the first request of a service with a workflow fails", () => {

@@ -6,7 +6,8 @@ import { type Context, Method, Service } from "../../mod.ts";
 import { system } from "../../preset.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testConfig } from "../../testing/conformance/config.ts";
-import { AuthWorld, eventually } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld } from "../../tests/support/auth_world.ts";
 import { config, type ConfigChange, configChanged, configStore, livePolicy } from "../mod.ts";
 import { remoteConfigStore, serveOs } from "../services.ts";
 
@@ -259,7 +260,7 @@ test("a URL is read every 30 seconds, and its query is never shown", async () =>
   assert.equal((await settings.sources()).low, url);
   respond = () => Response.json({ shop: { low: 2 } });
   await world.clock.advance(30_000);
-  await eventually(async () => (await settings.get()).low === 2);
+  await until(async () => (await settings.get()).low === 2);
   const unsafe = await world.mesh({ env: { MUON_CONFIG_FILE: "http://config.example/app.json" } });
   assert.throws(() => unsafe.use(range), /must be an https URL/);
 });

@@ -10,7 +10,7 @@ import { connect, createService, system } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { inMemory } from "../../testing.ts";
-import { until } from "../../tests/support/engines.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/run_muon.ts";
 import { withStore } from "../../tests/support/stores.ts";
 import { without } from "../../tools/programs.ts";
@@ -129,7 +129,7 @@ test("after a move to a host that is not trusted, neither that nor the old one i
   });
   assert.deepEqual(shop.asked, ["open a:1/shop"]);
   await shop.register("b:2");
-  await until(() => shop.sales.set("1", { cents: 2 }));
+  await until(() => shop.sales.set("1", { cents: 2 }), { despiteErrors: true });
 });
 
 test("a service that trusts no host and no authority does not start", async () => {

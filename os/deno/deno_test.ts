@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../testing/conformance/real_time.ts";
 import { denoServe } from "../../tests/support/deno_serve.ts";
 
 const folder = await mkdtemp(join(tmpdir(), "muon-deno-"));
@@ -20,7 +20,7 @@ test("services on deno serve find each other, share a store, and run a job once 
   for (const counter of [first, second]) assert.equal((await counter.get("/healthz")).status, 200);
   const ticks = () =>
     Array.from((first.stdout + second.stdout).matchAll(/tick (\d+)\n/g), ([, time]) => Number(time));
-  while (ticks().length < 3) await sleep(20);
+  await until(() => ticks().length >= 3);
   for (let n = 1; n <= 6; n++) assert.equal(await (await front.get("/add")).text(), `${n}`);
   assert.equal(new Set(ticks()).size, ticks().length);
   assert.ok(ticks().every((time) => time % 500 === 0));

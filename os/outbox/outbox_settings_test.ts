@@ -8,8 +8,8 @@ import { z } from "zod";
 import { connect, createService, SILENT } from "../../mod.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { ENGINE, transaction } from "../../tests/fixtures/mysql_orders.ts";
-import { eventually } from "../../tests/support/command.ts";
 import { relays } from "../../tests/support/outbox/client_settings.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
@@ -119,7 +119,7 @@ test("a relay that cannot make sense of its rows says so", async () => {
   const lines = [];
   await using mesh = await connect(options(lineLogger((line) => lines.push(line))));
   mesh.use(outbox({ name: "sql", open: () => odd }));
-  await eventually(() => /events wait in the outbox.*rows of another shape/s.test(lines.join()));
+  await until(() => /events wait in the outbox.*rows of another shape/s.test(lines.join()));
 });
 
 test("a write to a bucket publishes and cancels by the name of a topic", async () => {
@@ -131,5 +131,5 @@ test("a write to a bucket publishes and cancels by the name of a topic", async (
   await notes.set("a", "one", { publish: event("placed", "later", { id: "1", delay: 60_000 }) });
   assert.equal(await notes.cancelEvent("placed", "1"), true);
   await notes.set("a", "two", { publish: event("placed", "now") });
-  assert.equal(await eventually(() => heard[0]), "now");
+  assert.equal(await until(() => heard[0]), "now");
 });

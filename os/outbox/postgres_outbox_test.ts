@@ -5,8 +5,8 @@ import postgres from "postgres";
 import { connect, SILENT } from "../../mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { orderPlaced, postgresEvents, sql } from "../../tests/fixtures/orders.ts";
-import { until } from "../../tests/support/engines.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { relays } from "../../tests/support/outbox/client_settings.ts";
 import { firstTests } from "../../tests/support/outbox/first_suite.ts";
@@ -110,7 +110,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     await server.kill();
     await server.restart();
     // After failed attempts to connect, the package refuses the test's own statements until its next attempt.
-    await until(() => mesh.use(sql)`SELECT 1`);
+    await until(() => mesh.use(sql)`SELECT 1`, { despiteErrors: true });
     await inPostgres(mesh, ({ publish }) => publish("after the restart"));
     assert.deepEqual(await orders.until(1), ["after the restart"]);
   });

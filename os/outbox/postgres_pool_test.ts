@@ -7,7 +7,7 @@ import postgres from "postgres";
 import { createService, jsonLogger } from "../../mod.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { inMemory } from "../../testing.ts";
-import { until } from "../../tests/support/engines.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { numbers } from "../../tests/support/outbox/world.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";

@@ -5,7 +5,8 @@ import { z } from "zod";
 import { edge, Method, Service } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
-import { edgeSystem, until } from "../../tests/support/edge_system.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { edgeSystem } from "../../tests/support/edge_system.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { event, kv } from "../mod.ts";
 

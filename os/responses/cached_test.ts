@@ -4,7 +4,8 @@ import { z } from "zod";
 import { MuonError, SILENT, topic } from "../../mod.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
-import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { allow, auth, cached } from "../mod.ts";
@@ -241,7 +242,7 @@ test("no response outlives an event that was published before a node had subscri
     broker.subscribe = (...given) => slow.promise.then(() => subscribe(...given));
     let node;
     const starting = world.serve((service) => node = add(service), { broker });
-    await eventually(() => node.address !== undefined);
+    await until(() => node.address !== undefined);
     const ask = () => mesh.call("shop", "Shop.Run", undefined, { address: node.address });
     const early = await ask();
     await change();

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { edge, Method, Service, system } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
-import { eventually } from "../../tests/support/auth_world.ts";
 import { cached, once } from "../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 for (const [name, interceptor, runs] of [["once", once(), 1], ["cached", cached({ ttl: 60_000 }), 2]]) {
   test(`${name}: concurrent requests to two isolates, and later ones`, async () => {
@@ -30,7 +30,7 @@ for (const [name, interceptor, runs] of [["once", once(), 1], ["cached", cached(
       })).json();
     };
     const first = Promise.all([...isolates, ...isolates].map(ask));
-    await eventually(() => seen.calls === 4 && seen.runs >= runs);
+    await until(() => seen.calls === 4 && seen.runs >= runs);
     gate.resolve("done");
     await clock.advance(1_000);
     assert.deepEqual([...await first, await ask(isolates[0]), await ask(isolates[1])], Array(6).fill("done"));

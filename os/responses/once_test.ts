@@ -4,7 +4,8 @@ import { z } from "zod";
 import { connect, MuonError, safe, SILENT } from "../../mod.ts";
 import { sleep } from "../../plugin.ts";
 import { inMemory } from "../../testing.ts";
-import { AuthWorld, bearer, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { allow, auth, kv, once } from "../mod.ts";
@@ -303,7 +304,7 @@ test("a stop waits for a handler whose caller has gone, and no longer", async ()
   await using w = await twoNodes(ONCE, () => gate.promise, { nodes: 1 });
   const caller = new AbortController();
   const gone = statusOf(w.shop.run(1, { ...K, signal: caller.signal }));
-  await eventually(() => w.runs.length === 1);
+  await until(() => w.runs.length === 1);
   caller.abort();
   await gone;
   const stopping = w.services[0].stop();

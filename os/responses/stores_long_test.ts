@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, createService, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { eventually } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { shopWith } from "../../tests/support/shortcuts.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
@@ -39,6 +39,6 @@ for (const name of ["redis", "postgres", "etcd", "nats", "memcached"]) {
     assert.deepEqual([await call(), await call()], [1, 2]);
     assert.deepEqual(await many(), Array(10).fill(2));
     await mesh.publish("changed", 1);
-    await eventually(async () => await call() > 2);
+    await until(async () => await call() > 2);
   });
 }

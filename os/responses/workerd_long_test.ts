@@ -2,7 +2,7 @@
 /** `once` and `cached` on workerd, where requests share no promise. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { eventually } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
 
 const main = "tests/fixtures/cloudflare/shortcuts.ts";
@@ -35,6 +35,6 @@ test("concurrent misses share a load, in the memory of the isolate", () => same(
 test("an event from the queue drops the responses in the store", async () => {
   const before = await same("GET", "/prices");
   await ask("POST", "/prices");
-  await eventually(async () => await ask("GET", "/prices") !== before);
+  await until(async () => await ask("GET", "/prices") !== before);
   await same("GET", "/prices");
 });

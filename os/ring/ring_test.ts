@@ -7,7 +7,8 @@ import { ownerOf } from "../../runtime/selector/rendezvous.ts";
 import { below, seeded } from "../../runtime/system/random.ts";
 import { VirtualClock, VirtualFiles } from "../../testing.ts";
 import { testKv } from "../../testing/conformance/kv.ts";
-import { AuthWorld, eventually, statusOf } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
 import { harnessOf, withStore } from "../../tests/support/stores.ts";
 import { ringDefinition } from "./driver.ts";
 import { auth, kv, lock, osCredentials } from "../mod.ts";
@@ -51,7 +52,7 @@ async function keysWith(mesh: Mesh, value: string | undefined) {
 async function whileTimePasses<T>({ clock }: AuthWorld, work: Promise<T>): Promise<T> {
   let done = false;
   work.catch(() => {}).finally(() => done = true);
-  await eventually(() => clock.advance(20).then(() => done));
+  await until(() => clock.advance(20).then(() => done));
   return await work;
 }
 
@@ -261,7 +262,7 @@ test("the running calls of the last member finish while it stops", async () => {
   const call = caller.call("shop", "Shop.Page", {}, { timeout: 60_000 }).then();
   await running.promise;
   const stopping = member.stop();
-  await eventually(async () => (await caller.registry.getService("muon.ring.shop")).length === 0);
+  await until(async () => (await caller.registry.getService("muon.ring.shop")).length === 0);
   left.resolve();
   assert.equal(await whileTimePasses(world, call), "missed");
   await whileTimePasses(world, stopping);

@@ -6,7 +6,8 @@ import { z } from "zod";
 import { connect, createService, system } from "../../mod.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
-import { openStore, until } from "../../tests/support/engines.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { openStore } from "../../tests/support/engines.ts";
 import { accountWith, ownedDatabase } from "../../tests/support/sql_databases.ts";
 import { withStore } from "../../tests/support/stores.ts";
 import { without } from "../../tools/programs.ts";
@@ -83,14 +84,16 @@ for (const engine of ["sqlite", "postgres", "mariadb"] as const) {
         await running.work();
         await using restarted = await start(database.url);
         assert.match(await restarted.readiness(), /^200/);
-        await until(async () => (await running.readiness()).match(/^503|emptied or dropped/g)?.length === 4);
+        await until(async () => (await running.readiness()).match(/^503|emptied or dropped/g)?.length === 4, {
+          despiteErrors: true,
+        });
         assert.equal(running.losses(), 1);
 
         const columns = `${engine === "mariadb" ? "`key`" : "key"}, revision, value`;
         await database.run(
           `DELETE FROM ${entries}; INSERT INTO ${entries}(${columns}) SELECT ${columns} FROM saved`,
         );
-        await until(async () => (await running.readiness()).startsWith("200"));
+        await until(async () => (await running.readiness()).startsWith("200"), { despiteErrors: true });
       }
       {
         await using store = await openStore(database.url);
@@ -110,7 +113,9 @@ for (const engine of ["sqlite", "postgres", "mariadb"] as const) {
       await store.ready();
       await remove("DROP TABLE");
       await assert.rejects(store.ready(), /muon sql store --dialect/);
-      await until(() => assert.throws(() => store.throwIfEmptied(), { status: "data_loss" }) === undefined);
+      await until(() => assert.throws(() => store.throwIfEmptied(), { status: "data_loss" }) === undefined, {
+        despiteErrors: true,
+      });
     },
   );
 }

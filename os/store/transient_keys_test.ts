@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { eventually } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { openStore } from "../../tests/support/engines.ts";
 import { ownedDatabase } from "../../tests/support/sql_databases.ts";
 import { without } from "../../tools/programs.ts";
@@ -28,7 +28,7 @@ for (const [engine, keysIn] of Object.entries(KEYS_IN)) {
     // MySQL removes rows at the first write of a process, and every 10 s from then on.
     await using other = await openStore(database.url);
     await other.kv.commit([{ key: "orders/2", value: utf8("1") }]);
-    await eventually(async () => (await keysIn(database)).length <= 2);
+    await until(async () => (await keysIn(database)).length <= 2);
     assert.deepEqual(await keysIn(database), [waiting, "orders/1"]);
   });
 }

@@ -5,8 +5,8 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
-import { eventually } from "../../tests/support/auth_world.ts";
 import { without } from "../../tools/programs.ts";
 import { natsWebSocket } from "../../tools/servers/nats_websocket.ts";
 import { startServer } from "../../tools/servers/server.ts";
@@ -42,12 +42,12 @@ describe("NATS over WebSocket", { skip: without("nats") }, () => {
     assert.equal(await mesh.client("counter").add({}), 1);
     await server.kill();
     await server.restart();
-    await eventually(() => mesh.client("counter").add({}).then((n) => n > 1, () => false));
+    await until(() => mesh.client("counter").add({}).then((n) => n > 1, () => false));
     await mesh.publish("added", "x".repeat(500_000));
     const other = await wsconnect({ servers: server.url });
     other.publish("muon.ns.shop.added", '"from another client"');
     await other.drain();
-    await eventually(() => heard.length === 2);
+    await until(() => heard.length === 2);
     assert.deepEqual(heard.map(({ length }) => length), [500_000, 19]);
   });
 

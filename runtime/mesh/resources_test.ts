@@ -18,6 +18,7 @@ import type { Description } from "../server/debug.ts";
 import { settingsOfCode } from "../config/resource_settings.ts";
 import { LIMITS } from "../model/policy.ts";
 import { jsonLogger } from "../system/log.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { within, world } from "../../tests/support/service_world.ts";
 import { Resources } from "./resources.ts";
 import { z } from "zod";
@@ -85,7 +86,7 @@ describe("the resources of a service", () => {
     const mesh = await connect(inMemory);
     const call = mesh.call<string>("librarian", "Librarian.Slow");
     await mesh.publish("librarian.event", {});
-    while (!events.includes("handler")) await new Promise((resolve) => setTimeout(resolve, 1));
+    await until(() => events.includes("handler"));
     await service.stop();
     assert.equal(await call, "third");
     await mesh[Symbol.asyncDispose]();

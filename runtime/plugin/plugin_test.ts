@@ -21,6 +21,7 @@ import { createRandom } from "../selector/random.ts";
 import { createMemoryTransport } from "../transport/memory/memory.ts";
 import { createVirtualSystem, type VirtualSystemOptions } from "../../testing/virtual_platform.ts";
 import type { VirtualClock } from "../../testing/virtual_clock.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 const memory = { registry: "memory", broker: "memory", transport: "memory" } as const;
 
@@ -372,13 +373,13 @@ describe("the object that a plugin creates", () => {
       connect({ ...memory, system, log: loggerTo(lines), registry: never() }),
       { name: "StartError", message: /"acme" did not start within 30 seconds/ },
     );
-    while (clock.pending === 0) await new Promise((resolve) => setTimeout(resolve, 0));
+    await until(() => clock.pending > 0);
     await clock.advance(30_000);
     await hanging;
     assert.deepEqual(lines, ['still waiting for the registry plugin "acme" to start']);
     const service = createService({ ...memory, name: "a", system, log: SILENT, registry: never() });
     const starting = assert.rejects(service.start(), /stopped while it started/);
-    while (clock.pending === 0) await new Promise((resolve) => setTimeout(resolve, 0));
+    await until(() => clock.pending > 0);
     await service.stop();
     await starting;
     assert.equal(clock.pending, 0);

@@ -11,6 +11,7 @@ import { kv } from "../../os/kv/bucket.ts";
 import { lock } from "../../os/sync/lock.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
 import { text } from "../../runtime/util/bytes.ts";
+import { until } from "./real_time.ts";
 import type { KvSuite } from "./kv.ts";
 import { anything, runner, StoreUser } from "./store_user.ts";
 import { notApplicable } from "./not_applicable.ts";
@@ -38,10 +39,10 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
       advance: (ms: number) => harness.advance(ms),
       /** Waits until this many processes are in the queue of `report`. */
       async queued(count: number) {
-        for (;; await sleep(2)) {
+        await until(async () => {
           const entry = await harness.here.get(`muon.locks/report${QUEUE}`);
-          if ((entry === undefined ? 0 : JSON.parse(text(entry.value)).waiters.length) === count) return;
-        }
+          return (entry === undefined ? 0 : JSON.parse(text(entry.value)).waiters.length) === count;
+        }, { what: `${count} waiters` });
       },
       async [Symbol.asyncDispose]() {
         for (const part of [a.mesh, b.mesh, harness]) await part[Symbol.asyncDispose]();

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { LAST_RELEASE } from "../../tools/releases.ts";
 import { psql } from "../../tools/servers/postgres.ts";
@@ -90,17 +90,13 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   let nodes = [await project.startNode("bun", releaseFolder), await project.startNode("node")];
   const site = await project.startSite();
 
-  async function until(rows: string, least: number): Promise<void> {
-    for (const end = Date.now() + 180_000; count(rows) < least; await sleep(100)) {
-      assert.ok(
-        Date.now() < end,
-        `fewer than ${least} ${rows}\n${nodes.map(({ stderr }) => stderr).join("\n")}`,
-      );
-    }
+  function untilCounted(rows: string, least: number): Promise<boolean> {
+    const state = () => nodes.map(({ stderr }) => stderr).join("\n");
+    return until(() => count(rows) >= least, { what: `${least} ${rows}`, state, limit: 180_000 });
   }
   async function duringChargeAfter(period: number): Promise<void> {
-    await until("charges", period * CUSTOMERS.old);
-    await until("pg_stat_activity WHERE wait_event = 'PgSleep'", 2);
+    await untilCounted("charges", period * CUSTOMERS.old);
+    await untilCounted("pg_stat_activity WHERE wait_event = 'PgSleep'", 2);
   }
 
   for (let i = 0; i < CUSTOMERS.old; i++) {
@@ -117,7 +113,7 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
     database.primary,
     "CREATE TABLE before_outage AS SELECT account, count(*) FROM changes GROUP BY account",
   );
-  await until(
+  await untilCounted(
     `before_outage JOIN accounts ON id = account WHERE count < (SELECT count(*) FROM mails WHERE "to" = mail)`,
     CUSTOMERS.old,
   );
@@ -135,8 +131,8 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
     await subscribe(site, `new${i}@example.com`);
   }
 
-  await until("mails WHERE subject = 'ended'", ALL);
-  await until("mails", CHANGES * ALL);
+  await untilCounted("mails WHERE subject = 'ended'", ALL);
+  await untilCounted("mails", CHANGES * ALL);
   assert.deepEqual({
     invoices: count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
     atOldPrice: count("charges WHERE cents = 1000"),

@@ -91,7 +91,7 @@ export async function billingProject(
     run,
     async startNode(runtime = "node", cwd = folder) {
       const node = spawn([...runtime === "node" ? TSX : [binaryOf(runtime)], "main.ts"], cwd);
-      await node.ready(/started/, 120_000);
+      await node.ready(/started/);
       return node;
     },
     async startSite() {

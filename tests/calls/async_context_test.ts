@@ -8,6 +8,7 @@ import { connect, createService, type Interceptor, Method, MuonError } from "../
 import type { Filter } from "../../runtime/selector/mod.ts";
 import { type Mesh, Service, SILENT, Subscribe } from "../../mod.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 const user = new AsyncLocalStorage<string>();
 const current = () => user.getStore() ?? "nobody";
@@ -272,7 +273,7 @@ for (const broker of ["memory", "http"]) {
         const name = n % 10 === 0 ? `user${n}` : "nobody";
         return service.publish("seen", name, name === "nobody" ? {} : { metadata: { "x-enter": name } });
       })));
-    while (seen.length < count) await new Promise((resolve) => setTimeout(resolve, 1));
+    await until(() => seen.length >= count);
     assert.deepEqual(seen.filter((line) => line.split(": ")[0] !== line.split(": ")[1]), []);
   });
 }
@@ -307,6 +308,6 @@ test("a retry selects its node in the async context of the call's own caller", a
   assert.ok(chosen.length > 1, "it was not retried");
   assert.deepEqual([...new Set(chosen)], ["the second caller"]);
   user.run("the third caller", () => void mesh.call("who", "Who.Am", undefined, { retries: 0 }));
-  while (failures.length === 0) await new Promise((resolve) => setTimeout(resolve, 1));
+  await until(() => failures.length > 0);
   assert.deepEqual(failures, ["nobody"]);
 });

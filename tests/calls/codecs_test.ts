@@ -6,6 +6,7 @@ import { edge } from "../../edge.ts";
 import { connect, createService, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
 import type { Codec, Marshal } from "../../plugin.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 const TYPE = "application/x-scrambled";
 const marshal: Marshal = {
@@ -74,7 +75,7 @@ describe("a codec of one's own", () => {
       await service.start();
       await using mesh = await connect(options);
       await mesh.publish("told", { id: 1 }, { contentType: TYPE });
-      while (teller.seen.length === 0) await new Promise((resolve) => setTimeout(resolve, 1));
+      await until(() => teller.seen.length > 0);
       assert.deepEqual(teller.seen, [{ id: 1 }]);
     });
   }

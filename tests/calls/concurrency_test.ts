@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 @Service("door")
 class Door {
@@ -47,7 +48,7 @@ test("maxConcurrentCalls limits all transports together, and refused calls go to
   ];
   const running = async () =>
     (await mesh.call<{ inflight: number }>("door", "Debug.Stats", undefined)).inflight;
-  while (await running() < 2) await new Promise((resolve) => setTimeout(resolve, 1));
+  await until(async () => await running() >= 2);
 
   for (const transport of ["ws", "http", "mucp", "grpc"]) {
     await assert.rejects(
@@ -67,7 +68,7 @@ test("maxConcurrentCalls limits all transports together, and refused calls go to
     // Not declared idempotent: it may be tried elsewhere since it is known not to have run.
     entered.push(door.enter(undefined, { transport: i % 2 ? "ws" : "http" }));
   }
-  while (wide.inside < 8) await new Promise((resolve) => setTimeout(resolve, 1));
+  await until(() => wide.inside >= 8);
   narrow.open();
   wide.open();
   const names = await Promise.all(entered);

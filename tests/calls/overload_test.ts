@@ -9,9 +9,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Hono } from "hono";
 import * as z from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
 import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
-import { eventually, startMuon } from "../support/command.ts";
+import { startMuon } from "../support/command.ts";
 
 const cell = new Int32Array(new SharedArrayBuffer(4));
 const hold = (ms: number) => Atomics.wait(cell, 0, 0, ms);
@@ -46,7 +47,7 @@ async function start({ transport = "ws", stopTimeout = 10_000, beforeStop = () =
     @Method({ output: z.number() })
     async meet(_: void, { signal }: Context) {
       started.push(started.length);
-      await eventually(() => started.length >= 500 || signal.aborted);
+      await until(() => started.length >= 500 || signal.aborted);
       return started.length;
     }
   }
@@ -150,7 +151,7 @@ for (const header of ["user-agent: curl/8", "connect-timeout-ms: 60000"]) {
     await sendAll(0);
     node.started.length = 0;
     const calls = sendAll(20);
-    await eventually(() => node.started.length > 0);
+    await until(() => node.started.length > 0);
     await node.mesh.call("busy", "Debug.Health");
     assert.ok(node.started.length < 40, `${node.started.length} handlers have run before it`);
     await calls;
@@ -181,7 +182,7 @@ test("at the end of its stop timeout, a service refuses later calls that wait as
     stopTimeout: 500,
     async beforeStop() {
       calls = ids(200).map((id) => node.busy.work({ id, holds: 20 }).catch((error: MuonError) => error));
-      await eventually(() => node.started.length > 0);
+      await until(() => node.started.length > 0);
     },
   });
   await node.service.stop().catch(() => {});
@@ -281,7 +282,7 @@ test("a gateway that drains answers the requests that wait before its middleware
   const responses = Promise.all(
     ids(60).map((id) => site.work(id, { "connect-timeout-ms": id > 0 ? "60000" : "soon" })),
   );
-  await eventually(() => site.passed.length > 0);
+  await until(() => site.passed.length > 0);
   await site.gateway.drain(AbortSignal.timeout(30_000));
   assert.deepEqual(site.passed, ids(60));
   assert.deepEqual((await responses).map(({ status }) => status), ids(60).map((id) => id > 0 ? 200 : 400));

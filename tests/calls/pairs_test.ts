@@ -10,6 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { type Client, connect, type Mesh, MuonError, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import type { Pair } from "../fixtures/pair_service.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
@@ -39,14 +40,6 @@ async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all: T[] = [];
   for await (const item of items) all.push(item);
   return all;
-}
-
-async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
-  for (let i = 0; i < 500; i++) {
-    if (await condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  assert.fail(`waited 5 s for ${what}`);
 }
 
 for (const runtime of RUNTIMES) {
@@ -105,7 +98,7 @@ for (const runtime of RUNTIMES) {
       assert.deepEqual(await collect(pair.double(numbers(1, 2))), [{ n: 2 }, { n: 4 }]);
       await mirrored(pair);
       for await (const { n } of pair.count({ to: 10_000_000 })) if (n === 3) break;
-      await until("the stream's end", async () => (await pair.seen()).aborted.includes("count"));
+      await until(async () => (await pair.seen()).aborted.includes("count"), { what: "the stream's end" });
     });
 
     test("errors arrive with all their fields", async () => {
@@ -132,21 +125,19 @@ for (const runtime of RUNTIMES) {
       const call = pair.hang(undefined, { signal: controller.signal });
       setTimeout(() => controller.abort(), 20);
       await assert.rejects(Promise.resolve(call), { status: "canceled" });
-      await until(
-        "both handlers' end",
-        async () => (await pair.seen()).aborted.filter((what) => what === "hang").length === 2,
-      );
+      await until(async () => (await pair.seen()).aborted.filter((what) => what === "hang").length === 2, {
+        what: "both handlers' end",
+      });
     });
 
     test("a service receives events", async () => {
-      await until(
-        "the subscription",
-        async () => (await mesh.publish("pair.event", { id: "0" })).accepted === 1,
-      );
+      await until(async () => (await mesh.publish("pair.event", { id: "0" })).accepted === 1, {
+        what: "the subscription",
+      });
       const { accepted } = await mesh.publish("pair.event", { id: "1" });
       assert.equal(accepted, 1);
       const pair = mesh.client<Pair>("pair");
-      await until("the event", async () => (await pair.seen()).heard.includes("1"));
+      await until(async () => (await pair.seen()).heard.includes("1"), { what: "the event" });
     });
 
     /** Calls both nodes all the time while something is done to one of them; every call must be answered. */
@@ -164,10 +155,10 @@ for (const runtime of RUNTIMES) {
           }
         }
       });
-      await until("load", () => Promise.resolve(calls > 200));
+      await until(() => Promise.resolve(calls > 200), { what: "load" });
       await act();
       const after = calls;
-      await until("load afterwards", () => Promise.resolve(calls > after + 200));
+      await until(() => Promise.resolve(calls > after + 200), { what: "load afterwards" });
       running = false;
       await Promise.all(callers);
       assert.deepEqual(failures, []);
@@ -177,7 +168,9 @@ for (const runtime of RUNTIMES) {
     const bothAnswer = async () => {
       const pids = new Set<number>();
       const pair = mesh.client<Pair>("pair");
-      await until("both nodes", async () => pids.add((await pair.hello({ name: "x" })).pid).size === 2);
+      await until(async () => pids.add((await pair.hello({ name: "x" })).pid).size === 2, {
+        what: "both nodes",
+      });
     };
 
     test("stops under load with not one failed call", async () => {
@@ -210,11 +203,13 @@ for (const runtime of RUNTIMES) {
       const ended = async () => (await pair.seen()).aborted.length;
       const before = await ended();
       for await (const { n } of pair.count({ to: 10_000_000 })) if (n === 3) break;
-      await until("the stream's end", async () => await ended() > before);
+      await until(async () => await ended() > before, { what: "the stream's end" });
 
       const other = await start();
       const pids = new Set<number>();
-      await until("both nodes", async () => pids.add((await pair.hello({ name: "x" })).pid).size === 2);
+      await until(async () => pids.add((await pair.hello({ name: "x" })).pid).size === 2, {
+        what: "both nodes",
+      });
       await underLoad(async (n) => assert.deepEqual(await pair.work({ n }), { n: n + 1 }), async () => {
         assert.equal(await other.stop("SIGTERM"), 0, "it ends by itself, without an error");
       });

@@ -25,6 +25,7 @@ import {
   valueKey,
 } from "../../mod.ts";
 import type { Description, Stats } from "../../plugin.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 const memory = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
 
@@ -175,7 +176,7 @@ describe("calls", () => {
 
     instance.aborted.length = 0;
     for await (const { n } of greeter.count({ to: 1_000_000 })) if (n === 2) break;
-    while (!instance.aborted.includes("count")) await new Promise((resolve) => setTimeout(resolve, 1));
+    await until(() => instance.aborted.includes("count"));
     await stop();
   });
 
@@ -293,7 +294,7 @@ test("events reach their subscribers, checked on both sides", async () => {
   assert.equal((await mesh.publish(shouted, { text: "hey" })).accepted, 1);
   assert.equal((await service.publish("shouted", { text: "ho" })).accepted, 1);
   assert.equal((await mesh.publish("nobody.listens", 1)).accepted, 0);
-  while (instance.heard.length < 2) await new Promise((resolve) => setTimeout(resolve, 1));
+  await until(() => instance.heard.length >= 2);
   assert.deepEqual(instance.heard.toSorted(), ["hey", "ho"]);
   await assert.rejects(mesh.publish(shouted, { text: 7 } as never), { status: "invalid_argument" });
   await assert.rejects(mesh.publish("", {}), TypeError);
@@ -311,7 +312,7 @@ test("a service without a class handles events under its own name", async () => 
     );
   await service.start();
   const { id } = await service.publish(shouted, { text: "hi" }, { metadata: { "x-from": "test" } });
-  while (heard.length === 0) await new Promise((resolve) => setTimeout(resolve, 1));
+  await until(() => heard.length > 0);
   assert.deepEqual(heard, [["hi", "test.listener", "test", id]]);
   await service.stop();
 });
@@ -343,7 +344,7 @@ test("interceptors wrap the handlers of calls and of events", async () => {
   const about = await mesh.client<Greeter>("test.greeter").about({ name: "x" });
   assert.equal(about.who, "the guard");
   await mesh.publish(shouted, { text: "hey" });
-  while (seen.length < 2) await new Promise((resolve) => setTimeout(resolve, 1));
+  await until(() => seen.length >= 2);
   assert.deepEqual(seen, ["server call Greeter.About", "server event shouted"]);
   await stop();
 });

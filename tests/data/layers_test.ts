@@ -17,7 +17,8 @@ import {
 } from "../../mod.ts";
 import { Every, type Flow, kv, once, Workflow, workflows } from "../../os/mod.ts";
 import { fakeContext, replace } from "../../testing.ts";
-import { AuthWorld, bearer, eventually } from "../support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld, bearer } from "../support/auth_world.ts";
 import { debugAsOwner } from "../support/owner_debug.ts";
 import { elapse } from "../support/elapse.ts";
 
@@ -132,7 +133,7 @@ for (const [text, uses] of [["real", []], ["fake", [fakeLibrary]]] as const) {
     assert.equal(await shop.read("tea"), text);
     await service.publish("wanted", "tea");
     await run.start("tea");
-    await eventually(async () => (await elapse(world.clock, 1_000), "job" in office.seen));
+    await until(async () => (await elapse(world.clock, 1_000), "job" in office.seen));
     assert.deepEqual(office.seen, { subscriber: text, job: text });
     assert.equal(await run.result(), text);
   });

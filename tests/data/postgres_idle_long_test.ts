@@ -7,10 +7,11 @@ import * as z from "zod";
 import { createService, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
 import { allow, config, Workflow } from "../../os/mod.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { poolerOf, psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { mirror, openStore, until } from "../support/engines.ts";
+import { mirror, openStore } from "../support/engines.ts";
 import { open, session } from "../support/postgres_brokers.ts";
 import { withStore } from "../support/stores.ts";
 
@@ -46,7 +47,7 @@ class Shop {
 
 async function assertWithin(ms: number, what: string, condition: () => unknown): Promise<void> {
   const start = performance.now();
-  await until(condition);
+  await until(condition, { despiteErrors: true });
   const took = Math.round(performance.now() - start);
   assert.ok(took < ms + SLACK, `${what} took ${took} ms`);
 }

@@ -4,10 +4,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { pgDump, psql, psqlScript } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { mirror, openStore, until } from "../support/engines.ts";
+import { mirror, openStore } from "../support/engines.ts";
 import { open } from "../support/postgres_brokers.ts";
 
 /** Changes the rows of all tables. Returns the revision of its write. */
@@ -34,9 +35,13 @@ test("store and broker work under a publication of all tables, and then on its s
   await work(source.url, 1);
   psqlScript(target, pgDump(source, "--schema-only", "--no-publications"));
   psql(target, `CREATE SUBSCRIPTION moving CONNECTION '${source.url}' PUBLICATION everything`);
-  await until(() => psql(target, "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel") === "t");
+  await until(() => psql(target, "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel") === "t", {
+    despiteErrors: true,
+  });
   const revision = await work(source.url, 2);
-  await until(() => psql(target, "SELECT max(revision) FROM muon_kv") === `${revision}`);
+  await until(() => psql(target, "SELECT max(revision) FROM muon_kv") === `${revision}`, {
+    despiteErrors: true,
+  });
   psql(target, "DROP SUBSCRIPTION moving");
   assert.ok(await work(target.url, 3) > revision);
   assert.equal(psql(target, "SELECT count(*) FROM muon_events"), "9");

@@ -10,9 +10,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Mesh, type MeshOptions, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
-import { until } from "../support/registries.ts";
 
 /** The program of the nodes. */
 export const BILLING = "tests/fixtures/deployed_billing.ts";
@@ -33,10 +33,9 @@ export function misspelt(database: string): string {
 /** Waits until a node prints each of these texts again. */
 export async function untilWorking(node: Spawned, kinds = ["done call", "done event"]): Promise<void> {
   const from = node.stdout.length;
-  await until(
-    () => kinds.every((kind) => node.stdout.includes(kind, from)),
-    () => `${kinds}: ${node.stderr}`,
-  );
+  await until(() => kinds.every((kind) => node.stdout.includes(kind, from)), {
+    state: () => `${kinds}: ${node.stderr}`,
+  });
 }
 
 /** Starts processes and the load. Disposing it ends both. */
@@ -117,7 +116,7 @@ export class Deployment implements AsyncDisposable {
     const wanted = Array.from({ length: this.#published + more }, (_, order) => `done event ${order}`);
     const lines = (): string[] => this.#nodes.flatMap(({ stdout }) => stdout.split("\n"));
     const missing = (): string[] => [...new Set(wanted).difference(new Set(lines()))];
-    await until(() => missing().length === 0, missing);
+    await until(() => missing().length === 0, { state: missing });
     const attempts = lines().filter((line) => line.startsWith("began event"));
     return attempts.length - new Set(attempts).size;
   }

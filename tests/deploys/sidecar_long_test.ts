@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { until } from "../support/registries.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { Deployment } from "./deployment.ts";
 
 async function startProgram(system: Deployment) {

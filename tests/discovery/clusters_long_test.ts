@@ -2,9 +2,10 @@
 import { test } from "node:test";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { CLUSTERS, startCluster } from "../../tools/servers/clusters.ts";
-import { mirror, openStore, until } from "../support/engines.ts";
+import { mirror, openStore } from "../support/engines.ts";
 
 const timeout = 600_000;
 
@@ -51,11 +52,13 @@ for (const name of ["etcd-cluster", "nats-cluster"]) {
       await underFaults(cluster, async () => {
         let shop;
         // A start fails while a cluster elects its leader.
-        await until(() => (shop = createService(options()).handle(Shop)).start().then(() => true));
+        await until(() => (shop = createService(options()).handle(Shop)).start().then(() => true), {
+          despiteErrors: true,
+        });
         await using _shop = shop;
-        await until(async () => await caller.client("shop").ping() === "pong");
+        await until(async () => await caller.client("shop").ping() === "pong", { despiteErrors: true });
         await using late = await connect(options());
-        await until(async () => await late.client("shop").ping() === "pong");
+        await until(async () => await late.client("shop").ping() === "pong", { despiteErrors: true });
       });
     },
   );
@@ -73,7 +76,7 @@ for (const name of ["etcd-cluster", "consul-cluster"]) {
       await underFaults(cluster, async () => {
         await using writer = await openStore(cluster.url);
         const key = `a/${count++}`;
-        await until(() => writer.kv.commit([{ key, value: utf8("1") }]));
+        await until(() => writer.kv.commit([{ key, value: utf8("1") }]), { despiteErrors: true });
         await until(() => seen.size === count);
       });
     },

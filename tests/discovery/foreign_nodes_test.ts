@@ -12,11 +12,12 @@ import {
   Subscribe,
   topic,
 } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { writeZone } from "../../tools/servers/dns.ts";
 import { freePorts, startServer } from "../../tools/servers/server.ts";
 import { runMuon, startMuon } from "../support/command.ts";
-import { recordedLog, until } from "../support/registries.ts";
+import { recordedLog } from "../support/registries.ts";
 
 @Service("greeter", { version: "1.0.0" })
 class Greeter {
@@ -127,7 +128,7 @@ describe("on a read-only registry", { skip: without("dns") }, () => {
     assert.equal(count(/a service has no routes.*Debug.Describe/), 1);
     await using _ = await dns.serve(0);
     const get = () => fetch(`http://127.0.0.1:${port}/hello/6`).then((response) => response.text(), () => "");
-    await until(async () => await get() === '{"text":"0:7"}', () => api.output);
+    await until(async () => await get() === '{"text":"0:7"}', { state: () => api.output });
   });
 });
 

@@ -7,10 +7,11 @@ import { machinePeers } from "../../adapters/node/peers.ts";
 import { machineEntropy } from "../../adapters/node/random.ts";
 import { parseAddress } from "../../runtime/system/host_port.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
-import { eventually, KEY, startMember } from "../support/gossip.ts";
+import { KEY, startMember } from "../support/gossip.ts";
 import { callAndPullCable } from "../support/two_hosts.ts";
 
 test(
@@ -46,9 +47,9 @@ test("a member's memory stays bounded under 1 GB of hostile streams and 100,000 
       attacker.send(machineEntropy.fill(new Uint8Array(14 * i + 1)).fill(1, 0, 1), target);
     }
     await setTimeout(5);
-    await eventually(() => open < 50);
+    await until(() => open < 50);
   }
-  await eventually(() => open === 0);
+  await until(() => open === 0);
   attacker.close();
   await seed.register(greeter("1", "after"), { ttl: 600_000 });
   await victim.ready(/sees after/);

@@ -12,7 +12,8 @@ import { type Context, createService, Method, MuonError, Service, SILENT, Subscr
 import { accountOf, allow, allowAnyone, auth } from "../../os/mod.ts";
 import { serveOs } from "../../os/services.ts";
 import { redact } from "../../runtime/system/redact.ts";
-import { eventually, runMuon, startMuon } from "../support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { runMuon, startMuon } from "../support/command.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-door-"));
 const DATABASE = "cannot reach postgres://app:s3cret@db/shop";
@@ -168,7 +169,7 @@ test("a sidecar knows its callers by the gateway's keys and tokens, at each path
   await post("/publish/paid", user);
   await post("/broker?topic=paid", user);
   await runMuon(`publish paid --metadata 'authorization=${user.authorization}'`, { code });
-  await eventually(() => accounts.length === 3);
+  await until(() => accounts.length === 3);
   assert.deepEqual(accounts, ["ada false", "ada false", "ada false"]);
 });
 
@@ -186,7 +187,7 @@ test("an event has the account that the sidecar has verified, or that of MUON_AU
   await runMuon(`publish paid --proxy_address ${sidecar.url} --proxy_token ${token}`);
   await sidecar.talk("/broker?topic=paid", { ...operator, "content-type": "application/json" }, "{}");
   await runMuon("publish paid", { code, env: { MUON_AUTH_TOKEN: token } });
-  await eventually(() => accounts.length === 5);
+  await until(() => accounts.length === 5);
   assert.deepEqual(accounts, Array(5).fill("ada false"));
   assert.match(
     await runMuon("publish news", { code, env: { MUON_AUTH_TOKEN: "other" } }),
@@ -243,7 +244,7 @@ test("an event of the gateway has no credentials of the query", async () => {
     await using api = await serve(`api --api_address :0 --api_handler event --api_topics hooks ${flags}`);
     assert.match(await api.post("/hooks?access_token=a&token=b&api_key=c&page=1"), /^202/);
   }
-  await eventually(() => queries.length === 2);
+  await until(() => queries.length === 2);
   assert.deepEqual(queries.sort(), ["access_token,token,api_key,page", "page"]);
 });
 
@@ -284,7 +285,7 @@ test("muon api warns of flags that cannot work", async () => {
     const logged: string[] = [];
     const log = { ...SILENT, warn: (...line: unknown[]) => void logged.push(JSON.stringify(line)) };
     await using _ = await serve(`api --api_address :0 ${flags}`, { log });
-    await eventually(() => warning.test(logged.join()));
+    await until(() => warning.test(logged.join()));
   }
 });
 
@@ -331,7 +332,7 @@ test("a password in an error leaves by no server, and by no dead letter", async 
     );
   }
   await service.publish("broken", { password: "s3cret" });
-  const { reason } = await eventually(async () => (await Array.fromAsync(service.deadLetters))[0]);
+  const { reason } = await until(async () => (await Array.fromAsync(service.deadLetters))[0]);
   shown.push(reason, await runMuon("events --json", { code }));
   for (const text of shown) {
     assert.match(text, /app:\[redacted\]@db|internal error/);

@@ -18,10 +18,10 @@ import { z } from "zod";
 import { edge } from "../../edge.ts";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { cached, once as onlyOnce } from "../../os/mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
 import { createGateway, exposedMethods, rpc } from "../../toolkit/gateway/mod.ts";
 import { browserCalls, defineWeb } from "../../toolkit/gateway/site/mod.ts";
-import { eventually } from "../support/command.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
 const ran = [];
@@ -267,7 +267,7 @@ test("a stream passes the middleware at once, and ends when its client leaves", 
       assert.equal(item, "first");
       break;
     }
-    await eventually(() => ran.includes("feed ended"));
+    await until(() => ran.includes("feed ended"));
   });
 });
 
@@ -294,7 +294,7 @@ test("a WebSocket passes the middleware of its route", async () => {
     ran.length = 0;
     assert.equal(await talk(""), '"HI" 1000');
     await talk(undefined);
-    await eventually(() => ran.includes("chat broke"));
+    await until(() => ran.includes("chat broke"));
     assert.match(await talk('"crash"'), /^"HI",\{"error".*"internal error".* 1011$/);
   }
 });
@@ -396,7 +396,7 @@ test("a stream whose response a middleware discards is canceled", async () => {
         leave.abort();
       } else await response.text();
       if (how === "late") await late();
-      await eventually(() => [...openFeeds].every(({ aborted }) => aborted));
+      await until(() => [...openFeeds].every(({ aborted }) => aborted));
     }
   });
 });

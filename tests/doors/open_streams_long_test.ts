@@ -13,7 +13,8 @@ import { edge, system as edgeSystem } from "../../edge.ts";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { allow, auth } from "../../os/mod.ts";
 import { RECHECK_INTERVAL } from "../../runtime/server/rechecks.ts";
-import { eventually, startMuon } from "../support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { startMuon } from "../support/command.ts";
 
 const ENDED = /permission for this call has ended/;
 const CUT = /^cut off$/;
@@ -156,5 +157,5 @@ test("long calls last until their permission is taken away", { timeout: 120_000 
   for (const { name, text, ending } of await Promise.all(results)) {
     assert.match(text, ending, `${name}: ${text}`);
   }
-  await eventually(() => running === 0);
+  await until(() => running === 0);
 });

@@ -4,9 +4,10 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
-import { eventually, runMuon, startMuon } from "../support/command.ts";
+import { runMuon, startMuon } from "../support/command.ts";
 import { rawRequest, responseOn, socketTo } from "../support/raw_http.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
@@ -113,7 +114,7 @@ describe("limits can be set", () => {
       }
       assert.ok(status === 0 && sockets.length <= 10, `${status} for connection ${sockets.length}`);
       for (const socket of sockets) socket.destroy();
-      await eventually(async () => await ask("POST /count") === "200 0");
+      await until(async () => await ask("POST /count") === "200 0");
     });
   }
 

@@ -6,8 +6,8 @@ import { edge } from "../../edge.ts";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { limit } from "../../os/router/limit.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
-import { eventually } from "../support/auth_world.ts";
 import { startMuon } from "../support/command.ts";
 import { rawRequest } from "../support/raw_http.ts";
 
@@ -223,7 +223,7 @@ for (const server of ["the public port", "muon api over ws", "muon api over http
       warnings.length = 0;
       assert.deepEqual(await got("GET /endless", { range: "bytes=99999-100001" }), [206, "xxx"]);
       assert.deepEqual(await got("GET /endless", { "if-none-match": VERSION.etag }), [304, ""]);
-      await eventually(() => openStreams === 0);
+      await until(() => openStreams === 0);
       assert.deepEqual(warnings, []);
     });
 

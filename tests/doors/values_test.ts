@@ -8,9 +8,9 @@ import { z } from "zod";
 import { Method, Service } from "../../mod.ts";
 import { Workflow } from "../../os/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
 import { browserCalls, defineWeb } from "../../toolkit/gateway/site/mod.ts";
-import { eventually } from "../support/command.ts";
 import { commandDoor, doorAt, edgeDoor, publicDoor } from "../support/doors.ts";
 
 const random = seeded(64);
@@ -145,13 +145,13 @@ test("the input and a signal of a workflow", async () => {
     received.length = 0;
     const values = { input: next(), data: next() };
     await Promise.all(ways.map((way, at) => way(n, { id: `run${at}`, ...values })));
-    await eventually(() => received.length === ways.length);
+    await until(() => received.length === ways.length);
     assert.deepEqual(received, ways.map(() => values));
   }
   received.length = 0;
   await post(plain, "/jobs/0/raw", '"text"', "text/plain");
   await post(plain, "/jobs/0/raw/go", { paid: true });
-  await eventually(() => received.length > 0);
+  await until(() => received.length > 0);
   assert.deepEqual(
     received,
     [{ input: '"text"', data: '{"paid":true}' }],

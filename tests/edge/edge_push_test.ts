@@ -8,7 +8,8 @@ import { SILENT } from "../../mod.ts";
 import { limit, traces } from "../../os/mod.ts";
 import { announce, PUSH, verified } from "../../runtime/edge/push_wire.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
-import { edgeSystem, SECRET, until } from "../support/edge_system.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { edgeSystem, SECRET } from "../support/edge_system.ts";
 
 const wall = { wall: () => Date.now() };
 

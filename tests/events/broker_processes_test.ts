@@ -13,6 +13,7 @@ import { createHttpBroker, type HttpBroker } from "../../runtime/broker/http/htt
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { createFileRegistry } from "../../runtime/registry/file/file.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, type Runtime, RUNTIMES } from "../../tools/runtimes.ts";
 import { ownSystem } from "../../testing/conformance/own_adapter.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
@@ -22,14 +23,6 @@ const CONCURRENCY = 64;
 
 const system = ownSystem();
 const [one, two] = RUNTIMES.filter((runtime) => runtime !== currentRuntime()) as [Runtime, Runtime];
-
-async function until(what: string, condition: () => boolean): Promise<void> {
-  for (let i = 0; i < 3_000; i++) {
-    if (condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  assert.fail(`waited 30 s for ${what}`);
-}
 
 function difference(all: Iterable<number>, without: ReadonlySet<number>): number[] {
   return [...all].filter((n) => !without.has(n));
@@ -121,21 +114,21 @@ describe(`a queue with members on ${one} and ${two}`, () => {
       const leaving = await start(runtime, { held: true });
       const staying = await start(other, { held: false });
       const { sent, pause, stop } = load();
-      await until("events that wait there", () => leaving.took.size > 2 * CONCURRENCY);
+      await until(() => leaving.took.size > 2 * CONCURRENCY, { what: "events that wait there" });
       // It takes events for half of its stop timeout, and has to hand them all over in the other half.
       pause.ms = 200;
       leaving.member.signal("SIGTERM");
-      await until("what it had not begun, at the other member", () => {
+      await until(() => {
         const handed = handledBy(staying.member).filter((n) => leaving.took.has(n));
         return handed.length >= leaving.took.size - CONCURRENCY;
-      });
+      }, { what: "what it had not begun, at the other member" });
       pause.ms = 1;
       const before = sent.length;
-      await until("load that goes on", () => sent.length > before + 100);
+      await until(() => sent.length > before + 100, { what: "load that goes on" });
       leaving.member.write("go\n");
       let ended = false;
       const exited = leaving.member.exited.finally(() => ended = true);
-      await until("its end", () => ended);
+      await until(() => ended, { what: "its end" });
       assert.equal(await exited, 0, "it ends by itself, without an error");
       await stop();
       assert.equal(await staying.member.stop("SIGTERM"), 0);
@@ -149,10 +142,10 @@ describe(`a queue with members on ${one} and ${two}`, () => {
       const dying = await start(runtime, { held: true });
       const staying = await start(other, { held: false });
       const { sent, stop } = load();
-      await until("events that it has", () => dying.took.size > CONCURRENCY);
+      await until(() => dying.took.size > CONCURRENCY, { what: "events that it has" });
       await dying.member.stop("SIGKILL");
       const before = sent.length;
-      await until("load that goes on", () => sent.length > before + 100);
+      await until(() => sent.length > before + 100, { what: "load that goes on" });
       await stop();
       assert.equal(await staying.member.stop("SIGTERM"), 0);
       const lost = difference(sent, new Set(handledBy(staying.member)));

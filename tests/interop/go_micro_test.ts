@@ -20,6 +20,7 @@ import {
   Subscribe,
 } from "../../mod.ts";
 import type { ServiceRecord } from "../../plugin.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { buildGo, GoPeer } from "./go.ts";
 
@@ -533,7 +534,7 @@ describe("Go Micro v5.12.0", { skip: without("go") }, () => {
       const heardByGo = go.event<{ topic: string; header: Record<string, string>; body: unknown }>();
       const publish = () => mesh.publish("t.go", { name: "größer" }, { metadata: { "x-note": "grüß" } });
       // The broker hears of subscribers from a watch.
-      while ((await publish()).accepted === 0) await new Promise((resolve) => setTimeout(resolve, 1));
+      await until(async () => (await publish()).accepted > 0);
       const { topic, header, body } = await heardByGo;
       assert.deepEqual([topic, body], ["t.go", { name: "größer" }]);
       assert.equal(header["Content-Type"], "application/json");

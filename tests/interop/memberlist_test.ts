@@ -4,9 +4,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { greeter } from "../../testing/conformance/registry.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { spawnProgram } from "../support/processes.ts";
-import { eventually, KEY, OTHER_KEY, startMember } from "../support/gossip.ts";
+import { KEY, OTHER_KEY, startMember } from "../support/gossip.ts";
 import { buildGo } from "./go.ts";
 
 function goMember(flags: Readonly<Record<string, string>>) {
@@ -34,12 +35,12 @@ for (
 
       // It only knows the Go member, which has no records.
       await using b = await startMember(ring);
-      await eventually(async () => (await b.getService("greeter")).length === 1);
+      await until(async () => (await b.getService("greeter")).length === 1);
 
       await using second = goMember({ name: "second", key, label, join: b.address });
       await second.ready(new RegExp(`joined ${name}`));
       await first.ready(/joined second-0/);
-      await eventually(() => a.members().length === 4);
+      await until(() => a.members().length === 4);
       await a[Symbol.asyncDispose]();
       await first.ready(new RegExp(`gone ${name}`));
       assert.doesNotMatch(
@@ -49,9 +50,9 @@ for (
 
       second.signal("SIGKILL");
       await first.ready(/gone second-0/);
-      await eventually(() => b.members().length === 2);
+      await until(() => b.members().length === 2);
       first.endInput();
-      await eventually(() => b.members().length === 1);
+      await until(() => b.members().length === 1);
       assert.match(b.metrics!(), /event="death"} 1\n[^]*rejected_total 0\n/);
     },
   );

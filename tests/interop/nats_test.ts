@@ -6,7 +6,6 @@
 // test: slow, on deno
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import {
   connect,
@@ -19,6 +18,7 @@ import {
   SILENT,
   Subscribe,
 } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import { buildGo, GoPeer } from "./go.ts";
@@ -79,10 +79,6 @@ describe("Go Micro v5.12.0 on NATS", { skip: without("go", "nats") }, () => {
     await go?.[Symbol.asyncDispose]();
     await server?.[Symbol.asyncDispose]();
   });
-
-  const until = async (condition: () => boolean) => {
-    while (!condition()) await sleep(5);
-  };
 
   test("finds muon's services, and calls them", async () => {
     const { output } = await go.do<Answer>({ do: "list" });

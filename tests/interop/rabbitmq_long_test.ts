@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createService, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { until } from "../support/engines.ts";
 import { buildGo, GoPeer } from "./go.ts";
 
 const options = { skip: without("go", "rabbitmq"), timeout: 300_000 };
@@ -43,8 +43,9 @@ test(
 
     assert.equal((await go.do({ do: "subscribe", topic: "from.muon", queue: "go" })).error, undefined);
     // Go Micro binds its queue in the background.
-    await until(() =>
-      service.publish("from.muon", { name: "Ada" }, { metadata: { "x-note": "muon" }, required: true })
+    await until(
+      () => service.publish("from.muon", { name: "Ada" }, { metadata: { "x-note": "muon" }, required: true }),
+      { despiteErrors: true },
     );
     const { topic, header, body } = await go.event();
     assert.deepEqual([topic, header["Content-Type"], header["x-note"], body], [

@@ -4,9 +4,10 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { assertGolden, eventually, runMuon, type RunningMuon, startMuon } from "../support/command.ts";
+import { assertGolden, runMuon, type RunningMuon, startMuon } from "../support/command.ts";
 import { type NotesWorld, startNotes } from "../support/notes.ts";
 import { buildGo } from "./go.ts";
 
@@ -18,7 +19,7 @@ describe("behind a sidecar", { skip }, () => {
   let python: RunningMuon;
   const registered = async (muon: RunningMuon, service: string) => {
     const address = await muon.printed(/ready .* at (\S+)/);
-    await eventually(async () => (await world.mesh.registry.getService(service)).length > 0);
+    await until(async () => (await world.mesh.registry.getService(service)).length > 0);
     return address;
   };
 
@@ -71,7 +72,7 @@ describe("behind a sidecar", { skip }, () => {
     await world.mesh.publish("review.written", { text: "fast" }, {
       metadata: { traceparent: `00-${trace}-00f067aa0ba902b7-01` },
     });
-    const { event, metadata } = await eventually(() => world.notes.events[0]);
+    const { event, metadata } = await until(() => world.notes.events[0]);
     assert.deepEqual(event, { text: "fast", score: 1 });
     assert.equal(metadata.traceparent?.slice(3, 35), trace);
   });

@@ -6,10 +6,10 @@
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { setTimeout } from "node:timers/promises";
 import { connect, SILENT } from "../../mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { spawnOn } from "../support/processes.ts";
@@ -46,12 +46,11 @@ export async function runChaos(
   let crash: string | undefined;
   for (const writer of writers) void writer.exited.then(() => crash = writer.stderr);
   const lines = (): string[] => writers.flatMap(({ stdout }) => stdout.split("\n").slice(0, -1));
-  async function until(holds: () => boolean): Promise<void> {
-    while (!holds()) {
+  const whileWriting = (holds: () => boolean) =>
+    until(() => {
+      if (holds()) return true;
       assert.equal(crash, undefined, "a writer has ended");
-      await setTimeout(50);
-    }
-  }
+    }, { what: String(holds), limit: 600_000 });
 
   const terminate =
     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction'";
@@ -64,11 +63,11 @@ export async function runChaos(
   const total = share * WRITERS.length;
   let count = 0;
   for (let next = BETWEEN_FAULTS; next < total; next = lines().length + 2 * BETWEEN_FAULTS * random.next()) {
-    await until(() => lines().length >= next);
+    await whileWriting(() => lines().length >= next);
     await faults[count++ % faults.length]!();
   }
-  await until(() => lines().length === total);
-  await until(() => psql(server, "SELECT count(*) FROM muon_outbox WHERE position > 0") === "0");
+  await whileWriting(() => lines().length === total);
+  await whileWriting(() => psql(server, "SELECT count(*) FROM muon_outbox WHERE position > 0") === "0");
 
   const orders = new Set(psql(server, "SELECT id FROM orders").split("\n"));
   const mesh = stack.use(await connect({ ...inMemory(), broker, log: SILENT }));

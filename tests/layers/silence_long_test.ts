@@ -9,8 +9,8 @@ import postgres from "postgres";
 import { createService, jsonLogger } from "../../mod.ts";
 import { outbox } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
-import { until } from "../support/engines.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { packageFile } from "./packages.ts";
 
@@ -74,6 +74,6 @@ for (const [name, open] of Object.entries(POOLS)) {
     await transact((open) => service.use(events).publish(open, "a", "after"));
     await until(() => heard.includes("after"));
     assert.match(lines.join(), /The outbox gets no (answer|connection)/);
-    await until(() => events.ready(service.use(events)).then(() => true));
+    await until(() => events.ready(service.use(events)).then(() => true), { despiteErrors: true });
   });
 }

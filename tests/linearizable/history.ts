@@ -10,9 +10,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isUnavailable, type Kv, type KvStep } from "../../os/store/kv.ts";
 import { below, type Random, seeded } from "../../runtime/system/random.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import type { Server } from "../../tools/servers/server.ts";
 import { buildGo } from "../interop/go.ts";
-import { until } from "../support/engines.ts";
 
 /** The keys of a group. Its history is checked alone, so it must stay short. */
 const [LOCK, A, B] = [0, 1, 2];
@@ -88,7 +88,9 @@ export async function record(stores: readonly Kv[], faults: Faults): Promise<Ope
   }
   // An acknowledged write may also be lost after its group was left.
   for (const group of recording.groups.keys()) {
-    await Promise.all([LOCK, A, B].map((key) => until(() => clients[0]!.read(group, key))));
+    await Promise.all(
+      [LOCK, A, B].map((key) => until(() => clients[0]!.read(group, key), { despiteErrors: true })),
+    );
   }
   return recording.groups;
 }

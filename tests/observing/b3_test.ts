@@ -5,8 +5,8 @@ import { propagation, trace } from "@opentelemetry/api";
 import { B3InjectEncoding, B3Propagator } from "@opentelemetry/propagator-b3";
 import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
-import { eventually } from "../support/command.ts";
 import "../support/context_manager.ts";
 
 const TRACE = "80f198ee56343ba864fe8b2a57d3eff7";
@@ -60,7 +60,7 @@ for (
         ...read(PARENT),
         ...read === multi && { "x-b3-parentspanid": "1".repeat(16) },
       });
-      await eventually(() => exporter.getFinishedSpans().length >= 4);
+      await until(() => exporter.getFinishedSpans().length >= 4);
       const spans = exporter.getFinishedSpans().toReversed();
       const ids = spans.map((span) => span.spanContext().spanId);
       assert.deepEqual(spans.map((span) => span.parentSpanContext.spanId), [PARENT, ...ids.slice(0, 3)]);

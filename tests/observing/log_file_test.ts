@@ -16,10 +16,11 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { connect, type Context, createService, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
 import { spawnProgram } from "../support/processes.ts";
-import { eventually, runMuon, startMuon } from "../support/command.ts";
+import { runMuon, startMuon } from "../support/command.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-log-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
@@ -58,9 +59,7 @@ test("--log_file appends JSON lines in place of stderr, also why a start fails",
   await service.ready(/ready/);
   await using mesh = await connect({ registryAddress: join(folder, "registry"), log: SILENT });
   await mesh.call("talker", "Talker.Log", 1, { timeout: 20_000 });
-  const { address } = await eventually(() =>
-    linesOf(readFileSync(file, "utf8")).find((line) => line.address)
-  );
+  const { address } = await until(() => linesOf(readFileSync(file, "utf8")).find((line) => line.address));
   await using second = talker("--log_file", file, "--server_address", address);
   assert.equal(await second.exited, 1);
   assert.equal(await service.stop("SIGTERM"), 0);
@@ -134,7 +133,7 @@ test("a command that keeps running writes to --log_file, and refuses one that it
   const code = inMemory({ isolated: true });
   await using os = startMuon(`os --log_level info --log_file '${file}'`, { code });
   await os.printed(/\S/);
-  await eventually(() => messages(file).includes("started"));
+  await until(() => messages(file).includes("started"));
   assert.match(
     await runMuon(`api --log_file '${join(folder, "no", "a.log")}'`, { code }),
     /Cannot open the log file ".*a\.log": .*(ENOENT|No such file)[^]*exit 2/,
@@ -156,7 +155,7 @@ test("--log_file=- is stderr", async () => {
   assert.ok(!existsSync("-"));
   await using mesh = await connect({ registryAddress: join(folder, "registry"), log: SILENT });
   await mesh.call("talker", "Talker.Log", 1, { timeout: 20_000 });
-  await eventually(() => service.stderr.includes("xxx"));
+  await until(() => service.stderr.includes("xxx"));
 });
 
 test("a line that another process is still writing gets no empty line after it", async () => {

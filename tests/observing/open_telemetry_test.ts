@@ -25,8 +25,9 @@ import {
 import { event, kv, workflows } from "../../os/mod.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
-import { eventually, startMuon } from "../support/command.ts";
+import { startMuon } from "../support/command.ts";
 import "../support/context_manager.ts";
 import { shopWith } from "../support/workflow_world.ts";
 
@@ -139,7 +140,7 @@ test("each attempt of a workflow's steps is a span below the start of its run, a
   await service.start();
   const run = workflows(service, "shop").order("1");
   await run.start();
-  await eventually(async () => {
+  await until(async () => {
     const { state, open } = await run.status();
     return state === "waiting" && open[0].name === "delivery";
   });
@@ -307,7 +308,7 @@ test("what a call opens for all calls keeps nothing of its trace", async () => {
   for (const [at, id] of ids.entries()) {
     const metadata = { traceparent: `00-${id}-00f067aa0ba902b7-01` };
     await world.plain.call("telemetry.stock", "Stock.Store", undefined, { metadata });
-    await eventually(async () => (await sent()).length > at);
+    await until(async () => (await sent()).length > at);
   }
   assert.deepEqual((await sent()).map((span) => span.spanContext().traceId), ids);
   const resource = { name: "span", open: () => ({ span: trace.getActiveSpan() }) };

@@ -4,9 +4,9 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, runCommand } from "../../tools/runtimes.ts";
 import { spawnProgram } from "../support/processes.ts";
-import { eventually } from "../support/command.ts";
 import { serverOrSkip } from "../support/server.ts";
 
 const { skip, url: zipkin } = await serverOrSkip("zipkin");
@@ -63,7 +63,7 @@ test(
       assert.ok(response.ok, await response.text());
     };
     const whole = (known?: string) =>
-      eventually(async () => {
+      until(async () => {
         const traces = await (await fetch(`${zipkin}/api/v2/traces?serviceName=stock&limit=100`)).json();
         return traces.find((spans) => spans.length >= TREE.length && spans[0].traceId !== known);
       });

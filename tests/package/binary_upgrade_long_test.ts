@@ -6,8 +6,8 @@ import { Agent, request } from "node:http";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { eventually } from "../support/command.ts";
 import { blockWith, Project } from "../support/project.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 
@@ -91,7 +91,7 @@ for (const keepAlive of [true, false]) {
         const next = start(address, version);
         await next.ready(/serves/);
         assert.equal(await old.stop(), 0, old.stderr);
-        await eventually(() => counts.get(`200 "${version}"`) > 500);
+        await until(() => counts.get(`200 "${version}"`) > 500);
         old = next;
       }
       isOver = true;

@@ -8,11 +8,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { binaryOf, currentRuntime, ROOT, RUNTIMES } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn, spawnProgram } from "../support/processes.ts";
 import { launchChromium } from "../support/chromium.ts";
-import { eventually } from "../support/command.ts";
 import { builtPackage } from "../support/package.ts";
 
 const RELOADS = 100;
@@ -100,7 +100,7 @@ test(`no call is lost in ${RELOADS} reloads, with 1,000 calls a second from each
     await Promise.all(callers.map((caller) => caller.ready(new RegExp(`v${version} John`))))
       .catch((error) => assert.fail(`${error}\n${dev.stdout}\n${dev.stderr}`));
     times.push(since(saved));
-    await eventually(() => dev.stdout.match(/^ready/gm)!.length > version);
+    await until(() => dev.stdout.match(/^ready/gm)!.length > version);
   }
   times.sort((a, b) => a - b);
   report(`new code responds ${times[RELOADS / 2]} ms after saving (median; ${times[0]} to ${times.at(-1)})`);

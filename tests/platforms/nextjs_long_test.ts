@@ -8,7 +8,7 @@ import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { after, test } from "node:test";
-import { setTimeout } from "node:timers/promises";
+import { until } from "../../testing/conformance/real_time.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { blockWith } from "../support/project.ts";
 import { filesOf, LONG_NAME, projectWith, writeFiles } from "./toolchain.ts";
@@ -150,10 +150,9 @@ for (const bundler of ["turbopack", "webpack"]) {
           "app/mesh.ts": `${guide["app/mesh.ts"]}export const edition = ${edition};`,
           "app/parts/route.js": PARTS.replace("edition: 0", `edition: ${edition}`),
         });
-        for (let polls = 0; JSON.parse(await get(port, "/parts")).edition !== edition; polls++) {
-          assert.ok(polls < 150, "Next.js has not reloaded");
-          await setTimeout(200);
-        }
+        await until(async () => JSON.parse(await get(port, "/parts")).edition === edition, {
+          what: "Next.js to reload",
+        });
         await assertServes(port);
       }
       assert.deepEqual(await opened(), before);

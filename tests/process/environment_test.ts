@@ -12,6 +12,7 @@ import { after, before, test } from "node:test";
 import { z } from "zod";
 import { connect, SILENT, system } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { without } from "../../tools/programs.ts";
 import { binaryOf, currentRuntime, ROOT, runCommand } from "../../tools/runtimes.ts";
@@ -97,15 +98,8 @@ test("a service survives more connections than it may have open files", { skip: 
   await using mesh = await connect({ registryAddress: directory, log: SILENT });
   const [record] = await mesh.registry.getService("talker");
   await overload(record!.nodes[0]!.address);
-  for (;;) {
-    try {
-      await mesh.call("talker", "Talker.Log", 1);
-      break;
-    } catch {
-      // It listens again when it has closed some.
-      await new Promise((resolve) => setTimeout(resolve, 20));
-    }
-  }
+  // It listens again when it has closed some.
+  await until(() => mesh.call("talker", "Talker.Log", 1).then(() => true), { despiteErrors: true });
   assert.equal(await service.stop("SIGTERM"), 0);
 });
 
@@ -120,10 +114,10 @@ test("so does a service that only its port keeps alive", { skip: NEEDS_POSIX }, 
   let ended: unknown;
   void service.exited.then((code) => ended = code);
   await overload(address, currentRuntime() === "deno" ? service.ready(/settled/) : undefined);
-  while (!await fetch(`http://${address}/healthz`, { method: "HEAD" }).then(({ ok }) => ok, () => false)) {
+  await until(() => {
     assert.equal(ended, undefined, "the process has ended");
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
+    return fetch(`http://${address}/healthz`, { method: "HEAD" }).then(({ ok }) => ok, () => false);
+  });
 });
 
 test(

@@ -12,6 +12,7 @@ import { after, before, describe, test } from "node:test";
 import { connect, type Mesh, SILENT, system } from "../../mod.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import type { ServiceRecord } from "../../plugin.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, RUNTIMES } from "../../tools/runtimes.ts";
 import { buildGo, GoPeer } from "../interop/go.ts";
@@ -67,14 +68,6 @@ class Callers {
   }
 }
 
-async function until(what: string, condition: () => boolean): Promise<void> {
-  for (let i = 0; i < 3_000; i++) {
-    if (condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  assert.fail(`waited 30 s for ${what}`);
-}
-
 /** Whether a request was never sent, as each runtime's fetch says it. */
 function refused(error: unknown): boolean {
   const { code, cause } = error as { code?: unknown; cause?: unknown };
@@ -105,7 +98,7 @@ describe("stopped under load of muon, HTTP clients and Go Micro", { skip: withou
     cache = createCachedRegistry({ registry: mesh.registry, system: await system() });
     staying = await start();
     carrying = carry();
-    await until("Go to know the node", () => carried.size === 1);
+    await until(() => carried.size === 1, { what: "Go to know the node" });
     await overGo(0);
   }, { timeout: 300_000 });
 
@@ -139,7 +132,7 @@ describe("stopped under load of muon, HTTP clients and Go Micro", { skip: withou
    * nothing tells when: what came before, it has missed.
    */
   async function show(seen: () => boolean): Promise<void> {
-    await until("Go's registry to have both nodes", () => carried.size === 2);
+    await until(() => carried.size === 2, { what: "Go's registry to have both nodes" });
     const record = [...carried.values()].at(-1)!;
     for (let i = 0; i < 30; i++) {
       for (let wait = 0; wait < 100; wait++) {
@@ -196,13 +189,15 @@ describe("stopped under load of muon, HTTP clients and Go Micro", { skip: withou
       try {
         await show(() => byGo.answers.size === 2);
         await until(
-          "both nodes to be called by all",
           () =>
             callers.every(({ answers }) => answers.size === 2 && [...answers.values()].every((n) => n > 50)),
+          { what: "both nodes to be called by all" },
         );
         assert.equal(await leaving.stop("SIGTERM"), 0, "it ends by itself, without an error");
         const before = callers.map(({ answered }) => answered);
-        await until("load afterwards", () => callers.every(({ answered }, i) => answered > before[i]! + 100));
+        await until(() => callers.every(({ answered }, i) => answered > before[i]! + 100), {
+          what: "load afterwards",
+        });
       } finally {
         await Promise.all(callers.map((each) => each.stop()));
       }

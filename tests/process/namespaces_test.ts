@@ -11,6 +11,7 @@ import { discoveryDefinition, discoveryService } from "../../os/discovery/servic
 import { kvDefinition, kvService } from "../../os/kv/service.ts";
 import { definePlugin } from "../../plugin.ts";
 import { system } from "../../preset.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
 import { projectNamespace } from "../../toolkit/cli/project.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
@@ -36,14 +37,6 @@ async function inEach(open) {
   return Object.assign(all, {
     [Symbol.asyncDispose]: () => Promise.all(all.map((one) => one[Symbol.asyncDispose]())),
   });
-}
-
-async function eventually(read, isDone) {
-  for (let tries = 0; tries < 300; tries++) {
-    if (isDone(await read())) break;
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
-  return await read();
 }
 
 describe("two namespaces and none find only their own services in the registry", () => {
@@ -77,7 +70,8 @@ describe("two namespaces and none find only their own services in the registry",
             .sort(),
           ...(await registry.getService(RUN)).flatMap(({ nodes }) => nodes.map(({ id }) => id)),
         ];
-        assert.deepEqual(await eventually(seen, ({ length }) => length >= 3), [
+        await until(async () => (await seen()).length >= 3, { state: seen });
+        assert.deepEqual(await seen(), [
           RUN,
           `${RUN}.${at}`,
           `node-${at}`,
@@ -165,7 +159,7 @@ describe("two namespaces and none get only their own events from the broker", ()
       await Promise.all(services.map((service) => service.start()));
       for (const [at, service] of services.entries()) {
         await service.publish("order.placed", at);
-        await eventually(() => heard[at], (events) => events.includes(at));
+        await until(() => heard[at].includes(at), { state: () => JSON.stringify(heard) });
       }
       assert.deepEqual(heard, [[0], [1], [2]]);
     });

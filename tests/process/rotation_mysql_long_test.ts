@@ -2,10 +2,11 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { SERVERS } from "../../tools/servers/servers.ts";
-import { openStore, until } from "../support/engines.ts";
+import { openStore } from "../support/engines.ts";
 import { CLIENT, filesWith, NEXT, SERVER } from "../support/rotation.ts";
 
 test("MariaDB: new connections have the new certificates", { skip: without("mariadb") }, async () => {
@@ -29,5 +30,5 @@ test("MariaDB: new connections have the new certificates", { skip: without("mari
   pems = NEXT;
   files.write(NEXT);
   await server.restart();
-  await until(() => store.kv.commit([{ key: "b", value: new Uint8Array(1) }]));
+  await until(() => store.kv.commit([{ key: "b", value: new Uint8Array(1) }]), { despiteErrors: true });
 });

@@ -19,10 +19,10 @@ import { readPostgresAddress } from "../../runtime/engine/postgres_address.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { providePackages } from "../../runtime/system/packages.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { enableTls, psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { until } from "../support/engines.ts";
 import { CLIENT, filesWith, NEXT, type Pems, SERVER, tlsFront } from "../support/rotation.ts";
 
 const machine = await system();
@@ -179,7 +179,7 @@ test("engines over HTTP: the certificates, and a token that is missing for a mom
       const request = await open(`https://127.0.0.1:${front.port}`, files.path);
       await assert.rejects(request(), { status: "unavailable" }, engine);
       files.write({ ...CLIENT, token: undefined });
-      await until(async () => (await request(), true));
+      await until(async () => (await request(), true), { despiteErrors: true });
     }),
   );
 });

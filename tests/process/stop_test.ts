@@ -6,6 +6,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { after, before, test } from "node:test";
 import { connect, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn, type SpawnOptions, spawnProgram } from "../support/processes.ts";
 import { NEEDS_POSIX } from "../support/systems.ts";
@@ -30,9 +31,7 @@ test("a second signal ends the process at once, while a call hangs", { skip: NEE
   const failed = assert.rejects(Promise.resolve(call), { status: "unavailable" });
   await service.ready(/hanging/);
   service.signal("SIGTERM");
-  while ((await mesh.registry.getService("stubborn")).length > 0) {
-    await new Promise((resolve) => setTimeout(resolve, 5));
-  }
+  await until(async () => (await mesh.registry.getService("stubborn")).length === 0);
   // It is stopping: the record is gone, and the call still hangs. Signals within half a second count as one.
   let ended = false;
   service.exited.finally(() => ended = true);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, type Context, createService, Method, Service, SILENT, Subscribe } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 const done: string[] = [];
 /** What handlers wait for: the test lets them go on once the stop is under way. */
@@ -64,9 +65,7 @@ for (const [transport, broker] of [["ws", "http"], ["http", "memory"], ["mucp", 
         await begun.promise;
         const stopped = Promise.all(services.map((service) => service.stop()));
         // Gone from the registry: nobody outside finds it any more.
-        while ((await mesh.registry.getService("users")).length > 0) {
-          await new Promise((go) => setTimeout(go, 1));
-        }
+        await until(async () => (await mesh.registry.getService("users")).length === 0);
         await assert.rejects(Promise.resolve(mesh.call("users", "Users.Find", undefined, { retries: 0 })), {
           status: "unavailable",
         });

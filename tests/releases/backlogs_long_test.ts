@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { releasesSince } from "../stored/fixture.ts";
-import { waitFor } from "../stored/part.ts";
 import { optionsOf, releaseIn } from "../stored/release.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 import { release } from "../support/releases.ts";
@@ -79,7 +79,7 @@ for (const old of releasesSince("eefecb9").map(release)) {
     await sleep(1_000);
     await using current = await subscriber(ROOT, limits);
     await publish(current, ids("new", 100));
-    await waitFor("all events", () => began.size === 450);
+    await until(() => began.size === 450, { what: "all events" });
     assertRate(began, 20);
   });
 
@@ -95,7 +95,7 @@ for (const old of releasesSince("eefecb9").map(release)) {
       await released.stop();
       await using current = await subscriber(ROOT, { rate: 20, burst: 1 });
       await publish(current, ids("new", 100));
-      await waitFor("the new events", () => ids("new", 100).every((id) => began.has(id)));
+      await until(() => ids("new", 100).every((id) => began.has(id)), { what: "the new events" });
       assertRate(began, 20);
     },
   );
@@ -107,7 +107,7 @@ for (const old of releasesSince("eefecb9").map(release)) {
     await publish(released, ids("old", 100));
     await using current = await subscriber(ROOT, { concurrency: 5 }, 200);
     await publish(current, ids("new", 100));
-    await waitFor("all events", () => began.size === 200);
+    await until(() => began.size === 200, { what: "all events" });
     assert.equal(running.most, 5);
   });
 
@@ -122,9 +122,9 @@ for (const old of releasesSince("eefecb9").map(release)) {
       await using staying = await worker(second, limit);
       await start(leaving, ids("b", 20));
       await start(staying, ids("c", 20));
-      await waitFor("most runs", () => began.size >= 85);
+      await until(() => began.size >= 85, { what: "most runs" });
       await leaving[Symbol.asyncDispose]();
-      await waitFor("all runs", () => began.size === 100);
+      await until(() => began.size === 100, { what: "all runs" });
       const early = [...began.values()].filter((time, n) => time < zero + 100 * n);
       assert.deepEqual(early, []);
     });

@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
+import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { waitFor } from "../stored/part.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
 import { recentReleases } from "../support/releases.ts";
 
@@ -85,7 +85,9 @@ for (const { old, contents } of bundled) {
           await call(released, "Pay");
           tokens = await call(released, "Tokens");
           await call(released, "Revoke", tokens[1]);
-          await waitFor("the dead letter", async () => (written = await letters(released)).latest.length > 0);
+          await until(async () => (written = await letters(released)).latest.length > 0, {
+            what: "the dead letter",
+          });
           await call(released, "Schedule", DELAY);
         }
         await using current = await startWorkers([worker("new", variables)], state);
@@ -131,10 +133,9 @@ for (const { old, contents } of bundled) {
         assert.deepEqual((await call(workers, "Read")).orders, ["row3", "row2"]);
         const [valid, revoked] = await call(workers, "Tokens");
         await call(workers, "Revoke", revoked);
-        await waitFor(
-          "the revocation",
-          async () => await call(workers, "Verify", revoked) === "unauthenticated",
-        );
+        await until(async () => await call(workers, "Verify", revoked) === "unauthenticated", {
+          what: "the revocation",
+        });
         assert.equal(await call(workers, "Verify", valid), "ada");
         await call(workers, "Schedule", 100);
         await workers.printed(/got outbox 7/);

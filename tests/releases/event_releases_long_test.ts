@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { connect, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { DURABLE, testChaos } from "../support/event_chaos.ts";
@@ -36,7 +36,7 @@ for (const { broker, server: name } of DURABLE) {
     await using mesh = await connect(options);
     const at = new Date(Date.now() + 2_000);
     await mesh.publish("t", {}, { at });
-    while (times.length === 0) await sleep(50);
+    await until(() => times.length > 0);
     assert.ok(times[0] >= at.getTime());
   });
 }

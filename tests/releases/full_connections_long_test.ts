@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { LIMITS } from "../../runtime/model/policy.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { releasesSince } from "../stored/fixture.ts";
-import { eventually } from "../support/command.ts";
 import { openStreams, startFeed } from "../support/feed.ts";
 import { release } from "../support/releases.ts";
 
@@ -28,7 +28,7 @@ for (const { commit, folder, skip } of releasesSince("d510b07").map(release)) {
       async () => {
         await using feed = await startFeed(transport, { caller: await load() });
         const calls = Promise.all(Array.from({ length: COUNT }, () => feed.call("Hang")));
-        await eventually(() => feed.state.hanging === LIMITS.maxStreams);
+        await until(() => feed.state.hanging === LIMITS.maxStreams);
         feed.state.released.resolve();
         assert.deepEqual(new Set(await calls), new Set(["released"]));
       },

@@ -6,11 +6,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { Workflow, workflows } from "../../os/mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { spawnOn } from "../support/processes.ts";
 import { RELEASES } from "../stored/release.ts";
-import { eventually } from "../support/command.ts";
 import { release } from "../support/releases.ts";
 
 const MUON = "toolkit/cli/muon.ts";
@@ -136,7 +136,7 @@ for (const { commit, folder, skip } of RELEASES.map(release)) {
         env,
       });
       assert.equal(await command.exited, 0, command.stderr);
-      await eventually(() => shop.attempts === 2);
+      await until(() => shop.attempts === 2);
     });
   }
 }

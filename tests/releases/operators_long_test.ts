@@ -5,10 +5,10 @@ import { cpSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { releaseIn } from "../stored/release.ts";
-import { eventually } from "../support/command.ts";
 import { startOrders } from "../support/failing_orders.ts";
 import { release } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
@@ -47,7 +47,7 @@ function cluster(store) {
   }
 
   const hasEnded = (count) =>
-    eventually(async () => {
+    until(async () => {
       const { text } = await muon("workflows orders fulfil --state failed --first 1000 --json", old.folder);
       return JSON.parse(text).runs.length === count;
     });
@@ -77,7 +77,7 @@ test(
     stack.use(await node(ROOT, false));
     assert.match((await muon("workflows")).text, /3 {2}in the step "ship"/);
     assert.match((await muon("workflows retry orders fulfil --step ship --yes")).text, /Retried 3 of 3/);
-    await eventually(async () =>
+    await until(async () =>
       (await muon("workflows orders fulfil --state done")).text.match(/^fails/gm)?.length === 3
     );
     assert.match((await muon("workflows orders fulfil --group x")).text, /group: must be/);
@@ -113,7 +113,7 @@ for (const signal of ["SIGKILL", "SIGTERM"]) {
       );
       await Promise.all(nodes.map((one) => one.ready(/orders/)));
       const retrying = muon("workflows retry orders fulfil --state failed --yes --json");
-      const serving = await eventually(() =>
+      const serving = await until(() =>
         nodes.find(({ stderr }) => stderr.includes("an operator has changed"))
       );
       await serving.stop(signal);
@@ -136,7 +136,7 @@ for (const [name, store] of Object.entries({ sqlite: {}, postgres })) {
     {
       await using released = await node(old.folder, false);
       await startOrders(released, { blocks: 1 });
-      await eventually(() => released.orders.shipped.length === 1);
+      await until(() => released.orders.shipped.length === 1);
       released.orders.hasTypo = true;
       await startOrders(released, { fails: 500 });
       await hasEnded(500);
@@ -160,7 +160,7 @@ for (const [name, store] of Object.entries({ sqlite: {}, postgres })) {
       assert.ok(ms < 30_000);
       t.diagnostic(`muon ${line}: ${ms} ms`);
     }
-    await eventually(() => current.orders.shipped.length === 500);
+    await until(() => current.orders.shipped.length === 500);
     assert.deepEqual(current.orders.charged, []);
   });
 }

@@ -9,7 +9,8 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { connect, SILENT } from "../../mod.ts";
 import { sessions } from "../../os/mod.ts";
-import { bearer, eventually, statusOf } from "../support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { bearer, statusOf } from "../support/auth_world.ts";
 import { release } from "../support/releases.ts";
 import { shopWith } from "../support/shortcuts.ts";
 
@@ -46,14 +47,14 @@ for (const commit of ["d510b07", "7c65f33", "eefecb9"]) {
     const stream = call(laptop, true)[Symbol.asyncIterator]();
     await stream.next();
     await logins.end(await logins.extend(laptop));
-    await eventually(async () => await status(laptop) === "unauthenticated");
+    await until(async () => await status(laptop) === "unauthenticated");
     // The releases before eefecb9 do not check open streams again.
     if (commit !== "eefecb9") await stream.return();
     else await assert.rejects(stream.next(), { status: "unauthenticated" });
 
     assert.equal(await status(phone), "ok");
     await logins.endAll("ada");
-    await eventually(async () => await status(phone) === "unauthenticated");
+    await until(async () => await status(phone) === "unauthenticated");
     assert.equal(await status(await logins.start({ id: "ada" })), "ok");
   });
 }

@@ -7,10 +7,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Mesh, MeshOptions } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { releasesSince } from "../stored/fixture.ts";
 import type { LiveOptions } from "../stored/live.ts";
-import { order, waitFor } from "../stored/part.ts";
+import { order } from "../stored/part.ts";
 import { optionsOf, type Release, releaseIn } from "../stored/release.ts";
 import { type Shipping, startShipping } from "../stored/workflow_parts.ts";
 import { keepAlive } from "../support/keep_alive.ts";
@@ -59,7 +60,7 @@ export function testSharedWork(name: string, { old, url, skip = false }: Omit<Li
         await Promise.race([begun.promise, held]);
         assert.equal(await print(other).finally(finish.resolve), "resource_exhausted");
         assert.equal(await held, "ok");
-        await waitFor("the free slot", async () => await print(other) === "ok");
+        await until(async () => await print(other) === "ok", { what: "the free slot" });
       },
     );
   }

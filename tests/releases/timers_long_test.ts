@@ -5,9 +5,9 @@ import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { z } from "zod";
+import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { recentReleases } from "../support/releases.ts";
 
@@ -39,11 +39,11 @@ async function open(code: string, data: string) {
       await notes.set("a", 1, { publish: event(topic("of.store", z.number()), 1, options) });
     },
     /** Waits for the first events of a topic, and returns their unique ids. */
-    async read(name: string, count: number): Promise<string[]> {
-      for (;; await sleep(100)) {
+    read(name: string, count: number): Promise<string[]> {
+      return until(async () => {
         const ids = await Array.fromAsync(mesh.read(name), ({ uniqueId }) => uniqueId);
-        if (ids.length >= count) return ids;
-      }
+        return ids.length >= count ? ids : undefined;
+      });
     },
     [Symbol.asyncDispose]: () => mesh[Symbol.asyncDispose](),
   };

@@ -6,8 +6,8 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { storedId } from "../../os/workflow/store/run_id.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { waitFor } from "../stored/part.ts";
 import { optionsOf, releaseIn } from "../stored/release.ts";
 import { statusOf } from "../support/auth_world.ts";
 import { keepAlive } from "../support/keep_alive.ts";
@@ -44,7 +44,7 @@ async function node(folder, store, { order, pack = () => {}, options = {}, packO
 }
 
 const reaches = (run, state) =>
-  waitFor(`the state ${state}`, async () => (await run.status()).state === state);
+  until(async () => (await run.status()).state === state, { what: `the state ${state}` });
 
 describe("a node of eefecb9", { skip: old.skip }, () => {
   test("stores the signals of a run that has restarted, and does not work on it", async () => {
@@ -57,7 +57,7 @@ describe("a node of eefecb9", { skip: old.skip }, () => {
       await using current = await node(ROOT, "restart", { order: sums });
       await current.run("1").start(0);
       await current.run("1").send("go", 1, { idempotencyKey: "first" });
-      await waitFor("the restart", async () => (await current.run("1").status()).restarts === 1);
+      await until(async () => (await current.run("1").status()).restarts === 1, { what: "the restart" });
     }
     const seen = [];
     await using released = await node(old.folder, "restart", { order: () => void seen.push("called") });

@@ -8,7 +8,8 @@
 import assert from "node:assert/strict";
 import type { Context, Mesh } from "../../mod.ts";
 import type { DeadLetter } from "../../runtime/broker/broker.ts";
-import { LONG, order, type Part, waitFor } from "./part.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { LONG, order, type Part } from "./part.ts";
 
 /** Time after which a retry or an event for later is due, in ms. Its writer ends before, and its reader waits for it. */
 const SOON = 3_000;
@@ -26,7 +27,7 @@ export const HISTORY: Part = {
       .subscribe("failed", () => ({ deadLetter: "no address" }), { queue: "mails" });
     await service.start();
     await service.publish("failed", "letter");
-    await waitFor("the dead letter", () => service.deadLetters.total > 0);
+    await until(() => service.deadLetters.total > 0, { what: "the dead letter" });
     await service.stop();
     await using mesh = await muon.connect(options);
     // Kafka keeps the order of one key only.
@@ -46,7 +47,7 @@ export const HISTORY: Part = {
     await service.start();
     const later = await Array.fromAsync(service.read("placed", { from: { after: position } }));
     assert.deepEqual(later.map(({ event }) => event), [order(2)]);
-    await waitFor("the waiting events", () => waited.size >= 2);
+    await until(() => waited.size >= 2, { what: "the waiting events" });
     assert.deepEqual(waited, new Set([[order(1), "beta"], [order(2), "beta"]]));
     const letters = await lettersOf(service, "failed");
     assert.deepEqual(
@@ -65,7 +66,7 @@ export const QUEUE: Part = {
       .subscribe("order.Shipped", () => void (handled = true), { queue: "stock" });
     await service.start();
     await service.publish("order.Shipped", order(1), { key: "ada" });
-    await waitFor("the first event", () => handled);
+    await until(() => handled, { what: "the first event" });
     await service.stop();
     await using mesh = await muon.connect(options);
     await mesh.publish("order.Shipped", order(2), { key: "ada", id: "second", metadata: { tenant: "beta" } });
@@ -78,7 +79,7 @@ export const QUEUE: Part = {
     await using service = muon.createService({ ...options, name: "stock" })
       .subscribe("order.Shipped", receive, { queue: "stock" });
     await service.start();
-    await waitFor("the waiting event", () => received.length > 0);
+    await until(() => received.length > 0, { what: "the waiting event" });
     await service.stop();
     assert.deepEqual(received, [[order(2), "second", "beta"]]);
   },
@@ -97,7 +98,7 @@ export const RETRY: Part = {
       .subscribe("charged", fail, { queue: "bank" });
     await service.start();
     await service.publish("charged", order(3));
-    await waitFor("the first attempt", () => attempts > 0);
+    await until(() => attempts > 0, { what: "the first attempt" });
     await service.stop();
     return { attempts: String(attempts) };
   },
@@ -110,10 +111,9 @@ export const RETRY: Part = {
     await using service = muon.createService({ ...options, name: "bank" })
       .subscribe("charged", giveUp, { queue: "bank" });
     await service.start();
-    await waitFor(
-      "the retry",
-      async () => received.length > 0 && (await lettersOf(service, "charged")).length > 0,
-    );
+    await until(async () => received.length > 0 && (await lettersOf(service, "charged")).length > 0, {
+      what: "the retry",
+    });
     assert.deepEqual(received, [order(3)]);
     const letters = await lettersOf(service, "charged");
     assert.deepEqual(letters.map(({ attempts }) => attempts), [Number(kept.attempts) + 1]);
@@ -133,7 +133,7 @@ export const BLOCKED_KEY: Part = {
       .subscribe("booked", fail, { queue: "ledger" });
     await service.start();
     for (const step of [1, 2]) await service.publish("booked", step, { key: "ada" });
-    await waitFor("the first attempt", () => tried);
+    await until(() => tried, { what: "the first attempt" });
     return {};
   },
   async check(muon, options) {
@@ -142,7 +142,7 @@ export const BLOCKED_KEY: Part = {
       .subscribe("booked", (step) => void steps.push(step), { queue: "ledger" });
     await service.start();
     await service.publish("booked", 3, { key: "ada" });
-    await waitFor("the events of the key", () => steps.length >= 3);
+    await until(() => steps.length >= 3, { what: "the events of the key" });
     assert.deepEqual(steps, [1, 2, 3]);
   },
 };
@@ -155,7 +155,7 @@ export const DEAD_LETTER: Part = {
       .subscribe("billed", () => ({ deadLetter: "no paper" }), { queue: "printer" });
     await service.start();
     await service.publish("billed", order(4), { id: "bill", metadata: { tenant: "beta" } });
-    await waitFor("the dead letter", async () => (await lettersOf(service, "billed")).length > 0);
+    await until(async () => (await lettersOf(service, "billed")).length > 0, { what: "the dead letter" });
     return { letterTime: String((await lettersOf(service, "billed"))[0]!.time) };
   },
   async check(muon, options, { letterTime }) {
@@ -173,7 +173,7 @@ export const DEAD_LETTER: Part = {
       [["bill", "printer", "no paper", 1, Number(letterTime)]],
     );
     await service.deadLetters.redrive(letters[0]!);
-    await waitFor("the letter that was delivered again", () => received.length > 0);
+    await until(() => received.length > 0, { what: "the letter that was delivered again" });
     assert.deepEqual(received, [[order(4), "beta"]]);
   },
 };
@@ -190,7 +190,7 @@ export const NSQ_LETTERS: Part = {
     };
     await service.subscribe("billed", refuse, { queue: "printer" }).start();
     await service.publish("billed", order(4));
-    await waitFor("the dead letter", () => refused);
+    await until(() => refused, { what: "the dead letter" });
     return await RETRY.write(muon, options);
   },
   async check(muon, options, kept) {
@@ -203,7 +203,7 @@ export const NSQ_LETTERS: Part = {
       .subscribe("charged", () => ({ deadLetter: "given up" }), { queue: "bank" })
       .subscribe("muon.dead", read, { queue: "operator" });
     await service.start();
-    await waitFor("two dead letters", () => letters.size >= 2);
+    await until(() => letters.size >= 2, { what: "two dead letters" });
     assert.deepEqual(
       letters,
       new Set([[order(4), "printer", "no paper", 1], [
@@ -239,7 +239,7 @@ export const FOR_LATER: Part = {
     await using service = muon.createService({ ...options, name: "reminder" })
       .subscribe("due", receive, { queue: "reminder" });
     await service.start();
-    await waitFor("the event for later", () => received.length > 0);
+    await until(() => received.length > 0, { what: "the event for later" });
     assert.equal(await service.cancelEvent("due", "far"), true);
     assert.deepEqual(received, [[order(6), "soon", "beta"]]);
   },

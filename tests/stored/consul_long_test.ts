@@ -5,9 +5,9 @@ import { z } from "zod";
 import { connect, SILENT } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { eventually } from "../support/auth_world.ts";
 import { testStored } from "./suite.ts";
 
 testStored("store_consul");
@@ -22,10 +22,10 @@ test("Consul: a reader of one bucket", { skip: without("consul") }, async () => 
     return response.ok;
   };
   // The leader starts its ACLs a little later.
-  await eventually(() =>
+  await until(() =>
     put("acl/policy", { Name: "reader", Rules: 'key_prefix "muon/notes/" { policy = "read" }' })
   );
-  await eventually(() =>
+  await until(() =>
     put("acl/token/00000000-0000-0000-0000-000000000002", { Policies: [{ Name: "reader" }] })
   );
   await put("kv/muon/notes/a", "b");

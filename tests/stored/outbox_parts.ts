@@ -12,8 +12,9 @@ import type { Context, Mesh, MeshOptions, Resource } from "../../mod.ts";
 import type { Outbox, OutboxPublishOptions } from "../../os/mod.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import type { OutboxState } from "../../runtime/model/event.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
-import { LONG, Order, order, type Part, waitFor } from "./part.ts";
+import { LONG, Order, order, type Part } from "./part.ts";
 import { DAY, type Release } from "./release.ts";
 
 type AnyOutbox = Outbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
@@ -70,7 +71,7 @@ export const HANDLED: Part = {
     await service.start();
     const transact = await openDatabase(muon, service, options.settings!.sql!);
     assert.equal(await transact((events, sql) => events.first(sql, "paid")), false);
-    await waitFor("the event in the outbox", () => placed.length > 0);
+    await until(() => placed.length > 0, { what: "the event in the outbox" });
     assert.deepEqual(placed[0], order(1));
   },
 };
@@ -173,7 +174,7 @@ export const REFUSED: Part = {
     // In a database, this number includes the events of other namespaces.
     const before = (await stateOf(muon, mesh)).refused;
     await outbox.add("oversized", order(1), {});
-    await waitFor("the refusal", async () => (await stateOf(muon, mesh)).refused > before);
+    await until(async () => (await stateOf(muon, mesh)).refused > before, { what: "the refusal" });
     return { refusedBefore: String(before) };
   },
   async check(muon, options, { refusedBefore = "0" }) {
@@ -208,7 +209,7 @@ export const FOR_ONE_BROKER: Part = {
     for (const topic of ["oversized", "reminded", "packed"]) service.subscribe(topic, receive);
     await service.start();
     const outbox = await openOutbox(muon, service, options.settings!.sql);
-    await waitFor("the events in the outbox", () => received.size >= 2);
+    await until(() => received.size >= 2, { what: "the events in the outbox" });
     assert.equal(await outbox.cancel("reminded", "far"), true);
     assert.deepEqual(received, new Map([["tomorrow", [order(2), "beta"]], ["now", [order(4), "beta"]]]));
   },

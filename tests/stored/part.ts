@@ -4,8 +4,6 @@
  * @module
  */
 
-import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import type { MeshOptions } from "../../mod.ts";
 import { DAY, type Release, type ReleaseName, RELEASES } from "./release.ts";
@@ -52,11 +50,4 @@ export function joined(parts: readonly Part[], release: ReleaseName): Omit<Part,
       for (const part of known) await part.check(muon, options, kept);
     },
   };
-}
-
-/** Waits until a condition holds. Fails after 45 s, with `what`: data that is lost never arrives. */
-export async function waitFor(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (const end = Date.now() + 45_000; !await condition(); await sleep(10)) {
-    assert.ok(Date.now() < end, `waited in vain for ${what}`);
-  }
 }

@@ -8,8 +8,9 @@ import assert from "node:assert/strict";
 import { z } from "zod";
 import type { Context, Interceptor, MeshOptions } from "../../mod.ts";
 import type { Store } from "../../os/kv/stores.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";
-import { LONG, Order, order, type Part, waitFor } from "./part.ts";
+import { LONG, Order, order, type Part } from "./part.ts";
 import { DAY, type Release } from "./release.ts";
 
 const RULE = {
@@ -53,7 +54,7 @@ export const ENTRIES: Part = {
     const entries = await Array.fromAsync(notes.list(), ({ key, value }) => [key, value]);
     assert.deepEqual(entries, [["a/ü", "stays"], ["b", "expires"]]);
     assert.equal(await notes.update("b", (old) => `${old} later`), "expires later");
-    await waitFor("the event in the outbox", () => placed.length > 0);
+    await until(() => placed.length > 0, { what: "the event in the outbox" });
     assert.deepEqual(placed[0], order(1));
     assert.deepEqual(await mesh.use(muon.config("shop", z.object({ rate: z.number() }))).get(), { rate: 2 });
     const first = await mesh.use(muon.configStore).rollback("shop", 1, { author: "test" });
@@ -85,7 +86,7 @@ async function runJob(
   }
   await using service = createService(options).handle(Jobs);
   await service.start();
-  await waitFor("a run of the job", () => ran);
+  await until(() => ran, { what: "a run of the job" });
 }
 
 /** Connects without publishing the events that other parts have left in the store's outbox. */
@@ -300,6 +301,6 @@ export const CACHE: Part = {
     const pages = mesh.use(muon.kv("pages", z.string()));
     for (const key of PAGES) assert.equal(await pages.get(key), `text of ${key}`);
     await pages.set("edited", "second", { revision: Number(revision) });
-    await waitFor("the entry to expire", async () => await pages.get("brief") === undefined);
+    await until(async () => await pages.get("brief") === undefined, { what: "the entry to expire" });
   },
 };

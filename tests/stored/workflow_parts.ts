@@ -8,8 +8,9 @@ import assert from "node:assert/strict";
 import { z } from "zod";
 import type { MeshOptions } from "../../mod.ts";
 import type { Flow, RunStatus } from "../../os/mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";
-import { Order, order, type Part, waitFor } from "./part.ts";
+import { Order, order, type Part } from "./part.ts";
 import { DAY, type Release } from "./release.ts";
 
 const signals = { paid: Order };
@@ -30,7 +31,7 @@ export interface Shipping extends AsyncDisposable {
   readonly implementation: object;
   run(id: string): Run;
   /** Waits until a run waits in the task of this name. */
-  waitsIn(id: string, task: string): Promise<void>;
+  waitsIn(id: string, task: string): Promise<unknown>;
 }
 
 /** Starts a node whose workflow reserves, waits for a payment, and ships. Each customer has one run at a time. */
@@ -66,10 +67,10 @@ export async function startShipping(muon: Release, options: MeshOptions, work: W
     implementation: Parcels,
     run,
     waitsIn: (id, task) =>
-      waitFor(`the task ${task} of the run ${id}`, async () => {
+      until(async () => {
         const { state, open } = await run(id).status();
         return state === "waiting" && open.some(({ name }) => name === task);
-      }),
+      }, { what: `the task ${task} of the run ${id}` }),
     [Symbol.asyncDispose]: () => service[Symbol.asyncDispose](),
   };
 }
@@ -118,7 +119,7 @@ export const RUNS: Part = {
       assert.deepEqual(await run(id).result(), { shelf: 900n, paid: order(2) });
     }
     await run("unwanted").cancel();
-    await waitFor("the undo", async () => (await run("unwanted").status()).state === "canceled");
+    await until(async () => (await run("unwanted").status()).state === "canceled", { what: "the undo" });
     assert.deepEqual([...keys.keys()].sort(), [
       "queued reserve",
       "queued ship",

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { connect, createService, jsonLogger, type Mesh, MuonError, type ServiceOptions } from "../../mod.ts";
 import {
   createVirtualSystem,
@@ -81,9 +80,4 @@ export function bearer(token: string): { readonly metadata: { readonly authoriza
 /** Returns `ok`, or the status of the error. */
 export function statusOf(call: PromiseLike<unknown>): PromiseLike<string> {
   return call.then(() => "ok", (error) => MuonError.from(error).status);
-}
-
-/** Waits for something that real I/O brings about. The test's timeout ends the wait. */
-export async function eventually(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!await condition()) await sleep(5);
 }

@@ -8,8 +8,8 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
-import { setTimeout as delay } from "node:timers/promises";
 import { type MeshOptions, system } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { main } from "../../toolkit/cli/main.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
@@ -72,7 +72,7 @@ export function startMuon(line: string, { code = {}, env = {}, stdin = "" }: Muo
       return output;
     },
     async printed(pattern) {
-      await eventually(() => ended || pattern.test(output)).catch(() => {});
+      await until(() => ended || pattern.test(output)).catch(() => {});
       const found = pattern.exec(output);
       assert.ok(found, `muon ${line} did not print ${pattern}:\n${output}`);
       return found[1] ?? found[0];
@@ -89,15 +89,6 @@ export async function runMuon(line: string, options?: MuonOptions): Promise<stri
   const muon = startMuon(line, options);
   const code = await muon.exited;
   return muon.output + (code === 0 ? "" : `exit ${code}\n`);
-}
-
-/** Waits until a function returns a truthy value, for at most 30 s. */
-export async function eventually<T>(condition: () => T | Promise<T>): Promise<NonNullable<T>> {
-  for (const deadline = Date.now() + 30_000; Date.now() < deadline; await delay(10)) {
-    const value = await condition();
-    if (value) return value;
-  }
-  throw new Error(`Timed out waiting for ${condition}`);
 }
 
 /** Compares a text with a file in `toolkit/cli/golden/`. With `WRITE_GOLDEN=1`, it writes the file first. */

@@ -21,16 +21,6 @@ import { ownSystem } from "../../testing/conformance/own_adapter.ts";
 /** The secret of the edge. */
 export const SECRET = "0123456789abcdef";
 
-/** Resolves with the first result that is truthy. */
-export async function until<T>(find: () => T | Promise<T>): Promise<NonNullable<T>> {
-  for (const end = Date.now() + 30_000; Date.now() < end;) {
-    const found = await find();
-    if (found) return found;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  throw new Error(`never true: ${find}`);
-}
-
 async function listen(stack: AsyncDisposableStack, handle: RequestListener): Promise<string> {
   const server = createServer(handle);
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));

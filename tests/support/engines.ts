@@ -4,8 +4,6 @@
  * @module
  */
 
-import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
 import { connect, system } from "../../mod.ts";
 import type { Kv } from "../../os/store/kv.ts";
 import { stores } from "../../os/kv/stores.ts";
@@ -35,19 +33,6 @@ export async function openStore(
     await close();
     throw error;
   }
-}
-
-/** Waits until a condition holds, for a minute at most. A failure counts as "not yet". */
-export async function until(condition: () => unknown): Promise<void> {
-  let failure: unknown = "";
-  for (const end = Date.now() + 60_000; Date.now() < end; await sleep(20)) {
-    try {
-      if (await condition()) return;
-    } catch (error) {
-      failure = error;
-    }
-  }
-  assert.fail(`it was not so after a minute: ${condition} ${failure}`);
 }
 
 /** Returns the values under a prefix as text, kept current by a watch until the store is closed. */

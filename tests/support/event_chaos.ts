@@ -13,6 +13,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { seeded } from "../../runtime/system/random.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT, RUNTIMES } from "../../tools/runtimes.ts";
 import { type ClusterName, CLUSTERS, startCluster } from "../../tools/servers/clusters.ts";
@@ -121,12 +122,14 @@ async function run(kind: Setup, { events, rounds, pause, old }: Chaos, seed: num
     return programs[i] = program;
   };
   const reach = async (goal: number, count: () => number): Promise<void> => {
-    for (let last = -1, since = 0, now; (now = count()) < goal; await sleep(200)) {
-      if (now > last) [last, since] = [now, Date.now()];
-      if (Date.now() - since < PATIENCE) continue;
-      assert.fail(
-        `stuck at ${now} of ${goal}\n${programs.map(({ stderr }) => stderr.slice(-2_000)).join("\n")}`,
-      );
+    const state = () => programs.map(({ stderr }) => stderr.slice(-2_000)).join("\n");
+    for (let reached = count(); reached < goal; reached = count()) {
+      await sleep(200);
+      await until(() => count() > reached, {
+        what: `more than ${reached} of ${goal}`,
+        state,
+        limit: PATIENCE,
+      });
     }
   };
   const freeze = async (signal: (name: NodeJS.Signals) => unknown): Promise<void> => {

@@ -4,8 +4,6 @@
  * @module
  */
 
-import assert from "node:assert/strict";
-import { setTimeout } from "node:timers/promises";
 import { system } from "../../mod.ts";
 import {
   createGossipRegistry,
@@ -26,11 +24,4 @@ export async function startMember(options: Partial<GossipRegistryOptions> = {}):
     keys: [KEY],
     ...options,
   });
-}
-
-/** Waits until a condition holds. Fails after a minute. */
-export async function eventually(holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (const end = Date.now() + 60_000; !await holds(); await setTimeout(20)) {
-    assert.ok(Date.now() < end, `never true: ${holds}`);
-  }
 }

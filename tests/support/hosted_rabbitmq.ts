@@ -7,11 +7,11 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { until } from "../../testing/conformance/real_time.ts";
 import type { Setup } from "../../tools/servers/kind.ts";
 import { configure } from "../../tools/servers/rabbitmq.ts";
 import { freePorts, startServer } from "../../tools/servers/server.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
-import { until } from "./engines.ts";
 import { unique } from "./rabbitmq_brokers.ts";
 
 const PERMISSIONS = ["configure", "write", "read"];
@@ -97,7 +97,7 @@ export async function startHostedRabbitMq(program?: string): Promise<HostedRabbi
     assert.ok(response.ok, `${method} ${path}: ${text}`);
     return text;
   };
-  await until(() => api("GET", "vhosts"));
+  await until(() => api("GET", "vhosts"), { despiteErrors: true });
   return {
     management,
     mutualTls: `amqps://localhost:${tlsPort}`,

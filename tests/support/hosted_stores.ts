@@ -15,8 +15,9 @@ import type { KvStep } from "../../os/store/kv.ts";
 import { PAGE_BYTES } from "../../os/store/ranges.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testDb } from "../../testing/conformance/db.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
-import { mirror, openStore, until } from "./engines.ts";
+import { mirror, openStore } from "./engines.ts";
 import { type HostedDatabase, hostedDatabase, type SqlEngine } from "./hosted_sql.ts";
 import { slowLink } from "./slow_link.ts";
 import { harnessOf, testStore, withStore } from "./stores.ts";
@@ -154,8 +155,9 @@ export function testHostedStore(engine: SqlEngine): HostedTest {
       { key: "pages/35", value: null },
       ...numbers.slice(0, 12).flatMap((n) => put(`pages/${n}`, text)),
     ]);
-    await until(() =>
-      values.size === 25 && [...values.values()].filter((value) => value === text).length === 12
+    await until(
+      () => values.size === 25 && [...values.values()].filter((value) => value === text).length === 12,
+      { despiteErrors: true },
     );
   });
 
@@ -222,7 +224,7 @@ export function testHostedStore(engine: SqlEngine): HostedTest {
     const overTcp = isPostgres
       ? "SELECT 1 FROM pg_stat_activity WHERE usename = 'shop' AND client_addr IS NOT NULL"
       : "SELECT 1 FROM information_schema.processlist WHERE user = 'shop' AND host LIKE '%:%'";
-    await until(async () => (await run(overTcp)).length === 0);
+    await until(async () => (await run(overTcp)).length === 0, { despiteErrors: true });
     const path = encodeURIComponent(server.setup.folder + (isPostgres ? "" : "/socket"));
     const places = isPostgres ? [`${path}:${server.port}/postgres`] : [
       `${path}/test`,

@@ -22,8 +22,8 @@ import {
 } from "../../runtime/broker/kafka/kafka.ts";
 import { lineLogger, type Logger } from "../../runtime/system/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { breakableLink } from "./breakable_link.ts";
-import { until } from "./engines.ts";
 
 const system = await machine();
 
@@ -59,7 +59,9 @@ export async function createTopic(
     address,
     (admin) => admin.createTopics({ topics: [topic], partitions, replicas: 1, configs }),
   );
-  await until(() => administer(address, async (admin) => (await admin.listTopics()).includes(topic)));
+  await until(() => administer(address, async (admin) => (await admin.listTopics()).includes(topic)), {
+    despiteErrors: true,
+  });
 }
 
 /** Operations on a resource. A name that ends with `*` stands for all names that begin so. */
@@ -84,7 +86,9 @@ export async function grant(address: string, user: string, rights: readonly Righ
   );
   await administer(address, async (admin) => {
     await admin.createAcls({ creations });
-    await until(async () => (await admin.describeAcls({ filter: creations.at(-1)! })).length > 0);
+    await until(async () => (await admin.describeAcls({ filter: creations.at(-1)! })).length > 0, {
+      despiteErrors: true,
+    });
   });
 }
 

@@ -10,6 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { connect, type Mesh, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, type Runtime, RUNTIMES } from "../../tools/runtimes.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
@@ -59,14 +60,6 @@ function said(program: Spawned, word: string): Set<number> {
   );
 }
 
-async function until(what: string, condition: () => boolean): Promise<void> {
-  for (let i = 0; i < 3_000; i++) {
-    if (condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  assert.fail(`waited 30 s for ${what}`);
-}
-
 /** Defines the tests. */
 export function testKeptEvents(broker: KeptEvents): void {
   describe(`events with ${broker.name}`, { skip: skipOf(broker) }, () => {
@@ -90,7 +83,7 @@ export function testKeptEvents(broker: KeptEvents): void {
       await dying.stop("SIGKILL");
       await publish(count / 2);
       await using next = spawnOn(two, "tests/fixtures/member.ts", { env });
-      await until("all events", () => said(next, "handled").size === count);
+      await until(() => said(next, "handled").size === count, { what: "all events" });
       assert.equal(await next.stop("SIGTERM"), 0);
       assert.doesNotMatch(next.stderr, /given up|error/i);
     });
@@ -98,7 +91,7 @@ export function testKeptEvents(broker: KeptEvents): void {
     test("are there if publish resolved before their publisher was killed", async () => {
       const { env, mesh } = world;
       await using publisher = spawnOn(two, "tests/fixtures/publisher.ts", { env });
-      await until("some events", () => said(publisher, "published").size > 200);
+      await until(() => said(publisher, "published").size > 200, { what: "some events" });
       await publisher.stop("SIGKILL");
       const kept = new Set<number>();
       for await (const { event, key } of mesh.read("work")) {
@@ -118,18 +111,20 @@ export function testKeptEvents(broker: KeptEvents): void {
         await using publisher = spawnOn(two, "tests/fixtures/publisher.ts", { env });
         for (let kills = 1; kills <= 3; kills++) {
           const before = said(publisher, "published").size;
-          await until("more events", () => said(publisher, "published").size > before + 200);
+          await until(() => said(publisher, "published").size > before + 200, { what: "more events" });
           await server.kill();
           await server.restart();
         }
         const before = said(publisher, "published").size;
-        await until("events of the restarted server", () => said(publisher, "published").size > before);
+        await until(() => said(publisher, "published").size > before, {
+          what: "events of the restarted server",
+        });
         await publisher.stop("SIGKILL");
         const missing = () => {
           const handled = said(member, "handled");
           return [...said(publisher, "published")].filter((n) => !handled.has(n));
         };
-        await until("all events", () => missing().length === 0);
+        await until(() => missing().length === 0, { what: "all events" });
         assert.equal(await member.stop("SIGTERM"), 0);
       }),
     );
@@ -158,15 +153,14 @@ export function testFrozenMember(broker: KeptEvents): void {
     await using member = spawnOn(two, "tests/fixtures/member.ts", { env });
     await publish(count / 3);
     const handled = () => said(member, "handled").size;
-    await until("all events at the other member", () => handled() === 2 * count / 3);
+    await until(() => handled() === 2 * count / 3, { what: "all events at the other member" });
     await new Promise((resolve) => setTimeout(resolve, 60_000));
     frozen.signal("SIGCONT");
     frozen.write("go\n");
     await publish(2 * count / 3);
-    await until(
-      "the rest",
-      () => new Set([...said(member, "handled"), ...said(frozen, "handled")]).size === count,
-    );
+    await until(() => new Set([...said(member, "handled"), ...said(frozen, "handled")]).size === count, {
+      what: "the rest",
+    });
     assert.equal(await frozen.stop("SIGTERM"), 0);
     assert.equal(await member.stop("SIGTERM"), 0);
   });

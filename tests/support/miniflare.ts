@@ -3,7 +3,7 @@ import { build } from "esbuild";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../testing/conformance/real_time.ts";
 import { forEdge } from "../../tools/build/edge.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { spawnProgram } from "./processes.ts";
@@ -66,10 +66,7 @@ export async function startWorkers(workers: readonly WorkerOptions[], state?: st
     output,
     /** Waits until the Workers have printed something. That sends them no request. */
     async printed(pattern: RegExp) {
-      for (let tries = 0; !pattern.test(output()); tries++) {
-        if (tries === 1_500) throw new Error(`${pattern} was not printed:\n${output()}`);
-        await sleep(20);
-      }
+      await until(() => pattern.test(output()), { what: `the output ${pattern}`, state: output });
     },
     async [Symbol.asyncDispose]() {
       // On this signal, miniflare kills workerd.

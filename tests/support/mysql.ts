@@ -23,13 +23,14 @@ import { lineLogger } from "../../runtime/system/log.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testDb } from "../../testing/conformance/db.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { pathOf, without } from "../../tools/programs.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { SERVERS } from "../../tools/servers/servers.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { spawnProgram } from "./processes.ts";
-import { mirror, openStore, until } from "./engines.ts";
+import { mirror, openStore } from "./engines.ts";
 import { testFaults } from "./store_faults.ts";
 import { sharedServers, testStore, withStore } from "./stores.ts";
 
@@ -83,8 +84,9 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
       await database.sql(`CREATE TRIGGER hold AFTER INSERT ON muon_kv FOR EACH ROW
         SET @held = IF(NEW.key = 'w/early', GET_LOCK('hold', 60), 0); DO GET_LOCK('hold', 0)`);
       const held = early.kv.commit(put("w/early"));
-      await until(() =>
-        database.sql("SELECT 1 FROM information_schema.processlist WHERE state = 'User lock'")
+      await until(
+        () => database.sql("SELECT 1 FROM information_schema.processlist WHERE state = 'User lock'"),
+        { despiteErrors: true },
       );
       await early.kv.commit(put("w/same process"));
       const revision = await late.kv.commit(put("w/late"));
@@ -123,7 +125,7 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
       // The row without a key has the store's origin, and is written in the background.
       const keys =
         "SELECT CONVERT(GROUP_CONCAT(`key` ORDER BY `key`) USING utf8mb4) FROM muon_kv WHERE `key` <> ''";
-      await until(async () => await database.sql(keys) === "highest,recent");
+      await until(async () => await database.sql(keys) === "highest,recent", { despiteErrors: true });
       const highest = await database.sql("SELECT MAX(revision) FROM muon_kv") as number;
       assert.ok((await after.kv.commit(put("new")))! > highest);
     });
@@ -153,7 +155,9 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
             status: "unavailable",
             message: /unknown whether/,
           });
-          await until(async () => (await direct.kv.get("lost"))?.value.length === value.length);
+          await until(async () => (await direct.kv.get("lost"))?.value.length === value.length, {
+            despiteErrors: true,
+          });
         }
       } finally {
         proxy.close();
@@ -295,7 +299,7 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
             message: /read.only.*execute this statement$/,
           });
           await owner.kv.commit(put("w/replicated"));
-          await until(() => [...values.keys()].join() === "w/replicated");
+          await until(() => [...values.keys()].join() === "w/replicated", { despiteErrors: true });
         } finally {
           await database.sql("SET GLOBAL read_only = OFF");
         }

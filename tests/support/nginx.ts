@@ -7,9 +7,9 @@
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { until } from "../../testing/conformance/real_time.ts";
 import { pathOf } from "../../tools/programs.ts";
 import { type Spawned, spawnProgram } from "./processes.ts";
-import { eventually } from "./command.ts";
 
 /** Starts nginx with the directives of its block `http`. It keeps all its files in `folder`. */
 export async function startNginx(folder: string, http: string): Promise<Spawned> {
@@ -21,6 +21,6 @@ export async function startNginx(folder: string, http: string): Promise<Spawned>
     `daemon off; master_process off; pid pid; events {} http { access_log off; ${paths.join(" ")} ${http} }`,
   );
   const nginx = spawnProgram(pathOf("nginx"), { args: ["-p", folder, "-c", "nginx.conf", "-e", "log"] });
-  await eventually(() => existsSync(join(folder, "pid")));
+  await until(() => existsSync(join(folder, "pid")));
   return nginx;
 }

@@ -9,11 +9,12 @@ import { connect, SILENT } from "../../mod.ts";
 import { auth, config, configChanged, configStore } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { testConfig } from "../../testing/conformance/config.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import { spawnOn } from "./processes.ts";
-import { eventually, statusOf } from "./auth_world.ts";
+import { statusOf } from "./auth_world.ts";
 
 const here = currentRuntime();
 
@@ -93,9 +94,9 @@ export function testShopOn(
         assert.equal(await statusOf(write(2)), "unavailable");
         assert.deepEqual([await read(), (await tokens.verify(unseen)).id], ["1 1", "bob"]);
         await server!.restart();
-        await eventually(async () => await statusOf(write(3)) === "ok");
+        await until(async () => await statusOf(write(3)) === "ok");
         await tokens.revoke(seen);
-        await eventually(async () =>
+        await until(async () =>
           await read() === "3 3" && await statusOf(tokens.verify(seen)) === "unauthenticated"
         );
       });

@@ -9,9 +9,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, SILENT } from "../../mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import type { Runtime } from "../../tools/runtimes.ts";
 import { spawnOn } from "./processes.ts";
-import { eventually } from "./command.ts";
 
 /** Timeout of the calls, in ms. */
 export const TIMEOUT = 2_000;
@@ -32,14 +32,14 @@ export async function startBusy(
   const mesh = stack.use(
     await connect({ registry: `file://${folder}`, broker: "memory", log: SILENT, transport }),
   );
-  await eventually(() => mesh.call("busy", "Busy.Ping").then(() => true, () => false));
+  await until(() => mesh.call("busy", "Busy.Ping").then(() => true, () => false));
   let url = `http://${/127[\d.]+:\d+/.exec(node.stdout + node.stderr)?.[0]}`;
   if (gateway !== undefined) {
     const args = ["api", "--api_address", "127.0.0.1:0", ...gateway];
     [url] = await stack.use(spawnOn(runtime, "toolkit/cli/muon.ts", { env, args })).ready(
       /http:\/\/127[\d.:]+/,
     );
-    await eventually(async () => (await (await fetch(`${url}/ping`)).text()).includes("pong"));
+    await until(async () => (await (await fetch(`${url}/ping`)).text()).includes("pong"));
   }
   return Object.assign(stack.move(), { node, mesh, url });
 }

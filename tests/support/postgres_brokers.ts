@@ -47,13 +47,6 @@ export function session(
   };
 }
 
-/** Waits until a condition holds, for up to 30 s. */
-export async function until(condition: () => unknown): Promise<void> {
-  for (const end = Date.now() + 30_000; !await condition(); await sleep(10)) {
-    if (Date.now() > end) throw new Error(`It was not so after 30 s: ${condition}`);
-  }
-}
-
 /** Deletes everything in the schema `public`. Running brokers may deadlock with that. */
 export async function empty(url: string): Promise<void> {
   await sql(url, "DROP SCHEMA public CASCADE; CREATE SCHEMA public").catch((error) =>

@@ -12,8 +12,9 @@ import { createService, type Mesh, type MeshOptions, topic } from "../../mod.ts"
 import { kv, outbox } from "../../os/mod.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
-import { eventually, runMuon } from "./command.ts";
+import { runMuon } from "./command.ts";
 import { accountWith, ownedDatabase } from "./sql_databases.ts";
 
 /** The privileges that the manual names. */
@@ -36,7 +37,7 @@ export async function assertWorks(
   await service.use(notes).set("a", "b");
   assert.equal(await service.use(notes).get("a"), "b");
   await publish(service);
-  await eventually(() => got.includes("hi"));
+  await until(() => got.includes("hi"));
   assert.doesNotMatch(lines.join("\n"), /muon sql|denied|lost|may not/);
 }
 

@@ -7,6 +7,7 @@
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import process from "node:process";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { type Command, ROOT, runCommand, type Runtime } from "../../tools/runtimes.ts";
 import { askToStop, stoppable } from "../../toolkit/process/child_process.ts";
 
@@ -24,7 +25,7 @@ export interface SpawnOptions {
 }
 
 /** How long a program may take to become ready, or to end when asked to, in milliseconds: a guard, not a measure. */
-const PATIENCE = 30_000;
+const PATIENCE = 120_000;
 
 const running = new Set<ChildProcessWithoutNullStreams>();
 
@@ -152,18 +153,18 @@ export class Spawned implements AsyncDisposable {
    * Waits until it has said something, on either stream.
    *
    * @param pattern What it says.
-   * @param patience How long to wait, in ms.
+   * @param patience How long to wait, in ms, before `realLimit` is applied.
    * @returns The match.
    * @throws {Error} When it ends without, or has not said it in time, with all it did say.
    */
   async ready(pattern: RegExp, patience: number = PATIENCE): Promise<RegExpExecArray> {
-    const deadline = Date.now() + patience;
+    const deadline = Date.now() + realLimit(patience);
     for (;;) {
       const found = pattern.exec(this.#text.stdout) ?? pattern.exec(this.#text.stderr);
       if (found !== null) return found;
       if (this.#ended) throw this.#error(`ended without saying ${pattern}`);
       const left = deadline - Date.now();
-      if (left <= 0) throw this.#error(`did not say ${pattern} within ${patience / 1000} s`);
+      if (left <= 0) throw this.#error(`did not say ${pattern} within ${realLimit(patience) / 1000} s`);
       await this.#change(left);
     }
   }
@@ -204,16 +205,16 @@ export class Spawned implements AsyncDisposable {
    *
    * @param signal How it is asked.
    * @returns Its exit code; `null` when the signal itself ended it.
-   * @throws {Error} When it has not ended within 30 s, with all it said; it is killed then.
+   * @throws {Error} When it has not ended in time, with all it said; it is killed then.
    */
   async stop(signal: NodeJS.Signals = "SIGTERM"): Promise<number | null> {
     this.signal(signal);
-    const deadline = Date.now() + PATIENCE;
+    const deadline = Date.now() + realLimit(PATIENCE);
     while (!this.#ended) {
       const left = deadline - Date.now();
       if (left <= 0) {
         await this[Symbol.asyncDispose]();
-        throw this.#error(`did not end within ${PATIENCE / 1000} s of ${signal}`);
+        throw this.#error(`did not end within ${realLimit(PATIENCE) / 1000} s of ${signal}`);
       }
       await this.#change(left);
     }

@@ -19,9 +19,9 @@ import {
 } from "../../runtime/broker/rabbitmq/rabbitmq.ts";
 import { lineLogger, type Logger } from "../../runtime/system/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import type { Server } from "../../tools/servers/server.ts";
 import { breakableLink } from "./breakable_link.ts";
-import { until } from "./engines.ts";
 
 const system = await machine();
 

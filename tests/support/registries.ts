@@ -11,6 +11,7 @@ import { lineLogger, type Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { RegistryHarness } from "../../testing/conformance/registry.ts";
 import { type Watching, watching } from "../../testing/conformance/registry_watching.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 /** A time to live that outlasts a test. */
 export const LONG = { ttl: 60_000 };
@@ -32,18 +33,12 @@ export function harnessOf(here: Registry, there: Registry): RegistryHarness {
 export function watchOf(
   registry: Registry,
   service?: string,
-): Watching & { sees(...ids: string[]): Promise<void> } {
+): Watching & { sees(...ids: string[]): Promise<unknown> } {
   const watch = watching({ advance: (ms) => sleep(ms) }, registry, service);
   const ids = () => watch.records.flatMap(({ nodes }) => nodes.map(({ id }) => id)).sort().join();
-  const sees = (...wanted: string[]) => until(() => watch.events.length > 0 && ids() === wanted.join(), ids);
+  const sees = (...wanted: string[]) =>
+    until(() => watch.events.length > 0 && ids() === wanted.join(), { state: ids });
   return Object.assign(watch, { sees });
-}
-
-/** Waits for a condition, up to a minute. `state` is shown if it never holds. */
-export async function until(condition: () => unknown, state = (): unknown => condition): Promise<void> {
-  for (const end = Date.now() + 60_000; !await condition(); await sleep(20)) {
-    assert.ok(Date.now() < end, `waited in vain: ${state()}`);
-  }
 }
 
 /** Returns the ids of a service's nodes. */

@@ -24,10 +24,10 @@ import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { testDb } from "../../testing/conformance/db.ts";
 import { type KvSuite, testKv } from "../../testing/conformance/kv.ts";
 import { inMemory } from "../../testing/in_memory.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { binaryOf, currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import type { Server } from "../../tools/servers/server.ts";
 import { breakableLink } from "./breakable_link.ts";
-import { until } from "./engines.ts";
 import { recovered } from "./faulty_store.ts";
 import { runMuon } from "./run_muon.ts";
 import { harnessOf, withStore } from "./stores.ts";
@@ -206,7 +206,7 @@ export function testRowStore({ server, empty, drop, ...suite }: RowStore): void 
     test("an entry that has expired fulfils no condition on its revision", async () => {
       await using harness = await create();
       const revision = await harness.here.commit([{ key: "t/a", value: utf8("1"), ttl: 1 }]);
-      await until(async () => await harness.there.get("t/a") === undefined);
+      await until(async () => await harness.there.get("t/a") === undefined, { despiteErrors: true });
       for (const value of [utf8("2"), null]) {
         assert.equal(await harness.there.commit([{ key: "t/a", value, revision }]), undefined);
       }
@@ -326,8 +326,8 @@ export function testRowStore({ server, empty, drop, ...suite }: RowStore): void 
         await assert.rejects(one.use(sales).get("1"), { status: "unavailable", message: /127\.0\.0\.1/ });
       }
       await running.restart();
-      await until(() => late.use(sales).get("3"));
-      await until(() => rows.get("3"));
+      await until(() => late.use(sales).get("3"), { despiteErrors: true });
+      await until(() => rows.get("3"), { despiteErrors: true });
       assert.ok((await rows.set("1", { cents: 4 }, { revision })).revision > revision);
       assert.equal(await recovered(() => rows.count({ where: { cents: { from: 3 } } })), 2);
     });

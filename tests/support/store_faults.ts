@@ -11,6 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { connect, type Context, createService, type Mesh, Method, Service } from "../../mod.ts";
 import { kv, lock } from "../../os/mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "./processes.ts";
@@ -164,7 +165,7 @@ export function testFaults(name: Parameters<typeof faultyStore>[0]): void {
         await store.server!.restart();
         await mesh.use(numbers).update("killed", (n) => n! + 1, { lease: await waiting });
         await reports(2);
-        while (await readiness() !== 200) await sleep(50);
+        await until(async () => await readiness() === 200);
       }),
     );
   });

@@ -16,11 +16,11 @@ import { stores } from "../../os/kv/stores.ts";
 import { type Db, duplicateField, table } from "../../os/mod.ts";
 import type { KvStep } from "../../os/store/kv.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import type { Io } from "../../toolkit/cli/command.ts";
 import { main } from "../../toolkit/cli/main.ts";
 import { without } from "../../tools/programs.ts";
 import { psql } from "../../tools/servers/postgres.ts";
-import { until } from "./engines.ts";
 import type { Unpacked } from "./releases.ts";
 import { sharedServers, withStore } from "./stores.ts";
 
@@ -195,7 +195,7 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
     test("two tables get the same unique field at once, in spite of many expired duplicates", async () => {
       await using node = await nodeOf(await newDatabase());
       await node.db.commit(Array.from({ length: 1_000 }, (_, n) => ({ ...put(`${n}`, "same"), ttl: 1 })));
-      await until(async () => await node.plain.count() === 0);
+      await until(async () => await node.plain.count() === 0, { despiteErrors: true });
       const other = { ...EMAIL, table: "guests" };
       await Promise.all([node.db.addUnique!(EMAIL), node.db.addUnique!(other)]);
       assert.equal(await node.db.dropUnique!(EMAIL), true);

@@ -52,6 +52,7 @@ import {
 import { keepAbortable } from "../../runtime/system/fetch.ts";
 import { runtime } from "../../testing/conformance/own_adapter.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 
@@ -192,10 +193,6 @@ class Greeter {
   async *double(items: AsyncIterable<{ n: number }>) {
     for await (const { n } of items) yield { n: n * 2 };
   }
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
 }
 
 async function collect(messages: AsyncIterable<{ readonly n: number }>): Promise<number[]> {

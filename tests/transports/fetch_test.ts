@@ -12,6 +12,7 @@ import { connect, createService, type ServiceDefinition, SILENT } from "../../mo
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 
 const { platform } = ownSystem();
@@ -35,10 +36,6 @@ async function listen(server: Server | ReturnType<typeof createNetServer>) {
 }
 
 const serve = (answer: RequestListener) => listen(createServer(answer));
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
-}
 
 /** Makes garbage until the runtime has made a full collection. */
 async function collectGarbage(): Promise<void> {

@@ -8,7 +8,7 @@ import { system } from "../../mod.ts";
 import { FLOW_CHECK } from "../../runtime/client/unanswered_calls.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts";
-import { eventually } from "../support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { openStreams, startFeed } from "../support/feed.ts";
 
 /** More calls than a connection of muon.v1 or gRPC has room for. */
@@ -33,7 +33,7 @@ test("so do the streams of a method that is not known to stream, once most of th
 test("calls that hang wait at the caller beyond the limit of a connection, and stop no other method", async () => {
   await using feed = await startFeed("memory");
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
-  await eventually(() => feed.state.hanging >= LIMITS.maxStreams);
+  await until(() => feed.state.hanging >= LIMITS.maxStreams);
   await sleep(2 * FLOW_CHECK);
   assert.equal(await feed.call("Ping"), "pong");
   assert.equal(feed.state.mostHanging, LIMITS.maxStreams);
@@ -55,7 +55,7 @@ test("a call does not overtake more calls than a connection has room for, if the
 test("a node with a lowered maxStreams runs no more calls of a caller, even of a burst before its HELLO", async () => {
   await using feed = await startFeed("memory", { service: { limits: { maxStreams: 2 } } });
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
-  await eventually(() => feed.state.hanging >= 2);
+  await until(() => feed.state.hanging >= 2);
   feed.state.released.resolve();
   await calls;
   assert.equal(feed.state.mostHanging, 2);
@@ -65,7 +65,7 @@ test("if a node accepts no further connection, calls wait on the one that it has
   const transport = createMemoryTransport({ system: await system(), wire: { maxConnections: 1 } });
   await using feed = await startFeed(transport);
   const calls = Promise.all(Array.from({ length: MANY }, () => feed.call("Hang")));
-  await eventually(() => feed.state.hanging === LIMITS.maxStreams);
+  await until(() => feed.state.hanging === LIMITS.maxStreams);
   await sleep(2 * FLOW_CHECK);
   const ping = feed.call("Ping");
   await sleep(100);

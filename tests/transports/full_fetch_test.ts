@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { FLOW_CHECK } from "../../runtime/client/unanswered_calls.ts";
-import { eventually } from "../support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { openStreams, startFeed } from "../support/feed.ts";
 
 /** Requests that `fetch` makes at a time there. */
@@ -20,7 +20,7 @@ for (const transport of ["http", "mucp"]) {
   test(`${transport}: calls that hang stop no other method`, async () => {
     await using feed = await startFeed(transport);
     const calls = Promise.all(Array.from({ length: LIMIT + 10 }, () => feed.call("Hang")));
-    await eventually(() => feed.state.hanging >= LIMIT);
+    await until(() => feed.state.hanging >= LIMIT);
     await sleep(2 * FLOW_CHECK);
     assert.equal(await feed.call("Ping"), "pong");
     feed.state.released.resolve();

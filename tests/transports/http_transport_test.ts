@@ -24,6 +24,7 @@ import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { createMucpTransport } from "../../runtime/transport/mucp/mucp.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 const Name = z.object({ name: z.string(), tags: z.array(z.string()).optional() });
 const N = z.object({ n: z.number() });
@@ -82,10 +83,6 @@ class Greeter {
 }
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 1));
-}
 
 describe(`the http transport on ${runtime}`, () => {
   let service: MuonService;
@@ -541,7 +538,7 @@ for (
     late.destroy();
     // By the time that the host answers another caller it knows.
     const other = ask();
-    while (calls.length < 3) await new Promise((resolve) => setTimeout(resolve, 1));
+    await until(() => calls.length >= 3);
     assert.equal(await aborted(calls[1]!.signal), "canceled");
     assert.equal(calls[2]!.signal.aborted, false);
     calls[2]!.reply(utf8("{}"));

@@ -5,9 +5,9 @@ import { type ClientHttp2Session, connect } from "node:http2";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
-import { eventually } from "../support/command.ts";
 import { FLOOD_ITEM, openStreams, startFeed } from "../support/feed.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 
@@ -53,7 +53,7 @@ test(
       await response.text();
       return response.ok;
     };
-    await eventually(() => call("/ping"));
+    await until(() => call("/ping"));
     const processes = Object.entries({ gateway, node }).map(([name, one]) => ({
       name,
       one,

@@ -8,11 +8,12 @@ import { test } from "node:test";
 import { connect, createService, Method, Service, SILENT, system as machine } from "../../mod.ts";
 import { ConsulClient } from "../../runtime/engine/consul.ts";
 import { RedisLink } from "../../runtime/engine/redis.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { writeZone } from "../../tools/servers/dns.ts";
 import { freePorts, startServer } from "../../tools/servers/server.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
-import { until, withVariables } from "../support/registries.ts";
+import { withVariables } from "../support/registries.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 
 const system = await machine();

@@ -11,9 +11,10 @@ import { stores } from "../../os/kv/stores.ts";
 import { kv, workflows } from "../../os/mod.ts";
 import { MemoryKv } from "../../os/store/drivers/memory.ts";
 import { definePlugin } from "../../plugin.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { eventually, runMuon } from "../support/command.ts";
+import { runMuon } from "../support/command.ts";
 import { shopWith } from "../support/workflow_world.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-runs-"));
@@ -42,7 +43,7 @@ test("runs in a Redis of their own continue in SQLite, although the backup lacks
     await using shop = await startShop(urls, charged);
     for (const id of ["a", "b"]) await shop.order(id).start();
     await shop.order("b").send("go", "early");
-    await eventually(async () => (await shop.order("a").status()).state === "waiting");
+    await until(async () => (await shop.order("a").status()).state === "waiting");
     // A scan may miss a key that is written while it runs.
     const store = await shop.use(stores).of("muon.flow").open();
     for await (const { key } of store.list("muon.flow/queue/")) await store.commit([{ key, value: null }]);
@@ -83,7 +84,7 @@ test("a run of an account that has restarted and waits for a child goes on after
     await using shop = await start(`sqlite:${folder}/family.db`);
     await shop.run.start(0);
     for (const data of [1, 20]) await shop.run.send("go", data, { idempotencyKey: `${data}` });
-    await eventually(async () => (await shop.run.status()).open[0]?.child !== undefined);
+    await until(async () => (await shop.run.status()).open[0]?.child !== undefined);
   }
   await muon(`backup ${folder}/family.jsonl sqlite:${folder}/family.db`);
   assert.match(await muon(`restore ${folder}/family.jsonl sqlite:${folder}/family_2.db`), /^\d+ entries/);

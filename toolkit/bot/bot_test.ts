@@ -5,8 +5,9 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { createService } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { type ChatServer, startDiscord, startSlack } from "../../tests/support/chat_servers.ts";
-import { assertGolden, eventually, runMuon, startMuon } from "../../tests/support/command.ts";
+import { assertGolden, runMuon, startMuon } from "../../tests/support/command.ts";
 import { type NotesWorld, startNotes } from "../../tests/support/notes.ts";
 import { type ChatOptions, serveChat } from "./chat.ts";
 import { discord } from "./discord.ts";
@@ -16,7 +17,7 @@ let world: NotesWorld;
 before(async () => void (world = await startNotes()));
 after(() => world[Symbol.asyncDispose]());
 
-const nextPost = (server: ChatServer) => eventually(() => server.posts.shift());
+const nextPost = (server: ChatServer) => until(() => server.posts.shift());
 
 describe("in Slack", () => {
   async function start(flags: string) {
@@ -93,9 +94,9 @@ describe("in Slack", () => {
     say("notes remove id=1");
     const { channel, thread_ts } = await nextPost(server);
     assert.deepEqual([channel, thread_ts], ["C1", "1.0"]);
-    assert.deepEqual(await eventually(() => server.frames[0]), { envelope_id: "e1" });
+    assert.deepEqual(await until(() => server.frames[0]), { envelope_id: "e1" });
     server.send({ type: "disconnect", reason: "refresh_requested" });
-    await eventually(() => server.connections[1]);
+    await until(() => server.connections[1]);
     say("notes remove id=1", { ts: "1.0" });
     say("notes remove id=2", { bot_id: "B1" });
     say("", { text: "notes remove id=3", type: "message", channel_type: "channel" });
@@ -179,7 +180,7 @@ describe("in Discord", () => {
     );
     await muon.printed(/connected as muon/);
     server.send("<html>");
-    await eventually(() => server.frames.some(({ op }) => op === 6));
+    await until(() => server.frames.some(({ op }) => op === 6));
     server.close(4004);
     const code = await muon.exited;
     assertGolden("real/discord", `$ muon bot --inputs discord …\n${muon.output}exit ${code}\n`);
@@ -194,9 +195,9 @@ describe("in Discord", () => {
       Array.fromAsync(discord({ token: "secret", url: server.url }, context).messages()),
       /close code 4014/,
     );
-    const nextFrame = () => eventually(() => server.frames.shift());
+    const nextFrame = () => until(() => server.frames.shift());
     assert.equal((await nextFrame()).op, 2);
-    await eventually(() => logged[0]);
+    await until(() => logged[0]);
     server.deaf = true;
     await clock.advance(10_000);
     assert.deepEqual(await nextFrame(), { op: 1, d: 1 });
@@ -204,7 +205,7 @@ describe("in Discord", () => {
     await clock.advance(10_000);
     assert.deepEqual(await nextFrame(), { op: 6, d: { token: "secret", session_id: "s1", seq: 1 } });
     server.send({ op: 9, d: false });
-    await eventually(() => clock.pending === 1);
+    await until(() => clock.pending === 1);
     await clock.advance(1_000);
     assert.equal((await nextFrame()).op, 2);
     assert.deepEqual(server.connections, ["/", "/resume", "/"].map((path) => `${path}?v=10&encoding=json`));
@@ -221,10 +222,10 @@ describe("in Discord", () => {
     const context = { clock, signal: stop.signal, log: (text: string) => logged.push(text) };
     const ended = Array.fromAsync(discord({ token: "secret", url: server.url }, context).messages());
     const connected = (times: number) =>
-      eventually(() => logged.filter((line) => line.startsWith("connected")).length === times);
+      until(() => logged.filter((line) => line.startsWith("connected")).length === times);
     const invalidate = async () => {
       server.send({ op: 9, d: false });
-      await eventually(() => clock.pending === 1);
+      await until(() => clock.pending === 1);
     };
     await connected(1);
     await invalidate();
@@ -232,7 +233,7 @@ describe("in Discord", () => {
     await connected(2);
     await invalidate();
     await clock.advance(5_000);
-    await eventually(() => logged.includes("Discord allows no new session today; will connect in 60 min"));
+    await until(() => logged.includes("Discord allows no new session today; will connect in 60 min"));
     await clock.advance(3_590_000);
     await connected(3);
     assert.equal(server.frames.filter(({ op }) => op === 2).length, 3);

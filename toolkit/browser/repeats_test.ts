@@ -12,7 +12,8 @@ import {
 } from "../../mod.ts";
 import { allow, allowPublic, auth, cached, once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
-import { AuthWorld, eventually } from "../../tests/support/auth_world.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { AuthWorld } from "../../tests/support/auth_world.ts";
 import { createGateway } from "../gateway/mod.ts";
 import { createClient } from "./mod.ts";
 
@@ -136,7 +137,7 @@ for (const who of ["gateway", "service"]) {
     });
     runs = 0;
     const ended = Array.fromAsync(shop.quiet()).catch((error) => error.status);
-    await eventually(() => runs === 1);
+    await until(() => runs === 1);
     if (who === "service") await tokens.revoke(first);
     else removed = `Bearer ${first}`;
     await world.clock.advance(10_000);

@@ -6,7 +6,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createService, topic } from "../../mod.ts";
 import { event, kv } from "../../os/mod.ts";
-import { eventually, runMuon } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { runMuon } from "../../tests/support/command.ts";
 import command from "./commands/events.ts";
 import { printLater } from "./later_events.ts";
 
@@ -48,13 +49,13 @@ test("muon events finds events for later in the broker and in outboxes, and deli
   assert.match(await muon("--later --first 1001"), /from 1 to 1000/);
   assert.match(await muon("--id 7"), /--id goes with --later/);
   assert.equal(await muon("--now 7 --topic ended"), "Delivering 7 of ended now\n");
-  await eventually(() => got.length > 0);
+  await until(() => got.length > 0);
   assert.deepEqual(got, ["ada"]);
 
   assert.deepEqual(await find("--id 7"), ["overdue 7 broker"]);
   await service.publish(ended, "from the broker", { id: "8", delay: HOUR });
   await muon("--now 8");
-  await eventually(() => got.length > 1);
+  await until(() => got.length > 1);
   assert.deepEqual(await find("--id 8"), ["ended 8 outbox kv"], "one command delivers one event");
 
   await service.stop();

@@ -8,7 +8,8 @@ import * as z from "zod";
 import { connect, createService, Service, Subscribe } from "../../mod.ts";
 import { config } from "../../os/config/config.ts";
 import { system } from "../../preset.ts";
-import { assertGolden, eventually, runMuon } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { assertGolden, runMuon } from "../../tests/support/command.ts";
 import { SteppedClock } from "../../tests/support/stepped_time.ts";
 import { noteOtherBrokers, noteOtherStores } from "./other_backends.ts";
 
@@ -132,7 +133,7 @@ test("a registry that fails or does not respond causes no note and no error", as
 test("muon get explains an ignored change of settings in full, below its table", async () => {
   await using shop = await startShop("sqlite:");
   await shop.muon("config set prices discount=2");
-  const output = await eventually(async () => /USES.*ignored.*/s.exec(await shop.muon("get shop"))?.[0]);
+  const output = await until(async () => /USES.*ignored.*/s.exec(await shop.muon("get shop"))?.[0]);
   assert.match(output.replaceAll(/\s+/g, " "), /does not fit its schema.* rollback prices VERSION/);
   assert.deepEqual(output.split("\n").filter((line) => line.length > 100), []);
 });

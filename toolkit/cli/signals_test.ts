@@ -3,7 +3,7 @@
 // test: posix
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { eventually } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../tests/support/processes.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 
@@ -20,7 +20,7 @@ for (
   test(`muon ${line} ends with ${code} on ${signal}`, async () => {
     const args = [...line.split(" "), "--registry=memory", "--broker=memory", "--kv=memory:"];
     await using muon = spawnOn(currentRuntime(), "toolkit/cli/muon.ts", { args });
-    await eventually(() => /127\.0\.0\.1:[1-9]|^\[\]/.test(muon.stdout + muon.stderr));
+    await until(() => /127\.0\.0\.1:[1-9]|^\[\]/.test(muon.stdout + muon.stderr));
     assert.equal(await muon.stop(signal), code, muon.stderr);
   });
 }

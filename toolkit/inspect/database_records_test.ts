@@ -5,7 +5,8 @@ import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { connect, createService, SILENT, system } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { eventually, runMuon } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { runMuon } from "../../tests/support/command.ts";
 import { startNotes } from "../../tests/support/notes.ts";
 import { Catalog } from "./catalog.ts";
 import { readCommandLine } from "../process/command_line.ts";
@@ -24,7 +25,7 @@ test("no command, page, gateway or client dials a database", async () => {
   const record = { name: NAME, version: "latest", metadata: {}, endpoints: [], nodes };
   await world.mesh.registry.register(record, { ttl: 600_000 });
 
-  await eventually(async () => (await runMuon("list", world)).includes(NAME));
+  await until(async () => (await runMuon("list", world)).includes(NAME));
   for (const command of ["health", "doctor", "stats", "logs", "events", "trace", `get ${NAME}`]) {
     const output = await runMuon(command, world);
     assert.equal(dialled, 0, command);
@@ -41,7 +42,7 @@ test("no command, page, gateway or client dials a database", async () => {
   await using monitor = new Monitor(line);
   const updates = [];
   using _page = monitor.listen((update) => void updates.push(JSON.parse(update)));
-  const { nodes: shown } = await eventually(() => updates.find(({ nodes }) => nodes?.length > 0));
+  const { nodes: shown } = await until(() => updates.find(({ nodes }) => nodes?.length > 0));
   assert.deepEqual(shown.map(({ service }) => service), ["acme.notes"]);
   assert.equal(dialled, 0);
 });

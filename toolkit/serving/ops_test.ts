@@ -7,8 +7,9 @@ import { z } from "zod";
 import { freePort } from "../../bench/peers/peer.ts";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { startSlack } from "../../tests/support/chat_servers.ts";
-import { eventually, startMuon } from "../../tests/support/command.ts";
+import { startMuon } from "../../tests/support/command.ts";
 
 @Service("shop")
 class Shop {
@@ -105,7 +106,7 @@ test("with a port of their own, the numbers are only there", async () => {
   using chat = await startSlack();
   const slack = `--slack_url ${chat.url} --slack_token xoxb-1 --slack_app_token xapp-1`;
   await using _ = startMuon(`bot --inputs slack ${slack} --stats_address ${own}`, { code });
-  await eventually(() => chat.connections.length > 0);
+  await until(() => chat.connections.length > 0);
   assert.equal((await ask(`http://${own}/healthz`))[0], 200);
 });
 

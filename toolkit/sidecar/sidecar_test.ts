@@ -9,13 +9,8 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
-import {
-  assertGolden,
-  eventually,
-  runMuon,
-  type RunningMuon,
-  startMuon,
-} from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { assertGolden, runMuon, type RunningMuon, startMuon } from "../../tests/support/command.ts";
 import { type NotesWorld, startNotes } from "../../tests/support/notes.ts";
 import { freePort } from "./program.ts";
 import { NEEDS_POSIX } from "../../tests/support/systems.ts";
@@ -63,8 +58,7 @@ async function openSocket(url: string) {
   await new Promise((resolve, reject) => Object.assign(socket, { onopen: resolve, onerror: reject }));
   return {
     socket,
-    next: async (part: string) =>
-      JSON.parse(await eventually(() => received.find((text) => text.includes(part)))),
+    next: async (part: string) => JSON.parse(await until(() => received.find((text) => text.includes(part)))),
     [Symbol.dispose]: () => socket.close(),
   };
 }
@@ -104,9 +98,7 @@ describe("the sidecar's API", () => {
     const record = { name: "pair", nodes };
     await send(`${open}/registry?ttl=1m`, record);
     const rpc = (address: string) => send(`${open}/rpc`, { service: "pair", method: "Pair.Get", address });
-    await eventually(async () =>
-      await rpc(first.address) === "200 {}" && await rpc(second.address) === "200 {}"
-    );
+    await until(async () => await rpc(first.address) === "200 {}" && await rpc(second.address) === "200 {}");
     const before = first.requests.length;
     for (let round = 0; round < 10; round++) assert.equal(await rpc(second.address), "200 {}");
     assert.equal(first.requests.length, before);
@@ -208,9 +200,9 @@ describe("a program", () => {
     assert.match(await send(`${await sidecar.printed(URL_PRINTED)}/health`), /^503 /);
     assert.equal(app.requests.length, 0);
     app.statuses["/health"] = 200;
-    await eventually(() => app.requests[0]);
+    await until(() => app.requests[0]);
     app.statuses["/jobs"] = 200;
-    const { headers } = await eventually(() => app.requests[1]);
+    const { headers } = await until(() => app.requests[1]);
     assert.deepEqual([headers["muon-event-id"], headers["muon-topic"], headers.tenant], [id, "job", "a"]);
     assert.equal(headers["muon-event-key"], "%C3%A9%201");
     assert.match(headers["muon-unique-event-id"], /^[0-9a-f]{32}$/);
@@ -242,7 +234,7 @@ describe("a program", () => {
     await using sidecar = start(
       `--stop_timeout 50ms -- sh -c 'trap "" TERM; echo $$ > "${file}"; exec sleep 600'`,
     );
-    const pid = await eventually(() => readFile(file, "utf8").then(Number, () => 0));
+    const pid = await until(() => readFile(file, "utf8").then(Number, () => 0));
     await sidecar[Symbol.asyncDispose]();
     assert.throws(() => process.kill(pid, 0));
   });
@@ -284,7 +276,7 @@ describe("--proxy_address", () => {
     await muon.printed(/first/);
     await muon[Symbol.asyncDispose]();
     assert.equal(await muon.exited, 130);
-    await eventually(() => world.notes.followers === 0);
+    await until(() => world.notes.followers === 0);
   });
 
   test("subscribes and publishes", async () => {

@@ -7,7 +7,8 @@ import { event, kv } from "../../os/mod.ts";
 import type { Stats } from "../../plugin.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
-import { eventually, runMuon } from "../../tests/support/command.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { runMuon } from "../../tests/support/command.ts";
 import { createGateway } from "../gateway/mod.ts";
 import { readCommandLine } from "../process/command_line.ts";
 import type { Update } from "./model.ts";
@@ -49,7 +50,7 @@ test("pages get failed deliveries and the causes of errors, callers get no cause
   const updates: Update[] = [];
   const page = monitor.listen((update) => void updates.push(JSON.parse(update)));
   const advanceUntil = (isDone: () => boolean) =>
-    eventually(async () => {
+    until(async () => {
       await clock.advance(1_000);
       return isDone();
     });

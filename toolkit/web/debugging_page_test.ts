@@ -8,8 +8,8 @@ import { z } from "zod";
 import { connect, type Context, createService, type Mesh, Method, Service } from "../../mod.ts";
 import { recordingOf } from "../../os/nodes/recordings.ts";
 import { system } from "../../preset.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
-import { eventually } from "../../tests/support/command.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { without } from "../../tools/programs.ts";
 
@@ -51,7 +51,7 @@ describe("debugging on the page", { skip: without("chromium") }, () => {
   const open = (path: string) => page.evaluate((hash) => void (location.hash = hash), path);
   const text = () => page.$eval("main", (main) => main.innerText);
   const shows = (wanted: RegExp) =>
-    eventually(async () => wanted.test(await text())).catch(async () => assert.match(await text(), wanted));
+    until(async () => wanted.test(await text())).catch(async () => assert.match(await text(), wanted));
 
   before(async () => {
     process.env.MUON_TRACE_PAYLOADS = "true";

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import type { Browser, Page } from "puppeteer-core";
+import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { z } from "zod";
 import { createService } from "../../mod.ts";
@@ -14,7 +15,6 @@ import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
 import { bundlePage } from "../../tools/build/page.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { eventually } from "../../tests/support/command.ts";
 
 const skip = without("chromium");
 
@@ -179,7 +179,7 @@ describe("the page of muon web", { skip }, () => {
         page.locator(`xpath///tr[contains(., "cannot file ${topic}")]//button`).click(),
       ]);
       assert.ok(response.ok());
-      await eventually(() => handled.includes(topic));
+      await until(() => handled.includes(topic));
     };
     await deliverAgain("invoice.paid");
     await shows("cannot file invoice.sent");
@@ -203,7 +203,7 @@ describe("the page of muon web", { skip }, () => {
     await page.waitForFunction(() => document.querySelectorAll(".later tbody tr").length === 1);
     await page.locator(".later tbody button").click();
     await shows("On its way");
-    await eventually(() => handled.length > 0);
+    await until(() => handled.length > 0);
     assert.deepEqual(handled, [{ user: "bob" }]);
   });
 

@@ -7,8 +7,8 @@ import { after, before, describe, test } from "node:test";
 import { createService, SILENT } from "../../mod.ts";
 import { workflows } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
-import { eventually } from "../../tests/support/command.ts";
 import { Clubs, startClubs } from "../../tests/support/clubs.ts";
 import { FailingOrders, startOrders } from "../../tests/support/failing_orders.ts";
 import { Parcels, startParcels } from "../../tests/support/parcels.ts";
@@ -130,7 +130,7 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
   test("retries one run, and then a group of failures after a question", async () => {
     const orders = new FailingOrders();
     await startOrders(await serve(orders), { fails: 111, undoes: 2, declined: 1, waits: 2 });
-    await eventually(() => orders.charged.length === 115);
+    await until(() => orders.charged.length === 115);
     await open("/orders/fulfil/fails-1");
     await shows("has no adress");
     await press("Show values");
@@ -140,7 +140,7 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     orders.hasTypo = false;
     await open("/orders/fulfil/fails-1");
     await press("Retry");
-    await eventually(() => orders.shipped.length === 1);
+    await until(() => orders.shipped.length === 1);
 
     await open("/orders/fulfil");
     await press("Retry…");
@@ -149,7 +149,7 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     await press("Retry 112 runs");
     await shows("Retried 110 of 112 runs");
     await shows("2 refused");
-    await eventually(() => orders.shipped.length === 111);
+    await until(() => orders.shipped.length === 111);
   });
 
   test("cancels by a filter, and forgets the count when the filter changes", async () => {

@@ -7,6 +7,7 @@ import { createConnection } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { until } from "../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../tests/support/processes.ts";
 import { NEEDS_POSIX } from "../../tests/support/systems.ts";
 
@@ -50,10 +51,7 @@ describe("the demo", () => {
     assert.equal((await registries()).length, 1);
     assert.equal(await demo.stop("SIGTERM"), 130);
     assert.deepEqual(await registries(), []);
-    for (let tries = 0; await listens(Number(port)); tries++) {
-      assert.ok(tries < 500, `the service still listens on port ${port}`);
-      await new Promise((resolve) => setTimeout(resolve, 10));
-    }
+    await until(async () => !await listens(Number(port)), { what: `the service to leave port ${port}` });
   });
 });
 

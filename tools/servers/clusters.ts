@@ -11,7 +11,7 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../testing/conformance/real_time.ts";
 import { buildGo } from "../../tests/interop/go.ts";
 import type { ProgramName } from "../programs.ts";
 import { fromConda } from "./install.ts";
@@ -28,7 +28,7 @@ export interface Cluster extends AsyncDisposable {
   /** The servers. */
   readonly members: readonly Server[];
   /** Waits until the set-up can lose a member, for example after one was started again. */
-  healthy(): Promise<void>;
+  healthy(): Promise<unknown>;
 }
 
 /** Starts servers side by side, as each may wait for the others. */
@@ -286,10 +286,4 @@ async function portsOf(members: number, each: number): Promise<number[][]> {
 
 function addresses(members: readonly Server[]): string {
   return members.map(({ address }) => address).join();
-}
-
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  for (const end = Date.now() + 60_000; !await condition(); await sleep(50)) {
-    if (Date.now() > end) throw new Error(`The cluster has not come up within a minute: ${condition}`);
-  }
 }

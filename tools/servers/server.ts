@@ -21,13 +21,13 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { setTimeout as sleep } from "node:timers/promises";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { installed } from "./install.ts";
 import { listens } from "./probes.ts";
 import { type ServerKind, type ServerName, SERVERS, type Setup } from "./servers.ts";
 
 /** How long a server may take to start, in ms. Cold disks and busy machines are slow. */
-const START = 60_000;
+const START = 120_000;
 /** How long a server may take to stop, in ms, before it is killed. */
 const STOP = 5_000;
 
@@ -138,9 +138,8 @@ export class Server implements AsyncDisposable {
   async kill(): Promise<void> {
     await this.#end("SIGKILL");
     // A process that it has just forked, as PostgreSQL does for each connection, still has its socket for a moment.
-    for (const deadline = Date.now() + STOP; Date.now() < deadline && await listens(this.port);) {
-      await sleep(20);
-    }
+    // Another program may take the port and keep it, which is no failure of this one.
+    await until(async () => !await listens(this.port), { limit: STOP }).catch(() => {});
   }
 
   /** Freezes the server until the result is disposed: its connections stay open, and it responds to nothing. */
@@ -163,19 +162,12 @@ export class Server implements AsyncDisposable {
   async restart(): Promise<void> {
     await this.stop();
     let child = await this.#spawn();
-    const deadline = Date.now() + START;
-    while (!await this.#kind.ready(this.setup)) {
-      if (hasEnded(child) && Date.now() <= deadline && this.#kind.tooEarly?.(this.output, child.pid!)) {
-        child = await this.#spawn();
-      }
-      const problem = hasEnded(child)
-        ? "ended"
-        : Date.now() > deadline
-        ? "did not respond in time"
-        : undefined;
-      if (problem !== undefined) throw new Error(`${this.#name} ${problem}. Its output:\n${this.output}`);
-      await sleep(20);
-    }
+    await until(async () => {
+      if (await this.#kind.ready(this.setup)) return true;
+      if (hasEnded(child) && this.#kind.tooEarly?.(this.output, child.pid!)) child = await this.#spawn();
+      if (hasEnded(child)) throw new Error(`${this.#name} ended. Its output:\n${this.output}`);
+      return false;
+    }, { what: `${this.#name} to respond`, state: () => this.output, limit: START });
   }
 
   async #spawn(): Promise<ChildProcess> {
@@ -199,7 +191,7 @@ export class Server implements AsyncDisposable {
       const ended = once(child, "exit");
       child.kill(signal);
       // Deno would not send a second `child.kill`.
-      const timer = setTimeout(() => process.kill(child.pid!, "SIGKILL"), STOP);
+      const timer = setTimeout(() => process.kill(child.pid!, "SIGKILL"), realLimit(STOP));
       await ended;
       clearTimeout(timer);
     }

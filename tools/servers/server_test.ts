@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../tests/support/processes.ts";
 import { pathOf, without } from "../programs.ts";
 import { currentRuntime } from "../runtimes.ts";
@@ -69,7 +69,7 @@ describe("startServer", () => {
       const [, port] = await program.ready(/redis:\/\/127\.0\.0\.1:(\d+)/);
       assert.ok(await listens(Number(port)));
       await program.stop("SIGKILL");
-      while (await listens(Number(port))) await sleep(10);
+      await until(async () => !await listens(Number(port)));
     },
   );
 });

@@ -7,6 +7,7 @@ import { concat, text, utf8 } from "../../../runtime/util/bytes.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { BareAnswer, BareRequest, Host, Protocol } from "../../../runtime/system/host.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { serveNet } from "../net_host.ts";
 
@@ -525,7 +526,7 @@ test("connections on which no request arrives are closed, others are not", async
   other.write("POST / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n");
   await other.until(whole);
   slow.write(post("slow"));
-  while (go === undefined) await new Promise((resolve) => setTimeout(resolve, 1));
+  await until(() => go !== undefined);
   const open = () => wires.map(({ ended }) => !ended);
   await clock.advance(60_000);
   assert.deepEqual(open(), [true, true, true, true, true]);

@@ -3,7 +3,8 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { utf8 } from "../../../runtime/util/bytes.ts";
-import { mirror, openStore, until } from "../../../tests/support/engines.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { mirror, openStore } from "../../../tests/support/engines.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 
@@ -46,7 +47,10 @@ describe("store consul", { skip: without("consul") }, () => {
       const request = { method: "PUT", headers: { "x-consul-token": "root" }, body: JSON.stringify(body) };
       return await (await fetch(`http://${consul.address}/v1/acl/${path}`, request)).json();
     };
-    await until(() => create("policy", { Name: "own", Rules: 'key_prefix "muon/own" { policy = "write" }' }));
+    await until(
+      () => create("policy", { Name: "own", Rules: 'key_prefix "muon/own" { policy = "write" }' }),
+      { despiteErrors: true },
+    );
     const { SecretID } = await create("token", { Policies: [{ Name: "own" }] });
     await using store = await openStore(`consul://${consul.address}`, { CONSUL_HTTP_TOKEN: SecretID });
     const seen = [await mirror(store.kv, "own1/"), await mirror(store.kv, "own2/")];
@@ -62,7 +66,7 @@ describe("store consul", { skip: without("consul") }, () => {
     const env = { CONSUL_HTTP_ADDR: consul.address, CONSUL_HTTP_TOKEN_FILE: file };
     await using root = await openStore("consul:", env);
     // The leader starts its ACLs a little later.
-    await until(() => root.kv.commit([{ key: "a/1", value }]));
+    await until(() => root.kv.commit([{ key: "a/1", value }]), { despiteErrors: true });
     for (const token of ["", "wrong"]) {
       await using other = await openStore(`consul://${consul.address}`, { CONSUL_HTTP_TOKEN: token });
       await assert.rejects(Array.fromAsync(other.kv.list("a/")), { status: "failed_precondition" });

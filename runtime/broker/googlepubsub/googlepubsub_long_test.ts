@@ -5,8 +5,8 @@ import { after, describe, test } from "node:test";
 import { connect, createService, SILENT } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { emulatorOrSkip, open } from "../../../tests/support/pubsub_brokers.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { lineLogger } from "../../system/log.ts";
 import { text } from "../../util/bytes.ts";
 

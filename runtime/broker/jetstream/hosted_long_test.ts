@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { system as machine } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
-import { until } from "../../../tests/support/engines.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { hostedNats } from "../../../tests/support/hosted_nats.ts";
 import { without } from "../../../tools/programs.ts";
 import { currentNats } from "../../../tools/servers/clusters.ts";
@@ -32,7 +32,7 @@ const REDELIVERY = {
 const ids = (count) => Array.from({ length: count }, (_, n) => `${n}`);
 const sized = (id, bytes) => ({ ...messageOf(id), body: new Uint8Array(bytes) });
 const warned = (subscription, pattern) =>
-  until(() => (assert.match(subscription.warnings.join("\n"), pattern), true));
+  until(() => (assert.match(subscription.warnings.join("\n"), pattern), true), { despiteErrors: true });
 
 /** Starts a server and a broker. The handler gives up all events but those with the id `good`. */
 async function startWith(options) {
@@ -82,7 +82,9 @@ function hostedTests(start) {
     await using at = await start({ account: { max_ack_pending: 2 } });
     await at.broker.subscribe("t", ({ attempt }) => ({ retry: attempt === 1 ? 0 : DAY }), QUEUE);
     for (const id of ids(3)) await at.broker.publish("t", messageOf(id));
-    await until(async () => (await at.consumers.info("t", "q")).num_redelivered === 2);
+    await until(async () => (await at.consumers.info("t", "q")).num_redelivered === 2, {
+      despiteErrors: true,
+    });
     await warned(await at.subscribe(), /has reached max_ack_pending 2/);
   });
 
@@ -240,7 +242,9 @@ function hostedTests(start) {
     await sleep(300);
     await at.broker.subscribe("t", () => ({ retry: DAY }), QUEUE);
     await at.broker.publish("t", messageOf("new"));
-    await until(async () => (await at.consumers.info("t", "q")).num_ack_pending === 1);
+    await until(async () => (await at.consumers.info("t", "q")).num_ack_pending === 1, {
+      despiteErrors: true,
+    });
     assert.deepEqual((await at.subscribe()).warnings, []);
   });
 

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { jetStreamHarness } from "../../../tests/support/jetstream_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
@@ -57,9 +58,6 @@ describe("jetstream broker", () => {
         }
       }
     });
-  const until = async (condition: () => boolean) => {
-    while (!condition()) await sleep(system.clock, 5);
-  };
 
   run("delivers plain JSON that another client of NATS has published", async ({ broker, nats }) => {
     const got: Delivery[] = [];
@@ -127,7 +125,7 @@ describe("jetstream broker", () => {
       });
       await (await broker.subscribe("t", () => {}, { queue: "q" })).drain();
       for (const id of ["1", "2", "3"]) await broker.publish("t", messageOf(id));
-      while ((await jetstream.manager.streams.info("t")).state.messages > 0) await sleep(system.clock, 20);
+      await until(async () => (await jetstream.manager.streams.info("t")).state.messages === 0);
       const lines = [];
       const log = lineLogger((line) => lines.push(line), { time: false });
       const nats = await connectNats({ address, clock: system.clock, log: SILENT });

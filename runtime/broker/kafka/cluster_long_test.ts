@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { open } from "../../../tests/support/kafka_brokers.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { without } from "../../../tools/programs.ts";
 import { startCluster } from "../../../tools/servers/clusters.ts";
 import { lineLogger } from "../../system/log.ts";

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Producer, stringSerializers } from "@platformatic/kafka";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { administer, createTopic, grant, kafkaHarness, open } from "../../../tests/support/kafka_brokers.ts";
 import { hostedOrSkip, LISTED_RIGHTS } from "../../../tests/support/kafka_hosted.ts";
 
@@ -31,7 +31,9 @@ async function prepare() {
   await producer.close();
   await administer(operator, async (admin) => {
     const topics = [{ name: "ledger", partitionOffsets: [{ partition: 0, offset: 1n }] }];
-    await until(() => admin.alterConsumerGroupOffsets({ groupId: "audit.ledger", topics }).then(() => true));
+    await until(() => admin.alterConsumerGroupOffsets({ groupId: "audit.ledger", topics }).then(() => true), {
+      despiteErrors: true,
+    });
     const ops = ["producer_byte_rate", "consumer_byte_rate"].map((key) => ({
       key,
       value: 5_000_000,

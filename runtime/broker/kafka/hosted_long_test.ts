@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { createService } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
-import { until } from "../../../tests/support/engines.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import {
   administer,
   collect,
@@ -94,7 +94,7 @@ describe("kafka broker on a hosted cluster", { skip }, () => {
 
     await grant(operator, "narrow", [["TOPIC", "muon.dead-letters", "READ", "WRITE", "CREATE"]]);
     await until(() => broker.deadLetters.size === 12_000);
-    await until(async () => (await broker.queues())[0].waiting === 0);
+    await until(async () => (await broker.queues())[0].waiting === 0, { despiteErrors: true });
     const reasons = await Array.fromAsync(broker.deadLetters, ({ reason }) => reason);
     assert.deepEqual([reasons.length, new Set(reasons), handled.flat().length], [
       12_000,
@@ -162,7 +162,7 @@ describe("kafka broker on a hosted cluster", { skip }, () => {
     );
     const ids = () => Array.fromAsync(broker.deadLetters, ({ message }) => message.id);
     for (const id of "12") await broker.publish("t", { ...messageOf(id), key: "k" });
-    await until(async () => (await ids()).length === 2);
+    await until(async () => (await ids()).length === 2, { despiteErrors: true });
     const topics = [{ name: names.letters, partitions: [{ partition: 0, offset: 1n }] }];
     await administer(operator, (admin) => admin.deleteRecords({ topics }));
     assert.deepEqual(await ids(), ["2"]);
@@ -228,7 +228,7 @@ describe("kafka broker on a hosted cluster", { skip }, () => {
           return groups.values().every(({ state, members }) =>
             /preparing/i.test(state) && members.values().some(({ clientId }) => clientId === "shop")
           );
-        }));
+        }, { despiteErrors: true }));
     } finally {
       await started;
       await service.stop();

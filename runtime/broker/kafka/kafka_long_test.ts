@@ -14,8 +14,8 @@ import { connect, SILENT } from "../../../mod.ts";
 import { BrokerHistory } from "../../../os/event/broker_history.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { administer, collect, createTopic, logged, open } from "../../../tests/support/kafka_brokers.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { text } from "../../util/bytes.ts";
 
@@ -180,10 +180,12 @@ describe("kafka broker", { skip }, () => {
       address,
       (admin) => admin.createPartitions({ topics: [{ name: "grows", count: 2, assignments: null }] }),
     );
-    await until(() =>
-      produce([{ topic: "grows", partition: 1, value: "1" }]).then(() =>
-        all[0].some(({ id }) => id === "1-0")
-      )
+    await until(
+      () =>
+        produce([{ topic: "grows", partition: 1, value: "1" }]).then(() =>
+          all[0].some(({ id }) => id === "1-0")
+        ),
+      { despiteErrors: true },
     );
     await until(() => all[1].some(({ id }) => id === "1-0"));
   });
@@ -203,7 +205,7 @@ describe("kafka broker", { skip }, () => {
     await until(() => one.length + two.length === 2);
     assert.deepEqual([one[0].id, two[0].id], ["2", "3"]);
     await second.drain();
-    await until(() => broker.deleteQueue("two", "billing").catch(() => false));
+    await until(() => broker.deleteQueue("two", "billing").catch(() => false), { despiteErrors: true });
     const left = (await broker.queues()).filter(({ queue }) => queue === "billing");
     assert.deepEqual(left.map(({ topic }) => topic), ["one"]);
   });

@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Connection, Consumer, offsetCommitV8 } from "@platformatic/kafka";
 import { bytesOfText, createService, SILENT, system as machine } from "../../../mod.ts";
-import { until } from "../../../tests/support/engines.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { administer, collect, createTopic, logged, open } from "../../../tests/support/kafka_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { fromNpm } from "../../../tools/servers/install.ts";
@@ -221,7 +221,9 @@ describe("kafka broker and other clients", { skip }, () => {
     await using _service = { [Symbol.asyncDispose]: () => service.stop() };
     await using broker = await open(url);
     await send("changes", records);
-    await until(async () => (await Array.fromAsync(broker.deadLetters)).length === 2);
+    await until(async () => (await Array.fromAsync(broker.deadLetters)).length === 2, {
+      despiteErrors: true,
+    });
     mended = true;
     for await (const letter of broker.deadLetters) {
       await broker.publish("forwarded", letter.message);

@@ -4,9 +4,9 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { after, describe, test } from "node:test";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { administer, collect, grant, open } from "../../../tests/support/kafka_brokers.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { without } from "../../../tools/programs.ts";
 import { kafka } from "../../../tools/servers/kafka.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -61,7 +61,9 @@ describe("kafka broker with TLS, SASL and ACLs", { skip }, () => {
     );
     await grant(server.address, "ann", [["GROUP", "mail.*", "READ"], ["TOPIC", "orders*", "READ", "WRITE"]]);
     await using broker = await open(`kafkas://ann:s3cret@${secure}`, { tls });
-    await until(() => broker.publish("orders", messageOf("early")).then(() => true, () => false));
+    await until(() => broker.publish("orders", messageOf("early")).then(() => true, () => false), {
+      despiteErrors: true,
+    });
     const got = [];
     await broker.subscribe("orders", ({ message }) => void got.push(message.id), { queue: "mail" });
     await broker.publish("orders", messageOf("1"));
@@ -95,7 +97,9 @@ describe("kafka broker with TLS, SASL and ACLs", { skip }, () => {
       tls,
       namespace: "dev",
     });
-    await until(() => broker.publish("t", messageOf("early")).then(() => true, () => false));
+    await until(() => broker.publish("t", messageOf("early")).then(() => true, () => false), {
+      despiteErrors: true,
+    });
     let deliveries = 0;
     await broker.subscribe("t", () => ++deliveries === 1 ? { deadLetter: "no" } : undefined, { queue: "q" });
     await broker.publish("t", messageOf("1"));

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { system as machine } from "../../../mod.ts";
 import { type BrokerHarness, messageOf } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { hostedNats } from "../../../tests/support/hosted_nats.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { sleep } from "../../system/clock.ts";
@@ -52,7 +52,7 @@ test("equal messages of another client are different events", { skip }, async ()
   await broker.subscribe("plain", ({ topic, message }) => void ids.push(uniqueIdOf(topic, message)));
   nats.connection.publish("plain", "{}");
   nats.connection.publish("plain", "{}");
-  while (ids.length < 2) await sleep(system.clock, 5);
+  await until(() => ids.length >= 2);
   assert.notEqual(ids[0], ids[1]);
 });
 

@@ -9,12 +9,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import nsqjs from "nsqjs";
 import { createService, SILENT, system as machine } from "../../../mod.ts";
 import { messageOf, testBrokerOutages } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids, TOPIC } from "../../../testing/conformance/broker/harness.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { without } from "../../../tools/programs.ts";
 import { freePorts, startServer } from "../../../tools/servers/server.ts";
 import { text } from "../../util/bytes.ts";
@@ -96,7 +96,7 @@ describe("nsq broker", { skip }, () => {
     await broker.publish("a", messageOf("1"));
     const stats = `http://127.0.0.1:${server.setup.ports[1]}/stats?format=json&topic=muon.dead`;
     const channel = async () => (await (await fetch(stats)).json()).topics[0].channels[0];
-    await until(async () => (await channel()).deferred_count === 1);
+    await until(async () => (await channel()).deferred_count === 1, { despiteErrors: true });
     assert.deepEqual([deliveries, (await channel()).message_count], [1, 1]);
   });
 
@@ -284,7 +284,7 @@ describe("nsq broker", { skip }, () => {
     await until(() => got.includes("good"));
     assert.match(subscription.warnings.join(), /the permission "publish" for the topic "muon.dead"/);
     assert.ok(logins < 15, `${logins} connections`);
-    await until(async () => (await stats("mail")).channels[0].timeout_count >= 60);
+    await until(async () => (await stats("mail")).channels[0].timeout_count >= 60, { despiteErrors: true });
     assert.equal(got.length, 31, "an event whose reservation has ended is not handled again");
     rights.topic = ".*";
     await until(() => subscription.warnings.length === 0);

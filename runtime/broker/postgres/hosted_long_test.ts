@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { type HostedDatabase, hostedDatabase } from "../../../tests/support/hosted_sql.ts";
-import { open, postgresHarness, until } from "../../../tests/support/postgres_brokers.ts";
+import { open, postgresHarness } from "../../../tests/support/postgres_brokers.ts";
 import { without } from "../../../tools/programs.ts";
 
 const skip = without("postgres");

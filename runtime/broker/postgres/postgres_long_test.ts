@@ -8,9 +8,10 @@ import {
   testBrokerBacklog,
   testBrokerOutages,
 } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
-import { open, postgresHarness, until } from "../../../tests/support/postgres_brokers.ts";
+import { open, postgresHarness } from "../../../tests/support/postgres_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { without } from "../../../tools/programs.ts";
 import { startCluster } from "../../../tools/servers/clusters.ts";

@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { readFixture } from "../../../tests/stored/fixture.ts";
-import { empty, open, session, sql, until } from "../../../tests/support/postgres_brokers.ts";
+import { empty, open, session, sql } from "../../../tests/support/postgres_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { pgDump, psqlScript } from "../../../tools/servers/postgres.ts";
 import { lineLogger } from "../../system/log.ts";

@@ -1,7 +1,8 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { empty, open, session, sql, until } from "../../../tests/support/postgres_brokers.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { empty, open, session, sql } from "../../../tests/support/postgres_brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 
 const { skip, url } = await serverOrSkip("postgres");

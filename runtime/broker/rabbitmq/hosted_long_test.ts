@@ -6,8 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
 import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT } from "../../../tests/fixtures/tls.ts";
-import { until } from "../../../tests/support/engines.ts";
 import { allRights, DOCUMENTED, startHostedRabbitMq } from "../../../tests/support/hosted_rabbitmq.ts";
 import { foreignClient, open, rabbitHarness } from "../../../tests/support/rabbitmq_brokers.ts";
 import { without } from "../../../tools/programs.ts";
@@ -35,7 +35,8 @@ async function subscribe(broker, { delay = 10, concurrency = 64 } = {}) {
     if (id.startsWith("later") && attempt === 1) return { retry: delay };
     done.push({ id, attempt, at: Date.now() });
   }, { queue: "mail", concurrency });
-  const warns = (pattern) => until(() => (assert.match(subscription.warnings.join("\n"), pattern), true));
+  const warns = (pattern) =>
+    until(() => (assert.match(subscription.warnings.join("\n"), pattern), true), { despiteErrors: true });
   return { subscription, seen, done, warns };
 }
 
@@ -70,14 +71,14 @@ for (const [version, server] of [[3, three], [4, four]]) {
       const { done, warns } = await subscribe(broker, { delay: 20_000 });
       const began = Date.now();
       await publish(broker, ["bad", ...numbered("later", 8)]);
-      await until(async () => (await lettersOf(broker)).length === 2);
+      await until(async () => (await lettersOf(broker)).length === 2, { despiteErrors: true });
       const letters = await lettersOf(broker);
       await warns(/"message-ttl" deletes the dead letters/);
       await until(() => done.length === 8);
       assert.ok(done.every(({ attempt, at }) => attempt === 2 && at - began >= 19_000), JSON.stringify(done));
       assert.deepEqual(await lettersOf(broker), letters);
       assert.equal(await broker.deadLetters.remove(letters[0]), true);
-      await until(async () => (await broker.queues()).length === 1);
+      await until(async () => (await broker.queues()).length === 1, { despiteErrors: true });
     });
 
     test("max-length drops no letter, and other events go on", async () => {
@@ -217,7 +218,9 @@ for (const [version, server] of [[3, three], [4, four]]) {
         assert.equal((await admin.checkQueue("muon.dead")).messageCount, 1_500);
       }
       admin.reject(await admin.get("muon.dead"), false);
-      await until(async () => (await admin.checkQueue("muon.expired")).messageCount === 0);
+      await until(async () => (await admin.checkQueue("muon.expired")).messageCount === 0, {
+        despiteErrors: true,
+      });
       assert.equal((await lettersOf(broker)).length, 1_499, "a letter that an operator rejects is gone");
     });
 

@@ -12,8 +12,8 @@ import {
 } from "../../../testing/conformance/broker.ts";
 import { collect } from "../../../testing/conformance/broker/harness.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
-import { until } from "../../../tests/support/engines.ts";
 import {
   foreignClient,
   open,
@@ -165,7 +165,7 @@ describe("RabbitMQ 4", { skip }, () => {
       await broker.publish("t", messageOf("waiting"));
       // A queue's leader is the node that has created it, which is the first of the address.
       await cluster.members[0].kill();
-      await until(() => broker.publish("t", messageOf("later")));
+      await until(() => broker.publish("t", messageOf("later")), { despiteErrors: true });
       const got = new Set();
       await broker.subscribe("t", ({ message }) => void got.add(message.id), { queue: "q" });
       await until(() => got.size === 3);

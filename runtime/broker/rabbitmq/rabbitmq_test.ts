@@ -5,12 +5,12 @@ import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
 import { connect, createService, SILENT } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
-import { until } from "../../../tests/support/engines.ts";
 import {
   foreignClient,
   open,
@@ -62,9 +62,13 @@ describe("rabbitmq broker", { skip }, () => {
     const got = await collect(broker, "a", exchange);
     await client.deleteExchange(exchange);
     await until(() => lines.some((line) => line.includes("the exchange was deleted")));
-    await until(async () => (await broker.publish("a", messageOf("1"))).accepted === 1);
+    await until(async () => (await broker.publish("a", messageOf("1"))).accepted === 1, {
+      despiteErrors: true,
+    });
     await client.unbindQueue(`${exchange}.a`, exchange, "a");
-    await until(async () => (await broker.publish("a", messageOf("2"))).accepted === 1);
+    await until(async () => (await broker.publish("a", messageOf("2"))).accepted === 1, {
+      despiteErrors: true,
+    });
     await until(() => got.length === 2);
   });
 
@@ -295,7 +299,7 @@ describe("rabbitmq transport", { skip }, () => {
     const hanging = assert.rejects(client.hang(), { status: "unavailable" });
     await started.promise;
     link.cut();
-    await until(async () => await client.ping() === "pong");
+    await until(async () => await client.ping() === "pong", { despiteErrors: true });
     await hanging;
     await service.stop();
     link.kill();

@@ -7,7 +7,7 @@ import { after, describe, test } from "node:test";
 import { Redis } from "ioredis";
 import { system as machine } from "../../../mod.ts";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
-import { until } from "../../../tests/support/engines.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { open, redisHarness } from "../../../tests/support/redis_brokers.ts";
 import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -103,7 +103,7 @@ describe("redis on a hosted server", { skip }, () => {
       await until(() => subscription.warnings.length > 0);
       assert.match(subscription.warnings.join(), new RegExp(`may not run ${command}.*ACL SETUSER`));
       await server.admin.acl("SETUSER", "app", `+${command}`);
-      await until(async () => (await broker.queues())[0].waiting === 0);
+      await until(async () => (await broker.queues())[0].waiting === 0, { despiteErrors: true });
       assert.deepEqual(await Array.fromAsync(broker.deadLetters, ({ reason }) => reason), ["bad"]);
     });
   }
@@ -132,10 +132,10 @@ describe("redis on a hosted server", { skip }, () => {
     const handle = (event) => got.push(byteOf(event)) === 1 ? { deadLetter: "bad" } : undefined;
     await broker.subscribe("t", handle, { ...QUEUE, from: "first" });
     const isIdle = async () => (await broker.queues()).every(({ waiting }) => waiting === 0);
-    await until(isIdle);
+    await until(isIdle, { despiteErrors: true });
     await broker.subscribe("t", () => void got.push("another queue"), { queue: "other" });
     for await (const letter of broker.deadLetters) await broker.deadLetters.redrive(letter);
-    await until(isIdle);
+    await until(isIdle, { despiteErrors: true });
     assert.deepEqual(got, [...bytes, 0xfe]);
     assert.deepEqual(await Array.fromAsync(broker.read("t", {}), byteOf), bytes);
   });
@@ -178,9 +178,11 @@ describe("redis on a hosted server", { skip }, () => {
     await using server = await hosted();
     await using broker = await open(server.url);
     await broker.subscribe("t", () => {}, QUEUE);
-    await until(async () => /cmd=hello/.test(await server.admin.client("LIST", "TYPE", "pubsub")));
+    await until(async () => /cmd=hello/.test(await server.admin.client("LIST", "TYPE", "pubsub")), {
+      despiteErrors: true,
+    });
     assert.equal(await server.admin.client("KILL", "TYPE", "pubsub"), 1);
-    await until(async () => (await server.admin.pubsub("CHANNELS")).length === 1);
+    await until(async () => (await server.admin.pubsub("CHANNELS")).length === 1, { despiteErrors: true });
   });
 
   // By default, Redis closes a connection that has subscribed to a channel when 32 MB wait for it.

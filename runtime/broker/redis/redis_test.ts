@@ -6,6 +6,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { messageOf } from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { breakableLink } from "../../../tests/support/breakable_link.ts";
@@ -22,15 +23,6 @@ testBuiltInBroker({ name: "redis", skip, bounded: false, create: (settings) => r
 /** Collects the lines of a log. */
 function logger(lines: string[]) {
   return lineLogger((line) => lines.push(line), { time: false });
-}
-
-/** Waits until it is so. */
-async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (let i = 0; i < 2_000; i++) {
-    if (await condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  assert.fail(`it was not so after 20 s: ${condition}`);
 }
 
 describe("redis broker", { skip }, () => {

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";
 import { greeter, testRegistry } from "../../../testing/conformance/registry.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import {
   checkNamespaces,
@@ -14,7 +15,6 @@ import {
   idsOf,
   LONG,
   recordedLog,
-  until,
   watchOf,
   withVariables,
 } from "../../../tests/support/registries.ts";

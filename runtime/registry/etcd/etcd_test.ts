@@ -6,6 +6,7 @@ import { describe, test } from "node:test";
 import { createServer } from "node:tls";
 import { system as machine } from "../../../mod.ts";
 import { type RegistryHarness, testRegistry } from "../../../testing/conformance/registry.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -23,14 +24,6 @@ const open = (options = {}) => createEtcdRegistry({ address, fetch, clock, ...op
 async function clear(): Promise<void> {
   const { pairs } = await client.read([{ prefix: "/micro/registry/" }], { keysOnly: true });
   for (const pair of pairs) await client.remove(pair);
-}
-
-async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (let i = 0; i < 2_000; i++) {
-    if (await condition()) return;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-  assert.fail(`it was not so after 20 s: ${condition}`);
 }
 
 const greeter = (node: string, address = "127.0.0.1:1") => ({

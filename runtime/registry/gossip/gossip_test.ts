@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { system as machine } from "../../../mod.ts";
 import { greeter, testRegistry } from "../../../testing/conformance/registry.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
-import { eventually, KEY, startMember } from "../../../tests/support/gossip.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { KEY, startMember } from "../../../tests/support/gossip.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { sleep } from "../../system/clock.ts";
 import { parseAddress } from "../../system/host_port.ts";
@@ -39,7 +40,7 @@ test("a member joins through a DNS name, and fetches a record that is larger tha
     metadata: { large: Array.from({ length: 20_000 }, Math.random).join() },
   };
   await a.register(record, { ttl: 600_000 });
-  await eventually(async () => (await b.listServices()).length === 1);
+  await until(async () => (await b.listServices()).length === 1);
   assert.deepEqual(await b.getService("greeter"), [record]);
 });
 
@@ -54,10 +55,10 @@ test("a member rejects random datagrams and streams, and keeps working", async (
     const connection = attacker.connect(target, { data: () => connection.close(), closed() {} });
     connection.write(junk);
   }
-  await eventually(() => a.metrics!().includes("rejected_total 120\n"));
+  await until(() => a.metrics!().includes("rejected_total 120\n"));
   attacker.close();
   await using b = await startMember({ seeds: [a.address] });
-  await eventually(() => b.members().length === 2);
+  await until(() => b.members().length === 2);
 });
 
 test("invalid settings fail the start, and the error shows no key", async () => {

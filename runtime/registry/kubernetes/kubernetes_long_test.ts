@@ -8,13 +8,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { connect, SILENT, system as machine } from "../../../mod.ts";
 import { greeter, testReadOnlyRegistry, testRegistry } from "../../../testing/conformance/registry.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import {
   checkNamespaces,
   harnessOf,
   idsOf,
   LONG,
   recordedLog,
-  until,
   watchOf,
   withVariables,
 } from "../../../tests/support/registries.ts";

@@ -10,7 +10,7 @@ import { MuonError, topic } from "../../../mod.ts";
 import { event, kv } from "../../../os/mod.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
-import { eventually } from "../command.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import type { Run } from "./run.ts";
 
 /** Each prepares a run, which has a shop of its own. */
@@ -115,5 +115,5 @@ async function leaveDeadLetters({ shop }: Run, count: number, options?: PublishO
     { name: "shop.mailer" },
   );
   for (let i = 0; i < count; i++) await mailer.publish("order.placed", { id: "o1" }, options);
-  await eventually(() => mailer.deadLetters.size === count);
+  await until(() => mailer.deadLetters.size === count);
 }

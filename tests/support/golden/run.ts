@@ -5,9 +5,10 @@
  */
 
 import assert from "node:assert/strict";
+import { until } from "../../../testing/conformance/real_time.ts";
 import type { Io } from "../../../toolkit/cli/command.ts";
 import { main } from "../../../toolkit/cli/main.ts";
-import { argumentsOf, eventually } from "../command.ts";
+import { argumentsOf } from "../command.ts";
 import type { Shop } from "./shop.ts";
 
 /** What differs between runs or runtimes, and its replacement. */
@@ -57,7 +58,7 @@ export class Run {
 
   /** Waits for output. `step` is the virtual time that passes between two checks, in ms. */
   async printed(pattern: RegExp, step = 0): Promise<void> {
-    await eventually(async () => {
+    await until(async () => {
       if (step > 0) await this.shop.clock.advance(step);
       return pattern.test(this.#output);
     }).catch(() => assert.fail(`muon ${this.args.join(" ")} did not print ${pattern}:\n${this.#output}`));

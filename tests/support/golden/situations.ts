@@ -13,9 +13,9 @@ import type { Candidate, Registry, ServiceRecord, Status } from "../../../plugin
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
 import { VirtualFiles } from "../../../testing.ts";
 import { registerDead, serving } from "../../../testing/conformance/part.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import type { InputContext } from "../../../toolkit/bot/input.ts";
 import { OUTPUT_TYPE } from "../../../toolkit/cli/proxy.ts";
-import { eventually } from "../command.ts";
 import { EVENT_SITUATIONS } from "./event_situations.ts";
 import { FILES } from "./files.ts";
 import type { Run } from "./run.ts";
@@ -44,7 +44,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
       await run.printed(/\n/);
       const first = run.output;
       await run.shop.clock.advance(1_000);
-      await eventually(() => run.output !== first);
+      await until(() => run.output !== first);
     }),
   "Ctrl-C after two lines": (run) => interruptAfter(run, () => run.printed(/\n.+\n/)),
   "time passes": (run) => run.meanwhile = () => run.printed(/\n/, 10),
@@ -170,7 +170,7 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
   ...WORKFLOW_SITUATIONS,
   "news is published": (run) =>
     run.meanwhile = () =>
-      eventually(async () => {
+      until(async () => {
         if (!run.args.includes("--json")) await run.printed(/Waiting/);
         // Each attempt has the same seed, and so the same event id.
         const mesh = await run.shop.connect(run.shop.options({ seed: 50 }));
@@ -364,7 +364,7 @@ async function changeRegistry(run: Run, changes: Partial<Registry>): Promise<voi
 function whenRegistered(run: Run, action: (pid: number) => Promise<void>): void {
   writeFileSync("started.txt", "");
   interruptAfter(run, async () => {
-    const [id, pid] = (await eventually(() => readFileSync("started.txt", "utf8"))).split(" ");
+    const [id, pid] = (await until(() => readFileSync("started.txt", "utf8"))).split(" ");
     await (await run.shop.connect()).registry.register(recordOf("idle", id), TTL);
     await run.printed(/ready/, 100);
     await action(Number(pid));

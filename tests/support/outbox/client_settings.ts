@@ -4,7 +4,7 @@ import { createService, type Resource } from "../../../mod.ts";
 import { outbox } from "../../../os/mod.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import { inMemory } from "../../../testing.ts";
-import { eventually } from "../command.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 
 interface Access<Client> {
   transact(client: Client, work: (transaction: never) => unknown): unknown;
@@ -30,9 +30,9 @@ export async function relays<Client>(
       service.use(database),
       (open) => service.use(events).publish(open, "placed", "ü:x?", more),
     );
-    await eventually(() => heard.length > count || warnings.length > 0);
+    await until(() => heard.length > count || warnings.length > 0);
     assert.deepEqual(warnings, []);
   }
-  await eventually(async () => await rows() === 0);
+  await until(async () => await rows() === 0);
   assert.deepEqual(heard, ["ü:x?", "ü:x?"]);
 }

@@ -12,12 +12,13 @@ import type { ScheduledMessages } from "../../../runtime/broker/scheduled.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import { createVirtualSystem, inMemory, type VirtualClock } from "../../../testing.ts";
+import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { SteppedClock } from "../stepped_time.ts";
 
 /** A day in ms. */
 export const DAY = 86_400_000;
 /** How long `until` tries: with a server in real ms, otherwise in steps of the clock. */
-const PATIENCE = { ms: 60_000, steps: 2_000 };
+const PATIENCE = { ms: realLimit(60_000), steps: 2_000 };
 
 /** Where an outbox keeps its events, which are words. */
 export interface Storage {

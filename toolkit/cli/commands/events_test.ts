@@ -10,7 +10,8 @@ import { system } from "../../../preset.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
 import { LetterNotRemoved } from "../../../runtime/broker/stored_letters.ts";
 import { EngineError } from "../../../runtime/engine/errors.ts";
-import { eventually, runMuon } from "../../../tests/support/command.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { runMuon } from "../../../tests/support/command.ts";
 
 for (const broker of ["sqlite", "http"]) {
   test(`muon events shows the dead letters of other processes, and delivers them again, with ${broker}`, async () => {
@@ -32,7 +33,7 @@ for (const broker of ["sqlite", "http"]) {
       }, { queue: "mail" });
     await service.start();
     await service.publish("order.placed", { id: "o1" });
-    await eventually(() => service.deadLetters.size);
+    await until(() => service.deadLetters.size);
 
     const { topics: [{ perSecond, ...topic }], deadLetters: [letter] } = JSON.parse(
       await muon("events --json"),

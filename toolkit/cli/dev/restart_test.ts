@@ -10,8 +10,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
-import { eventually } from "../../../tests/support/command.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import { rawRequest } from "../../../tests/support/raw_http.ts";
@@ -57,7 +57,7 @@ async function dev(t: TestContext, files: Record<string, string>, { runtimeArgs 
     await rm(cwd, { recursive: true, force: true });
   });
   const ready = (count: number) =>
-    eventually(() => muon.stdout.match(/^ready/gm)?.length === count).catch(() =>
+    until(() => muon.stdout.match(/^ready/gm)?.length === count).catch(() =>
       assert.fail(muon.stdout + muon.stderr)
     );
   return { muon, cwd, write, ready };
@@ -154,7 +154,7 @@ async function devWithApi(t: TestContext, flags: object, { files = {}, env = {} 
     dev: { web_address: "127.0.0.1:0", api_address: "127.0.0.1:0", ...flags },
   });
   const running = await dev(t, { "shop.ts": SHOP, "muon.json": settings, ...files }, { env });
-  const address = await eventually(() => /api +http:..(\S+)/.exec(running.muon.stdout)?.[1]);
+  const address = await until(() => /api +http:..(\S+)/.exec(running.muon.stdout)?.[1]);
   return {
     ...running,
     address,
@@ -185,7 +185,7 @@ test("a site is served as in production, and restarts alone when its imports cha
   assert.equal(String((await post("/")).bytes), "old");
   assert.equal((await post("/shop/secret")).status, 404);
   await write("word.ts", `${word("")} throw new Error("a typo");`);
-  await eventually(() => /a typo[^]*failed +web.ts/.test(muon.stderr));
+  await until(() => /a typo[^]*failed +web.ts/.test(muon.stderr));
   assert.equal(String((await post("/")).bytes), "old");
   assert.doesNotMatch(muon.stderr, /"next":/);
   await write("word.ts", word("new"));

@@ -7,7 +7,7 @@ import { statSync } from "node:fs";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { eventually } from "../../../tests/support/command.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../../tests/support/chromium.ts";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../../mod.ts";
@@ -145,7 +145,7 @@ test("the page works under a prefix, with files, and an allowed page shows an im
     const photos = await opened("/photos");
     await (await photos.$("input[type=file]")).uploadFile(fileURLToPath(import.meta.url));
     const size = String(statSync(fileURLToPath(import.meta.url)).size);
-    await eventually(async () => {
+    await until(async () => {
       await (await photos.$("button")).click();
       return await (await photos.waitForSelector("pre")).evaluate((one) => one.textContent) === size;
     });

@@ -10,8 +10,8 @@ import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import driver from "cassandra-driver";
 import { createService } from "../../../../mod.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../../tests/fixtures/tls.ts";
-import { until } from "../../../../tests/support/engines.ts";
 import { recovered } from "../../../../tests/support/faulty_store.ts";
 import { dbOf, meshOn, sales, testRowStore } from "../../../../tests/support/row_stores.ts";
 import { CLIENT, filesWith, NEXT, tlsFront } from "../../../../tests/support/rotation.ts";
@@ -190,7 +190,7 @@ describe("the store cassandra", { skip }, () => {
     await recovered(() => mesh.use(sales).set("1", { cents: 5 }));
     files.write(NEXT);
     await front.restart(NEXT);
-    await until(() => mesh.use(sales).get("1"));
+    await until(() => mesh.use(sales).get("1"), { despiteErrors: true });
   });
 
   test("TLS checks the authority and the name", async () => {

@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import { system } from "../../../../mod.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../../tests/fixtures/tls.ts";
-import { until } from "../../../../tests/support/engines.ts";
 import { dbOf, meshOn, sales, testRowStore } from "../../../../tests/support/row_stores.ts";
 import { sharedServers } from "../../../../tests/support/stores.ts";
 import { without } from "../../../../tools/programs.ts";
@@ -49,7 +49,7 @@ describe("the store elasticsearch", { skip }, () => {
     await rest("PUT", "shop.sales/_doc/2", { cents: 7 });
     const entry = await rows.entry("2");
     assert.deepEqual(entry.value, { cents: 7 });
-    await until(async () => await rows.count({ where: { cents: 7 } }) === 1);
+    await until(async () => await rows.count({ where: { cents: 7 } }) === 1, { despiteErrors: true });
     assert.deepEqual(await rows.entry("2"), entry);
     const aggs = { all: { sum: { field: "muon.number.cents" } } };
     assert.equal((await rest("POST", "shop.sales/_search", { aggs })).aggregations.all.value, 12);
@@ -86,7 +86,9 @@ describe("the store elasticsearch", { skip }, () => {
     const bulks = async () =>
       Object.values((await rest("GET", "_nodes/usage")).nodes)[0].rest_actions.bulk_action;
     const before = await bulks();
-    await until(async () => await mesh.use(sales).count({ where: { cents: 1 } }) === 5_000);
+    await until(async () => await mesh.use(sales).count({ where: { cents: 1 } }) === 5_000, {
+      despiteErrors: true,
+    });
     assert.ok(await bulks() - before < 20);
   });
 
@@ -105,7 +107,7 @@ describe("the store elasticsearch", { skip }, () => {
     await rest("PUT", "shop.sales/_doc/1", { cents: 1 });
     hurries = true;
     await assert.rejects(mesh.use(sales).count(), { status: "unavailable", message: /still indexes rows/ });
-    await until(async () => await mesh.use(sales).count() === 1);
+    await until(async () => await mesh.use(sales).count() === 1, { despiteErrors: true });
   });
 
   test("a closed index is the same error for all operations", async () => {
@@ -144,7 +146,7 @@ describe("the store elasticsearch", { skip }, () => {
     });
     await mesh.use(sales).set("stays", { cents: 5 }, { ttl: 600_000 });
     await mesh.use(sales).set("goes", { cents: 5 }, { ttl: 1 });
-    await until(async () => !(await rest("GET", "shop.sales/_doc/goes")).found);
+    await until(async () => !(await rest("GET", "shop.sales/_doc/goes")).found, { despiteErrors: true });
     assert.deepEqual(await mesh.use(sales).get("stays"), { cents: 5 });
   });
 

@@ -7,8 +7,9 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { text, utf8 } from "../../../../runtime/util/bytes.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
 import { harnessOf, manualWall, testStore } from "../../../../tests/support/stores.ts";
-import { mirror, openStore, until } from "../../../../tests/support/engines.ts";
+import { mirror, openStore } from "../../../../tests/support/engines.ts";
 import { release } from "../../../../tests/support/releases.ts";
 import { without } from "../../../../tools/programs.ts";
 import { startCluster } from "../../../../tools/servers/clusters.ts";
@@ -99,10 +100,10 @@ test("on a cluster, a store and its watches outlast each server, and one that is
   let count = 0;
   async function check() {
     const key = `a/${count++}`;
-    await until(() => store.kv.commit([{ key, value }]));
+    await until(() => store.kv.commit([{ key, value }]), { despiteErrors: true });
     await until(() => seen.size === count);
     let listed;
-    await until(async () => listed = await Array.fromAsync(store.kv.list("a/")));
+    await until(async () => listed = await Array.fromAsync(store.kv.list("a/")), { despiteErrors: true });
     assert.equal(listed.length, count);
   }
   for (const member of cluster.members) {
@@ -110,7 +111,7 @@ test("on a cluster, a store and its watches outlast each server, and one that is
       using _frozen = member.freeze();
       await check();
       await using late = await openStore(cluster.url);
-      await until(() => late.kv.get("a/0"));
+      await until(() => late.kv.get("a/0"), { despiteErrors: true });
     }
     await cluster.healthy();
     await member.kill();
@@ -137,12 +138,12 @@ test(
     if (admin.info.version !== "2.9.10") notApplicable(`the installed NATS is ${admin.info.version}`);
     const refusal = { status: "failed_precondition", detail: /2\.9\.10 loses updates.*2\.9\.21 or later/ };
     await using asking = await openStore(cluster.url, { MUON_JETSTREAM_REPLICAS: "3" });
-    await until(() => assert.rejects(asking.kv.get("a"), refusal).then(() => true));
+    await until(() => assert.rejects(asking.kv.get("a"), refusal).then(() => true), { despiteErrors: true });
     await using plain = await openStore(cluster.url);
-    await until(() => plain.kv.commit([{ key: "a", value }]));
+    await until(() => plain.kv.commit([{ key: "a", value }]), { despiteErrors: true });
     assert.match(plain.lines.join(), /one replica/);
     await (await jetstreamManager(admin)).streams.update("KV_muon", { num_replicas: 3 });
     await using later = await openStore(cluster.url);
-    await until(() => assert.rejects(later.kv.get("a"), refusal).then(() => true));
+    await until(() => assert.rejects(later.kv.get("a"), refusal).then(() => true), { despiteErrors: true });
   }),
 );

@@ -12,7 +12,8 @@ import { connectNats } from "../../../../runtime/engine/nats.ts";
 import { createNatsRegistry } from "../../../../runtime/registry/nats/nats.ts";
 import { SILENT } from "../../../../runtime/system/log.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
-import { mirror, openStore, until } from "../../../../tests/support/engines.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
+import { mirror, openStore } from "../../../../tests/support/engines.ts";
 import { harnessOf } from "../../../../tests/support/stores.ts";
 import { without } from "../../../../tools/programs.ts";
 import { startServer } from "../../../../tools/servers/server.ts";
@@ -60,7 +61,7 @@ describe("store nats", { skip: without("nats") }, () => {
     const seen = await mirror(one.kv, "a/");
     assert.deepEqual(await two.kv.migrate(), { from: 1, to: 2 });
     assert.ok(await one.kv.commit([{ key: "a/1", value: null, revision }, { key: "a/2", value }]) > revision);
-    await until(() => [...seen.keys()].join() === "a/2");
+    await until(() => [...seen.keys()].join() === "a/2", { despiteErrors: true });
     assert.deepEqual(await Array.fromAsync(two.kv.list(""), ({ key }) => key), ["a/2"]);
   });
 

@@ -1,8 +1,9 @@
 /** The store `postgres` on a hosted plan. */
 // test: once
 import assert from "node:assert/strict";
+import { until } from "../../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../../../tests/support/breakable_link.ts";
-import { openStore, until } from "../../../../tests/support/engines.ts";
+import { openStore } from "../../../../tests/support/engines.ts";
 import { put, testHostedStore } from "../../../../tests/support/hosted_stores.ts";
 
 const hostedTest = testHostedStore("postgres");
@@ -34,9 +35,11 @@ hostedTest("a write that meets the end of an idle session is repeated", async ({
     await store.kv.commit(put("a"));
     const busy = `SELECT FROM pg_stat_activity
       WHERE usename = 'shop' AND (state <> 'idle' OR state_change > now() - interval '300 ms')`;
-    await until(async () => (await run(busy)).length === 0);
+    await until(async () => (await run(busy)).length === 0, { despiteErrors: true });
     link.freeze();
-    await until(async () => (await run("SELECT FROM pg_stat_activity WHERE usename = 'shop'")).length === 0);
+    await until(async () => (await run("SELECT FROM pg_stat_activity WHERE usename = 'shop'")).length === 0, {
+      despiteErrors: true,
+    });
     const writing = store.kv.commit(put("b"));
     setTimeout(link.thaw, 20);
     assert.ok(await writing);

@@ -6,7 +6,8 @@ import { after, test } from "node:test";
 import postgres from "postgres";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
 import { testDb } from "../../../../testing/conformance/db.ts";
-import { mirror, openStore, until } from "../../../../tests/support/engines.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
+import { mirror, openStore } from "../../../../tests/support/engines.ts";
 import { release } from "../../../../tests/support/releases.ts";
 import { harnessOf, testStore } from "../../../../tests/support/stores.ts";
 import { without } from "../../../../tools/programs.ts";
@@ -55,9 +56,11 @@ test("the primary is found behind a silent server and a standby, and again after
     const values = await mirror(store.kv, "w/");
     assert.doesNotMatch(store.lines.join(), /no standby is synchronous/);
     await primary.kill();
-    await until(() => store.kv.get("w/before").then(() => false, ({ status }) => status === "unavailable"));
+    await until(() => store.kv.get("w/before").then(() => false, ({ status }) => status === "unavailable"), {
+      despiteErrors: true,
+    });
     psql(standby, "SELECT pg_promote()");
-    await until(async () => await store.kv.commit(put("w/after")) > before);
+    await until(async () => await store.kv.commit(put("w/after")) > before, { despiteErrors: true });
     await until(() => values.has("w/before") && values.has("w/after"));
     assert.match(store.lines.join(), /no standby is synchronous/);
   } finally {
@@ -89,7 +92,9 @@ test("d510b07 shares a store until it is migrated, and then writes nothing", {
   // The migration waits for this lock, and a write of d510b07 behind it.
   const sql = postgres(server.url, { max: 1 });
   const waiting = (count: number) =>
-    until(() => psql(server, "SELECT count(*) FROM pg_locks WHERE NOT granted") === `${count}`);
+    until(() => psql(server, "SELECT count(*) FROM pg_locks WHERE NOT granted") === `${count}`, {
+      despiteErrors: true,
+    });
   await sql.unsafe("BEGIN; LOCK muon_kv_head IN ROW SHARE MODE");
   const migration = current.kv.migrate!();
   await waiting(1);

@@ -9,8 +9,9 @@ import { z } from "zod";
 import { connect } from "../../../../mod.ts";
 import { lineLogger } from "../../../../runtime/system/log.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../../tests/fixtures/tls.ts";
-import { mirror, openStore, until } from "../../../../tests/support/engines.ts";
+import { mirror, openStore } from "../../../../tests/support/engines.ts";
 import { withStore } from "../../../../tests/support/stores.ts";
 import { without } from "../../../../tools/programs.ts";
 import { ROOT } from "../../../../tools/runtimes.ts";
@@ -236,7 +237,7 @@ describe("the store postgres", { skip }, () => {
           }]);
         }
       }));
-      await until(() => [...values.values()].join("") === "9999");
+      await until(() => [...values.values()].join("") === "9999", { despiteErrors: true });
       assert.equal((await Array.fromAsync(one.kv.dump!())).length, 4);
     },
   );
@@ -335,7 +336,7 @@ describe("the store postgres", { skip }, () => {
       chownSync(join(folder, "data", name), uid, gid);
     }
     psql(server, "ALTER SYSTEM SET ssl = on", "SELECT pg_reload_conf()");
-    await until(() => psql(server, "SHOW ssl") === "on");
+    await until(() => psql(server, "SHOW ssl") === "on", { despiteErrors: true });
     const root = join(folder, "data", "ca.pem");
     const elsewhere = `host=other.test&hostaddr=127.0.0.1&sslrootcert=${root}`;
     assert.equal(await encrypted(""), "t");

@@ -5,7 +5,8 @@ import { describe, test } from "node:test";
 import { system } from "../../../../mod.ts";
 import { SILENT } from "../../../../runtime/system/log.ts";
 import { text, utf8 } from "../../../../runtime/util/bytes.ts";
-import { mirror, until } from "../../../../tests/support/engines.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
+import { mirror } from "../../../../tests/support/engines.ts";
 import { faultyStore } from "../../../../tests/support/faulty_store.ts";
 import { without } from "../../../../tools/programs.ts";
 import plugin from "./redis.ts";
@@ -128,7 +129,9 @@ describe("plain writes to redis", { skip: without("redis") }, () => {
     await redis.ask("CONFIG RESETSTAT");
     await Promise.all(redis.together(() => ["a/1", "b/1", "a/old", "top"].map((key) => redis.set(key, "2"))));
     assert.match(await redis.ask("INFO commandstats"), /publish:calls=3,/);
-    await until(() => seen.map((values) => [...values.values()].join("")).join() === "22,2,2222");
+    await until(() => seen.map((values) => [...values.values()].join("")).join() === "22,2,2222", {
+      despiteErrors: true,
+    });
   });
 
   test("a watch notices that the server was emptied before a write", async () => {
@@ -137,7 +140,7 @@ describe("plain writes to redis", { skip: without("redis") }, () => {
     await redis.ask("FLUSHALL");
     const revision = await redis.set("a/1");
     assert.equal(await redis.ask("HGET {muon.kv}!head first"), String(revision));
-    await until(() => [...seen.keys()].join() === "a/1");
+    await until(() => [...seen.keys()].join() === "a/1", { despiteErrors: true });
   });
 
   test("they end an expiry, also for a user who may not ask for it", async () => {
@@ -146,7 +149,7 @@ describe("plain writes to redis", { skip: without("redis") }, () => {
       await redis.ask(`ACL SETUSER app ${rule}`);
       await redis.kv.commit([60_000, 60_000, 1].map((ttl, n) => ({ key: `a/${n}`, value, ttl })));
       await redis.ask("PERSIST {muon.kv}:a/1");
-      await until(async () => await redis.get("a/2") === null);
+      await until(async () => await redis.get("a/2") === null, { despiteErrors: true });
       await Promise.all(redis.together(() => keysOf(3).map((key) => redis.set(key))));
       for (const key of keysOf(3)) assert.equal(await redis.ask(`PTTL {muon.kv}:${key}`), -1);
       assert.deepEqual(await redis.names("expires"), []);
@@ -234,7 +237,7 @@ describe("plain writes to redis", { skip: without("redis") }, () => {
     {
       using _silent = redis.cut("silent");
       await redis.ask("CLIENT UNPAUSE");
-      await until(() => redis.get("a/2"));
+      await until(() => redis.get("a/2"), { despiteErrors: true });
       await redis.ask("DEL {muon.kv}:a/2");
       using _reset = redis.cut("reset");
     }

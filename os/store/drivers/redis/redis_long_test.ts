@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connect } from "../../../../mod.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../../tests/support/processes.ts";
-import { mirror, openStore, until } from "../../../../tests/support/engines.ts";
+import { mirror, openStore } from "../../../../tests/support/engines.ts";
 import { withStore } from "../../../../tests/support/stores.ts";
 import { without } from "../../../../tools/programs.ts";
 import { currentRuntime } from "../../../../tools/runtimes.ts";
@@ -57,8 +58,9 @@ describe("Redis Sentinel", { skip: without("redis") }, () => {
     );
     await Promise.all(loops.map(({ more }) => more()));
     await ask(sentinel, "SENTINEL FAILOVER main");
-    await until(async () =>
-      (await ask(old, "ROLE"))[0] === "slave" && (await ask(promoted, "ROLE"))[0] === "master"
+    await until(
+      async () => (await ask(old, "ROLE"))[0] === "slave" && (await ask(promoted, "ROLE"))[0] === "master",
+      { despiteErrors: true },
     );
     await Promise.all(loops.map(({ more }) => more()));
     const [written, published] = await Promise.all(loops.map(({ stop }) => stop()));
@@ -75,7 +77,7 @@ describe("Redis Sentinel", { skip: without("redis") }, () => {
     await using store = await openStore(cluster.url);
     const seen = await mirror(store.kv, "a/");
     using _frozen = primary.freeze();
-    await until(() => store.kv.commit([{ key: "a/1", value }]));
+    await until(() => store.kv.commit([{ key: "a/1", value }]), { despiteErrors: true });
     await until(() => seen.has("a/1"));
     await using mistaken = await openStore(cluster.members[3].url);
     await assert.rejects(mistaken.kv.get("a/1"), { status: "failed_precondition", detail: /master_name/ });
@@ -108,7 +110,7 @@ describe("Redis Cluster", { skip: without("redis") }, () => {
     assert.deepEqual(stored.sort(), written.sort());
     // The only node that the address names.
     await to.kill();
-    await until(() => store.kv.commit([{ key: "a/last", value }]));
+    await until(() => store.kv.commit([{ key: "a/last", value }]), { despiteErrors: true });
     await until(() => seen.has("a/last"));
   });
 });

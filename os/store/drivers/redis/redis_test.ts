@@ -3,7 +3,8 @@ import { Redis } from "ioredis";
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
-import { openStore, until } from "../../../../tests/support/engines.ts";
+import { until } from "../../../../testing/conformance/real_time.ts";
+import { openStore } from "../../../../tests/support/engines.ts";
 import { without } from "../../../../tools/programs.ts";
 import { startServer } from "../../../../tools/servers/server.ts";
 
@@ -84,7 +85,7 @@ describe("store redis", { skip: without("redis") }, () => {
     await using primary = await start("--repl-diskless-sync-delay", "0");
     await using replica = await start("--replicaof", "127.0.0.1", `${primary.port}`);
     await using careful = await openStore(`${primary.url}?wait=1`);
-    await until(() => careful.kv.commit([{ key: "a", value }]));
+    await until(() => careful.kv.commit([{ key: "a", value }]), { despiteErrors: true });
     assert.equal(await replica.ask("HGET {muon.kv}:a v"), "1");
     await using careless = await openStore(primary.url);
     await careless.kv.get("a");

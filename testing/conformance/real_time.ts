@@ -1,0 +1,85 @@
+/**
+ * How tests wait in real time, for what servers, sockets and processes bring about. Where muon decides the time, a test
+ * advances a virtual clock instead.
+ *
+ * @module
+ */
+
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+
+/** The factor of all real limits. The variable `MUON_TEST_SLOWNESS` raises it, for a machine that is slow or busy. */
+export const SLOWNESS: number = readSlowness();
+
+/** The longest pause between two checks of a condition, in ms. */
+const LONGEST_PAUSE = 20;
+
+/**
+ * Returns a limit in real time, multiplied by {@link SLOWNESS}. It is for limits that a passing test never reaches, so
+ * `ms` can be generous.
+ */
+export function realLimit(ms: number): number {
+  return Math.ceil(ms * SLOWNESS);
+}
+
+/** Options of {@link until}. */
+export interface UntilOptions {
+  /** What the test waits for, for the error. @default {the source of the condition} */
+  readonly what?: string;
+  /** Returns what the error should also show, such as a program's output. @default {nothing} */
+  readonly state?: () => unknown;
+  /** Whether an error of the condition means "not yet". Otherwise it ends the wait. @default {false} */
+  readonly despiteErrors?: boolean;
+  /** How long to wait, in ms, before {@link realLimit} is applied. @default {60_000} */
+  readonly limit?: number;
+}
+
+/**
+ * Waits until a condition returns a truthy value, and returns that value.
+ *
+ * @throws {Error} At the limit. It says what was awaited, with the state and the condition's last error.
+ *
+ * @example
+ * ```ts
+ * await until(() => heard.length === 2, { state: () => service.stderr });
+ * const entry = await until(() => kv.get("a"), { what: "the restarted server", despiteErrors: true });
+ * ```
+ */
+export async function until<T>(
+  condition: () => T | Promise<T>,
+  options: UntilOptions = {},
+): Promise<NonNullable<T>> {
+  const { what = String(condition), state, despiteErrors = false } = options;
+  const limit = realLimit(options.limit ?? 60_000);
+  const end = performance.now() + limit;
+  let cause: unknown;
+  for (let pause = 1;; pause = Math.min(pause + 1, LONGEST_PAUSE)) {
+    // Read before the check, so that the last check begins after the limit, even if this process stood still.
+    const isLast = performance.now() >= end;
+    try {
+      const value = await condition();
+      if (value) return value;
+    } catch (error) {
+      if (!despiteErrors) throw error;
+      cause = error;
+    }
+    if (isLast) break;
+    await sleep(pause);
+  }
+  const lines = [`Waited ${limit / 1_000} s in vain for ${what}`];
+  if (state !== undefined) lines.push(`The last state: ${await state()}`);
+  if (cause !== undefined) lines.push(`The last error: ${cause}`);
+  throw new Error(lines.join("\n"), cause === undefined ? {} : { cause });
+}
+
+function readSlowness(): number {
+  let text: string | undefined;
+  try {
+    text = process.env.MUON_TEST_SLOWNESS;
+  } catch {
+    // Users may run a conformance suite on Deno without the permission to read variables.
+  }
+  const factor = Number(text || 1);
+  if (factor >= 1 && Number.isFinite(factor)) return factor;
+  throw new RangeError(`MUON_TEST_SLOWNESS must be a number of at least 1, not "${text}"`);
+}
