@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
-import { LAST_RELEASE } from "../../tools/releases.ts";
 import { psql } from "../../tools/servers/postgres.ts";
+import { releasesSince } from "../stored/fixture.ts";
 import type { Spawned } from "../support/processes.ts";
 import { release } from "../support/releases.ts";
 import { behindPgBouncer, withStandby } from "./databases.ts";
@@ -159,7 +159,6 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
 
 const timeout = 600_000;
 const skip = without("postgres");
-const last = release(LAST_RELEASE);
 
 test(
   "no customer is charged twice or not at all, and each change has its event",
@@ -179,7 +178,9 @@ test(
   () => runYear({ startDatabase: withStandby, day: 300 }),
 );
 
-test(`the same holds with nodes of ${last.commit} among the current ones`, {
-  skip: skip || last.skip,
-  timeout,
-}, () => runYear({ release: last }));
+for (const old of releasesSince("eefecb9").map(release)) {
+  test(`the same holds with nodes of ${old.commit} among the current ones`, {
+    skip: skip || old.skip,
+    timeout,
+  }, () => runYear({ release: old }));
+}

@@ -8,6 +8,7 @@ import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
+import { releasesSince } from "../stored/fixture.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
 import { recentReleases } from "../support/releases.ts";
 
@@ -18,7 +19,8 @@ const DELAY = 10_000;
 
 async function bundleOf(old) {
   cpSync(join(ROOT, WORKER), join(old.folder, WORKER));
-  const { forEdge } = await import(pathToFileURL(join(old.folder, "tools/edge_build.ts")).href);
+  const tool = releasesSince("793fbd99").includes(old.commit) ? "tools/build/edge.ts" : "tools/edge_build.ts";
+  const { forEdge } = await import(pathToFileURL(join(old.folder, tool)).href);
   const { outputFiles } = await build({
     entryPoints: [join(old.folder, WORKER)],
     bundle: true,

@@ -11,7 +11,7 @@ import { ROOT } from "../../tools/runtimes.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
 import { startAsker } from "../support/outbox/asker.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
-import { release } from "../support/releases.ts";
+import { recentReleases } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 
 const SERVERS = { postgres: await serverOrSkip("postgres"), mariadb: await serverOrSkip("mariadb") };
@@ -51,7 +51,7 @@ async function nodeOf(folder, { sql, transact }) {
   });
 }
 
-for (const old of [release("7c65f33"), release("eefecb9")]) {
+for (const old of recentReleases()) {
   for (const [name, open] of Object.entries(DATABASES)) {
     const skip = old.skip || SERVERS[name]?.skip;
     test(`in ${name}, either ${old.commit} or a current node is the first`, { skip }, async () => {

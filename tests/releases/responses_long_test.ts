@@ -9,7 +9,7 @@ import { valueKey } from "../../mod.ts";
 import { KvMemory } from "../../os/store/drivers/memory.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { mounted } from "../support/mounted.ts";
-import { release } from "../support/releases.ts";
+import { recentReleases } from "../support/releases.ts";
 
 const TENANT = valueKey("tenant", undefined);
 
@@ -23,7 +23,7 @@ function sitesOf(folder, interceptorsOf, options) {
   }));
 }
 
-for (const { commit, folder, skip } of [release("7c65f33"), release("eefecb9")]) {
+for (const { commit, folder, skip } of recentReleases()) {
   test(`once gives what ${commit} has stored only to the same user`, { skip }, async () => {
     const [released, current] = await sitesOf(folder, ({ once }) => [once()]);
     const stored = await released.send(1, { cookie: "ada" });

@@ -10,11 +10,13 @@ import { pathToFileURL } from "node:url";
 import { connect, SILENT } from "../../mod.ts";
 import { sessions } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
+import { releasesSince } from "../stored/fixture.ts";
+import { RELEASES } from "../stored/release.ts";
 import { bearer, statusOf } from "../support/auth_world.ts";
 import { release } from "../support/releases.ts";
 import { shopWith } from "../support/shortcuts.ts";
 
-for (const commit of ["d510b07", "7c65f33", "eefecb9"]) {
+for (const commit of RELEASES) {
   const { skip, folder } = release(commit);
   test(`a node of ${commit} refuses the tokens of ended sessions`, { skip }, async (t) => {
     const load = (path) => import(pathToFileURL(join(folder, path)).href);
@@ -49,7 +51,7 @@ for (const commit of ["d510b07", "7c65f33", "eefecb9"]) {
     await logins.end(await logins.extend(laptop));
     await until(async () => await status(laptop) === "unauthenticated");
     // The releases before eefecb9 do not check open streams again.
-    if (commit !== "eefecb9") await stream.return();
+    if (!releasesSince("eefecb9").includes(commit)) await stream.return();
     else await assert.rejects(stream.next(), { status: "unauthenticated" });
 
     assert.equal(await status(phone), "ok");

@@ -1,4 +1,4 @@
-/** The service `muon.db` and the command `muon store` of the last release without `unique`, `has` and `offset`. */
+/** The service `muon.db` and the command `muon store` of eefecb9, the last release without `unique`, `has` and `offset`. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";

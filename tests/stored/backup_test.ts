@@ -8,8 +8,7 @@ import { readFixture, releasesSince } from "./fixture.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
 import { joined } from "./part.ts";
 import { optionsOf, releaseIn } from "./release.ts";
-import { BACKUP } from "./samples.ts";
-import { RUNS } from "./workflow_parts.ts";
+import { ALL_RUNS, BACKUP } from "./samples.ts";
 
 for (const release of releasesSince("7c65f33")) {
   test(`a backup of ${release} is restored whole`, async () => {
@@ -32,6 +31,6 @@ for (const release of releasesSince("eefecb9")) {
     const options = await optionsOf(muon, BACKUP.options(file.url), written);
     await SHARED_RATES.write(muon, options);
     await restore(ROOT, file.url, { records, flags: ["--replace"] });
-    await joined([RUNS, SHARED_RATES], release).check(muon, options, kept);
+    await joined([...ALL_RUNS, SHARED_RATES], release).check(muon, options, kept);
   });
 }

@@ -10,7 +10,7 @@ import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { testStored } from "./suite.ts";
 
-testStored("store_consul");
+testStored("consul");
 
 test("Consul: a reader of one bucket", { skip: without("consul") }, async () => {
   const acl = 'acl { enabled = true, default_policy = "deny", tokens { master = "root" } }';

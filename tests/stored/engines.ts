@@ -26,6 +26,8 @@ export interface Engine extends AsyncDisposable {
   /** Writes what `dump` has returned, or records of the same form. */
   // deno-lint-ignore no-explicit-any -- each engine has its own records
   restore(records: readonly any[]): Promise<void>;
+  /** Makes a server empty again, which is quicker than a start. A file lacks this method. */
+  clear?(): Promise<unknown>;
 }
 
 /** The fields of etcd's responses that a dump needs. */
@@ -52,8 +54,8 @@ export const ENGINES = {
       const values = column(`SELECT name FROM pragma_table_info('${table}')`).map((name) =>
         `quote("${name}")`
       );
-      return column(`SELECT ${values.join(" || ',' || ")} FROM ${table}`).map((row) =>
-        `INSERT INTO ${table} VALUES (${row})`
+      return column(`SELECT ${values.join(" || ',' || ")} FROM "${table}"`).map((row) =>
+        `INSERT INTO "${table}" VALUES (${row})`
       );
     };
     const own = "FROM sqlite_master WHERE name NOT LIKE 'sqlite%'";
@@ -62,8 +64,10 @@ export const ENGINES = {
       dump: () =>
         Promise.resolve([
           ...["user_version", "journal_mode"].map((name) => `PRAGMA ${name} = ${column(`PRAGMA ${name}`)}`),
-          ...column(`SELECT sql ${own}`),
+          ...column(`SELECT sql ${own} AND type != 'trigger'`),
           ...column(`SELECT name ${own} AND type = 'table'`).flatMap(rows),
+          // After the rows, or a restore would run them.
+          ...column(`SELECT sql ${own} AND type = 'trigger'`),
         ]),
       restore: (statements) =>
         Promise.resolve(database.exec(`PRAGMA synchronous = OFF; ${statements.join(";")}`)),
@@ -93,6 +97,10 @@ export const ENGINES = {
 
   async postgres(): Promise<Engine> {
     const server = await startServer("postgres");
+    const run = async (script: string): Promise<void> => {
+      const sql = postgres(server.url, { max: 1, onnotice() {} });
+      await sql.unsafe(script).finally(() => sql.end());
+    };
     return {
       url: server.url,
       dump() {
@@ -105,10 +113,8 @@ export const ENGINES = {
           String(script).split("\n").filter((line) => !/^(--|\\|SET (?!check_function)|$)/.test(line)),
         );
       },
-      async restore(lines) {
-        const sql = postgres(server.url, { max: 1 });
-        await sql.unsafe(lines.join("\n")).finally(() => sql.end());
-      },
+      restore: (lines) => run(lines.join("\n")),
+      clear: () => run("DROP SCHEMA public CASCADE; CREATE SCHEMA public"),
       [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
     };
   },
@@ -130,10 +136,18 @@ export const ENGINES = {
             statements.push(`INSERT INTO ${name} (${columns}) VALUES (${client.escape(row)})`);
           }
         }
+        for (const [name] of await rows("SHOW TRIGGERS")) {
+          statements.push((await rows(`SHOW CREATE TRIGGER ${name}`))[0]![2]!.replace(/ DEFINER=\S+/, ""));
+        }
         return statements;
       },
       async restore(statements) {
         for (const statement of statements) await client.query(statement);
+      },
+      async clear() {
+        for (const action of ["DROP DATABASE", "CREATE DATABASE", "USE"]) {
+          await client.query(`${action} test`);
+        }
       },
       [Symbol.asyncDispose]: () => client.end().then(() => server[Symbol.asyncDispose]()),
     };
@@ -161,6 +175,7 @@ export const ENGINES = {
       async restore(commands) {
         for (const [command, ...args] of commands) await redis.call(command, ...args.map(bytesOf));
       },
+      clear: () => Promise.all([redis.flushall(), redis.script("FLUSH")]),
       [Symbol.asyncDispose]: () => redis.quit().then(() => server[Symbol.asyncDispose]()),
     };
   },
@@ -185,6 +200,7 @@ export const ENGINES = {
           await ask("kv/put", { key: btoa(key), value: btoa(value), lease });
         }
       },
+      clear: () => ask("kv/deleterange", { key: "AA==", range_end: "AA==" }),
       [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
     };
   },
@@ -206,6 +222,7 @@ export const ENGINES = {
           })).text();
         }
       },
+      clear: async () => await (await fetch(`${server.url}/v1/kv/?recurse`, { method: "DELETE" })).text(),
       [Symbol.asyncDispose]: () => server[Symbol.asyncDispose](),
     };
   },
@@ -243,6 +260,9 @@ export const ENGINES = {
             while ((await manager.jetstream().publish(subject, bytesOf(data), options)).seq < seq);
           }
         }
+      },
+      async clear() {
+        for (const name of await Array.fromAsync(manager.streams.names())) await manager.streams.delete(name);
       },
       [Symbol.asyncDispose]: () => connection.close().then(() => server[Symbol.asyncDispose]()),
     };

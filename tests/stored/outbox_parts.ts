@@ -9,7 +9,7 @@ import { createPool, type Pool } from "mysql2/promise";
 import postgres from "postgres";
 import { z } from "zod";
 import type { Context, Mesh, MeshOptions, Resource } from "../../mod.ts";
-import type { Outbox, OutboxPublishOptions } from "../../os/mod.ts";
+import type { DatabaseOutbox, OutboxPublishOptions } from "../../os/mod.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import type { OutboxState } from "../../runtime/model/event.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -17,28 +17,34 @@ import { transaction } from "../fixtures/mysql_orders.ts";
 import { LONG, Order, order, type Part } from "./part.ts";
 import { DAY, type Release } from "./release.ts";
 
-type AnyOutbox = Outbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
+type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
 
 /** Runs work with the outbox of a database, in one transaction. */
 type Transact = <T>(work: (events: AnyOutbox, sql: unknown) => T | Promise<T>) => Promise<T>;
 
-async function openDatabase(muon: Release, mesh: Pick<Mesh, "use">, url: string): Promise<Transact> {
+/** @param how The second argument of `outbox`, which releases before 793fbd99 lack. */
+async function openDatabase(
+  muon: Release,
+  mesh: Pick<Mesh, "use">,
+  url: string,
+  how?: { readonly lane: "service" },
+): Promise<Transact> {
   if (url.startsWith("postgres")) {
     const pool: Resource<postgres.Sql> = {
       name: "sql",
       open: () => postgres(url, { onnotice() {} }),
       close: (sql) => sql.end(),
     };
-    const events = mesh.use(muon.outbox(pool));
+    const events = mesh.use(muon.outbox(pool, how));
     return (work) => mesh.use(pool).begin(async (sql) => await work(events, sql)) as never;
   }
   if (!url.startsWith("sqlite")) {
     const pool: Resource<Pool> = { name: "sql", open: () => createPool(url), close: (sql) => sql.end() };
-    const events = mesh.use(muon.outbox(pool));
+    const events = mesh.use(muon.outbox(pool, how));
     return (work) => transaction(mesh.use(pool), async (sql) => await work(events, sql));
   }
   const sql = new (await import("node:sqlite")).DatabaseSync(url.replace("sqlite://", ""));
-  const events = mesh.use(muon.outbox({ name: "sql", open: () => sql, close: () => sql.close() }));
+  const events = mesh.use(muon.outbox({ name: "sql", open: () => sql, close: () => sql.close() }, how));
   // Nothing may interrupt a transaction of SQLite, so the work must be done when it returns.
   return (work) => {
     sql.exec("BEGIN");
@@ -65,16 +71,60 @@ export const HANDLED: Part = {
     return {};
   },
   async check(muon, options) {
+    assert.equal(await isFirstFor(muon, options, { key: "paid" }), false);
     const placed: unknown[] = [];
     await using service = muon.createService({ ...options, name: "mailer" })
       .subscribe("placed", (event) => void placed.push(event));
     await service.start();
-    const transact = await openDatabase(muon, service, options.settings!.sql!);
-    assert.equal(await transact((events, sql) => events.first(sql, "paid")), false);
+    await openDatabase(muon, service, options.settings!.sql!);
     await until(() => placed.length > 0, { what: "the event in the outbox" });
     assert.deepEqual(placed[0], order(1));
   },
 };
+
+/** The id that {@link HANDLED} has written without a service. These releases have one record for all callers. */
+export const HANDLED_FOR_ALL: Part = {
+  since: "d510b07",
+  before: "793fbd99",
+  write: () => Promise.resolve({}),
+  async check(muon, options) {
+    assert.equal(await isFirstFor(muon, options, { service: "mailer", key: "paid" }), false);
+  },
+};
+
+/** A key that counts for one service, and a key that counts for all services with its scope. */
+export const HANDLED_BY_SERVICE: Part = {
+  since: "793fbd99",
+  async write(muon, options) {
+    for (const asked of [{ key: "mailed" }, { key: "refunded", scope: "money" }]) {
+      assert.equal(await isFirstFor(muon, options, { service: "mailer", ...asked }), true);
+    }
+    return {};
+  },
+  async check(muon, options) {
+    assert.equal(await isFirstFor(muon, options, { service: "mailer", key: "mailed" }), false);
+    assert.equal(await isFirstFor(muon, options, { service: "bank", key: "mailed" }), true);
+    assert.equal(
+      await isFirstFor(muon, options, { service: "bank", key: "refunded", scope: "money" }),
+      false,
+    );
+  },
+};
+
+/** Returns what `first` tells a service outside of its handlers, or a process without a service. */
+async function isFirstFor(
+  muon: Release,
+  options: MeshOptions,
+  { service: name, key, scope }: { readonly service?: string; readonly key: string; readonly scope?: string },
+): Promise<boolean> {
+  // This process must not publish the events that other parts have left.
+  const own = { ...options, broker: failingBroker(muon, options) };
+  await using service = name === undefined ? undefined : muon.createService({ ...own, name });
+  await service?.start();
+  await using client = service === undefined ? await muon.connect(own) : undefined;
+  const transact = await openDatabase(muon, (service ?? client)!, options.settings!.sql!);
+  return await transact((events, sql) => events.first(sql, scope === undefined ? key : { key, scope }));
+}
 
 /** An event that a subscriber has handled. Its id counts once for each topic. */
 export const HANDLED_IN_TOPIC: Part = {
@@ -214,3 +264,55 @@ export const FOR_ONE_BROKER: Part = {
     assert.deepEqual(received, new Map([["tomorrow", [order(2), "beta"]], ["now", [order(4), "beta"]]]));
   },
 };
+
+/** Events in the lanes of two services. Those with the key `ada` were written to both lanes by turns. */
+export const LANES: Part = {
+  since: "793fbd99",
+  async write(muon, options) {
+    await using billing = await startInLane(muon, options, { name: "billing" });
+    await using accounts = await startInLane(muon, options, { name: "accounts" });
+    await accounts.add("cleo", 1);
+    await billing.add("ada", 2);
+    await accounts.add("ada", 3);
+    await billing.add("ada", 4);
+    await billing.add("bob", 5);
+    return {};
+  },
+  async check(muon, options) {
+    const published: number[] = [];
+    await using _billing = await startInLane(muon, options, { name: "billing", published });
+    await until(() => published.length >= 2, { what: "the events of billing" });
+    // The service knows its lane: it passes the older event 1 of the other lane, and 4 waits for 3.
+    assert.deepEqual(published.slice(0, 2), [2, 5]);
+    await using _accounts = await startInLane(muon, options, { name: "accounts", published });
+    await until(() => published.length >= 5, { what: "the events of both lanes" });
+    assert.deepEqual(published, [2, 5, 1, 3, 4]);
+  },
+};
+
+/** Starts a service with a lane of its own. Its broker adds each event to `published`, and is down without that list. */
+async function startInLane(
+  muon: Release,
+  options: MeshOptions,
+  { name, published }: { readonly name: string; readonly published?: number[] },
+): Promise<{ add(key: string, event: number): Promise<unknown> } & AsyncDisposable> {
+  const working = namedBroker(muon, options);
+  const record: Broker["publish"] = (topic, message, how) => {
+    published!.push(Number(new TextDecoder().decode(message.body)));
+    return working.publish(topic, message, how);
+  };
+  // With another address, the processes of other parts leave these events alone.
+  const broker: Broker = {
+    ...working,
+    address: "redis://Events.invalid/3",
+    publish: published === undefined ? failingBroker(muon, options).publish : record,
+  };
+  const service = muon.createService({ ...options, name, broker });
+  await service.start();
+  const transact = await openDatabase(muon, service, options.settings!.sql!, { lane: "service" });
+  return {
+    add: (key, event) =>
+      transact((events, sql) => events.publish(sql, muon.topic("booked", z.number()), event, { key })),
+    [Symbol.asyncDispose]: () => service[Symbol.asyncDispose](),
+  };
+}

@@ -15,6 +15,8 @@ export type Kept = Readonly<Record<string, string | undefined>>;
 export interface Part {
   /** The first release that has written it. */
   readonly since: ReleaseName;
+  /** The first release that no longer writes it. @default {none} */
+  readonly before?: ReleaseName;
   write(muon: Release, options: MeshOptions): Promise<Kept>;
   /** Uses all that was written. In a store or an outbox, it needs the options of two days later. */
   check(muon: Release, options: MeshOptions, kept: Kept): Promise<void>;
@@ -39,7 +41,9 @@ export function order(cents: number): Order {
 
 /** Joins the parts that a release has written into one. They are written and checked in their order. */
 export function joined(parts: readonly Part[], release: ReleaseName): Omit<Part, "since"> {
-  const known = parts.filter(({ since }) => RELEASES.indexOf(since) <= RELEASES.indexOf(release));
+  const isReached = (name?: ReleaseName): boolean =>
+    name !== undefined && RELEASES.indexOf(name) <= RELEASES.indexOf(release);
+  const known = parts.filter(({ since, before }) => isReached(since) && !isReached(before));
   return {
     async write(muon, options) {
       const kept = {};

@@ -4,13 +4,14 @@
  * @module
  */
 
+import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { MeshOptions } from "../../mod.ts";
 
 /** The releases whose data must open, oldest first. Each has a folder of fixtures. */
-export const RELEASES = ["d510b07", "7c65f33", "eefecb9"] as const;
+export const RELEASES = ["d510b07", "7c65f33", "eefecb9", "793fbd99"] as const;
 
 /** The commit of a release. */
 export type ReleaseName = typeof RELEASES[number];
@@ -61,4 +62,18 @@ export async function optionsOf(muon: Release, own: MeshOptions, written?: numbe
   const clock = { ...real.clock, wall: () => Date.now() + shift };
   const system = { ...real, clock, platform: { ...real.platform, hostname: "host" } };
   return { registry: "memory", transport: "memory", environment: false, log: muon.SILENT, system, ...own };
+}
+
+/** Runs a command of `muon` in this process, asserts that it succeeds, and returns its output. */
+export async function outputOf(muon: Release, options: MeshOptions, args: string[]): Promise<string> {
+  let output = "";
+  const out = (text: string): void => void (output += text);
+  const { signal } = new AbortController();
+  const io = { out, err: out, json: false, terminal: false, width: Infinity, colour: false, signal };
+  const code = await muon.main(args, { ...io, async *input() {} }, {
+    system: options.system!,
+    code: { ...options, broker: "memory" },
+  });
+  assert.equal(code, 0, output);
+  return output;
 }

@@ -8,11 +8,20 @@ import type { MeshOptions } from "../../mod.ts";
 import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./broker_parts.ts";
 import type { ENGINES } from "./engines.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
-import { FOR_ONE_BROKER, HANDLED, HANDLED_IN_TOPIC, REFUSED } from "./outbox_parts.ts";
+import {
+  FOR_ONE_BROKER,
+  HANDLED,
+  HANDLED_BY_SERVICE,
+  HANDLED_FOR_ALL,
+  HANDLED_IN_TOPIC,
+  LANES,
+  REFUSED,
+} from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
 import type { ReleaseName } from "./release.ts";
-import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED } from "./store_parts.ts";
-import { CURSOR, indexedRows } from "./table_parts.ts";
+import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED, SESSIONS } from "./store_parts.ts";
+import { CURSOR, indexedRows, UNIQUE_FIELD } from "./table_parts.ts";
+import { CHILDREN, RESTARTED, RUNS_OF_ACCOUNTS } from "./workflow_format_2_parts.ts";
 import { RUNS } from "./workflow_parts.ts";
 
 /** The data of one store, broker or outbox. */
@@ -58,16 +67,21 @@ export const STORE: Sample = store([
   FOR_ONE_BROKER,
   CALLER_OF_KEY,
   SHARED_RATES,
+  SESSIONS,
 ]);
 
+/** The parts that are in the bucket `muon.flow`. */
+export const ALL_RUNS: readonly Part[] = [RUNS, RESTARTED, CHILDREN, RUNS_OF_ACCOUNTS];
+
 /** The sample of a store that can run workflows. */
-export const STORE_WITH_RUNS: Sample = store([...STORE.parts, RUNS]);
+export const STORE_WITH_RUNS: Sample = store([...STORE.parts, ...ALL_RUNS]);
 
 /** The sample of a store with tables. */
 export const STORE_WITH_TABLES: Sample = store([
   ...STORE_WITH_RUNS.parts,
   CURSOR,
   indexedRows("citySales", LONG),
+  UNIQUE_FIELD,
 ]);
 
 /** The sample of a backup, which leaves out locks. */
@@ -79,7 +93,7 @@ export const BROKER: Sample = broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, BLOCKE
 /** The sample of an outbox in a program's own database. */
 export const OUTBOX: Sample = {
   options: (url) => ({ settings: { sql: url } }),
-  parts: [REFUSED, HANDLED, FOR_ONE_BROKER, HANDLED_IN_TOPIC],
+  parts: [REFUSED, HANDLED, HANDLED_FOR_ALL, FOR_ONE_BROKER, HANDLED_IN_TOPIC, HANDLED_BY_SERVICE, LANES],
 };
 
 /** The samples, by the names of their fixtures. */

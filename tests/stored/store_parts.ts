@@ -182,6 +182,32 @@ export const SCOPED: Part = {
   },
 };
 
+/** Two sessions of one account, of which one was extended, and a session of that account that has ended. */
+export const SESSIONS: Part = {
+  since: "793fbd99",
+  async write(muon, options) {
+    await using mesh = await connectAsTool(muon, options);
+    const sessions = mesh.use(muon.sessions);
+    const start = (): Promise<string> => sessions.start({ id: "ada/ü", scopes: ["staff"] }, { ttl: LONG });
+    const [laptop, phone, ended] = [await start(), await sessions.extend(await start()), await start()];
+    await sessions.end(await sessions.extend(ended));
+    return { laptop, phone, ended };
+  },
+  async check(muon, options, { laptop = "", phone = "", ended = "" }) {
+    await using mesh = await muon.connect(options);
+    const [auth, sessions] = [mesh.use(muon.auth), mesh.use(muon.sessions)];
+    await assert.rejects(auth.verify(ended), { status: "unauthenticated" });
+    // A signature is enough for `verify`. Only `extend` and `endAll` need the records of the sessions.
+    const extended = await sessions.extend(phone);
+    for (const token of [phone, extended]) assert.deepEqual((await auth.verify(token)).scopes, ["staff"]);
+    await sessions.endAll("ada/ü", { except: laptop });
+    for (const token of [phone, extended]) {
+      await assert.rejects(auth.verify(token), { status: "unauthenticated" });
+    }
+    assert.equal((await auth.verify(await sessions.extend(laptop))).id, "ada/ü");
+  },
+};
+
 /** Idempotency keys of `once`: with a response, with an error, and of a call that failed unexpectedly. */
 export const IDEMPOTENCY_KEYS: Part = {
   since: "7c65f33",

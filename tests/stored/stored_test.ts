@@ -1,6 +1,6 @@
+/** What the releases have stored in files. servers_test.ts has the other engines. */
 // test: once
-import { SAMPLES } from "./samples.ts";
 import { testStored } from "./suite.ts";
 
-// Debian has no Consul: see consul_long_test.ts.
-for (const [name, { engine }] of Object.entries(SAMPLES)) if (engine !== "consul") testStored(name);
+testStored("sqlite");
+testStored("deno");

@@ -1,13 +1,13 @@
 /** What a release has stored opens whole, and what a later one has stored is refused and stays as it is. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { after, describe, test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { keepAlive } from "../support/keep_alive.ts";
-import { ENGINES } from "./engines.ts";
+import { type Engine, ENGINES } from "./engines.ts";
 import { readFixture, releasesSince } from "./fixture.ts";
 import { joined } from "./part.ts";
-import { optionsOf, releaseIn } from "./release.ts";
+import { optionsOf, releaseIn, type ReleaseName } from "./release.ts";
 import { SAMPLES } from "./samples.ts";
 
 /** The marker of the next format, as a later release must write it. */
@@ -34,26 +34,46 @@ const NEWER: Record<string, unknown[]> = {
 
 const muon = await releaseIn(ROOT);
 
-/** Tests the sample of this name. */
-export function testStored(name: string): void {
-  const sample = SAMPLES[name]!;
-  const skip = sample.engine !== "sqlite" && sample.engine !== "deno" && without(sample.engine);
-  for (const release of releasesSince(sample.since)) {
-    test(`${name}: opens the data of ${release}, and refuses a newer format`, { skip }, async () => {
-      using _ = keepAlive();
-      const { written, kept, records } = await readFixture(release, name);
-      const { write, check } = joined(sample.parts, release);
-      await using engine = await ENGINES[sample.engine]();
-      await engine.restore(records);
-      const options = await optionsOf(muon, sample.options(engine.url), written);
-      await check(muon, options, kept);
-
-      await engine.restore(NEWER[name]!);
-      const before = await engine.dump();
-      const refusal = /later version of muon, in format [23]\. .* update this program/;
-      await assert.rejects(check(muon, options, kept), refusal);
-      await assert.rejects(write(muon, options), refusal);
-      assert.deepEqual(await engine.dump(), before);
-    });
+/** Tests the samples of an engine. They take turns on one server. */
+export function testStored(kind: keyof typeof ENGINES): void {
+  const skip = kind !== "sqlite" && kind !== "deno" && without(kind);
+  let current: Engine | undefined;
+  async function emptyEngine(): Promise<Engine> {
+    if (current?.clear === undefined) {
+      await current?.[Symbol.asyncDispose]();
+      current = await ENGINES[kind]();
+    } else await current.clear();
+    return current;
   }
+
+  describe(kind, () => {
+    after(() => current?.[Symbol.asyncDispose]());
+    for (const [name, sample] of Object.entries(SAMPLES).filter(([, { engine }]) => engine === kind)) {
+      for (const release of releasesSince(sample.since)) {
+        test(`${name}: opens the data of ${release}, and refuses a newer format`, { skip }, async () => {
+          using _ = keepAlive();
+          await checkFixture(await emptyEngine(), { name, release });
+        });
+      }
+    }
+  });
+}
+
+async function checkFixture(
+  engine: Engine,
+  { name, release }: { readonly name: string; readonly release: ReleaseName },
+): Promise<void> {
+  const sample = SAMPLES[name]!;
+  const { written, kept, records } = await readFixture(release, name);
+  const { write, check } = joined(sample.parts, release);
+  await engine.restore(records);
+  const options = await optionsOf(muon, sample.options(engine.url), written);
+  await check(muon, options, kept);
+
+  await engine.restore(NEWER[name]!);
+  const before = await engine.dump();
+  const refusal = /later version of muon, in format [23]\. .* update this program/;
+  await assert.rejects(check(muon, options, kept), refusal);
+  await assert.rejects(write(muon, options), refusal);
+  assert.deepEqual(await engine.dump(), before);
 }

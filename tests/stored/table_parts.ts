@@ -9,6 +9,7 @@ import { z } from "zod";
 import type { Query } from "../../os/mod.ts";
 import { recovered } from "../support/faulty_store.ts";
 import type { Part } from "./part.ts";
+import { outputOf } from "./release.ts";
 import { checkExpiry, connectAsTool } from "./store_parts.ts";
 
 const Row = z.object({ cents: z.number() });
@@ -105,5 +106,44 @@ export const LARGE_INDEX: Part = {
     const found = rows.find({ where: { cents: { from: MANY - 1 } }, order: "-cents" });
     assert.deepEqual(await Array.fromAsync(found, ({ key }) => key), ["row0", `row${MANY - 1}`]);
     assert.equal(await rows.count({ where: { cents: { from: 0 } } }), MANY);
+  },
+};
+
+const Member = z.object({ email: z.string(), tags: z.array(z.string()) });
+const DECLARED = { unique: ["email"], index: ["tags[]"] } as const;
+
+/** A unique field with values that are taken and one that is free again, and the index of a list. */
+export const UNIQUE_FIELD: Part = {
+  since: "793fbd99",
+  async write(muon, options) {
+    await using mesh = await connectAsTool(muon, options);
+    const members = mesh.use(muon.table("members", Member, DECLARED));
+    await members.set("ada", { email: "former@ada", tags: ["milk"] });
+    await members.set("ada", { email: "ü@ada", tags: ["tea", "chess"] });
+    await members.set("bob", { email: "b@bob", tags: ["tea"] });
+    return {};
+  },
+  async check(muon, options) {
+    const duplicate = { email: "ü@ada", tags: [] };
+    {
+      await using mesh = await muon.connect(options);
+      // A declaration would add the rule again. Without it, only the stored rule can refuse the value.
+      const undeclared = mesh.use(muon.table("members", Member));
+      await assert.rejects(undeclared.set("cleo", duplicate), { status: "already_exists" });
+      await undeclared.set("cleo", { email: "former@ada", tags: ["chess"] });
+
+      const members = mesh.use(muon.table("members", Member, DECLARED));
+      await assert.rejects(members.set("bob", duplicate), (error) => muon.duplicateField(error) === "email");
+      const keysWith = (tag: string): Promise<string[]> =>
+        Array.fromAsync(members.find({ where: { tags: { has: tag } } }), ({ key }) => key);
+      const found = await Array.fromAsync(["tea", "chess", "milk"], keysWith);
+      assert.deepEqual(found, [["ada", "bob"], ["ada", "cleo"], []]);
+    }
+    // If the reader had not recognized the writer's rule, it would have added a second one, and would drop only that.
+    await outputOf(muon, options, ["store", "drop_unique", "members", "email"]);
+    await using mesh = await muon.connect(options);
+    const undeclared = mesh.use(muon.table("members", Member));
+    await undeclared.set("bob", duplicate);
+    assert.equal(await undeclared.count({ where: { email: duplicate.email } }), 2);
   },
 };

@@ -11,7 +11,7 @@ import type { Flow, RunStatus } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { failingBroker } from "./outbox_parts.ts";
 import { Order, order, type Part } from "./part.ts";
-import { DAY, type Release } from "./release.ts";
+import { DAY, outputOf, type Release } from "./release.ts";
 
 const signals = { paid: Order };
 
@@ -103,7 +103,7 @@ export const RUNS: Part = {
     return {
       retriedKey: keys.get("retrying reserve"),
       undoneKey: keys.get("unwanted reserve"),
-      journal: await exportJournal(muon, options, "waiting"),
+      journal: await outputOf(muon, options, ["workflows", "export", "shipping", "ship", "waiting"]),
     };
   },
   async check(muon, options, { retriedKey, undoneKey, journal = "" }) {
@@ -134,20 +134,3 @@ export const RUNS: Part = {
     assert.deepEqual(await muon.replay(implementation, JSON.parse(journal)), ["payment"]);
   },
 };
-
-async function exportJournal(muon: Release, options: MeshOptions, id: string): Promise<string> {
-  let output = "";
-  const out = (text: string): void => void (output += text);
-  const { signal } = new AbortController();
-  const io = { out, err: out, json: false, terminal: false, width: Infinity, colour: false, signal };
-  const code = await muon.main(
-    ["workflows", "export", "shipping", "ship", id],
-    { ...io, async *input() {} },
-    {
-      system: options.system!,
-      code: { ...options, broker: "memory" },
-    },
-  );
-  assert.equal(code, 0, output);
-  return output;
-}
