@@ -2,11 +2,11 @@
  * Runs the unedited tests of the last release against the current source, on Bun. The last line is `N passed, N failed`.
  *
  * ```
- * deno task test:released [--servers] [--edited] [--jobs=4] [--timeout=600] [part of a path]…
+ * deno task test:released [--servers] [--quick] [--jobs=4] [--timeout=600] [part of a path]…
  * ```
  *
- * selection.ts says which files run, and accepted.ts lists the tests that may fail. Tests that need a server or another
- * program run only with `--servers`. `--edited` leaves out the files that `test:all` runs unchanged.
+ * selection.ts says which files run, moved.ts where the release's source is now, and accepted.ts what may have changed. Tests
+ * that need a server or another program run only with `--servers`. `--quick` runs a fixed part of the files, for CI.
  *
  * @module
  */
@@ -16,17 +16,17 @@ import { mkdir, mkdtemp, realpath, symlink } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
-import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { asCount, fromRoot } from "../flag_values.ts";
 import { hasCommit, LAST_RELEASE, unpack } from "../releases.ts";
 import { ROOT } from "../runtimes.ts";
 import { Output } from "../test/output.ts";
-import type { TestFile } from "../test/plan.ts";
-import { ownState } from "../test/state.ts";
-import { ACCEPTED } from "./accepted.ts";
-import { isUnedited, publicTestsIn } from "./selection.ts";
-import { replaceSource } from "./tree.ts";
+import { ACCEPTED, ACCEPTED_LINES } from "./accepted.ts";
+import { expectGolden } from "./golden.ts";
+import { MOVED } from "./moved.ts";
+import { type ReleasedRunner, runnerIn } from "./runner.ts";
+import { type PublicTest, publicTestsIn } from "./selection.ts";
+import { entriesIn, replaceSource } from "./tree.ts";
 import { unacceptedFailures } from "./verdict.ts";
 
 const shared = await realpath(await mkdtemp(join(tmpdir(), "muon-released-")));
@@ -47,43 +47,48 @@ async function main(): Promise<boolean> {
     allowPositionals: true,
     options: {
       servers: { type: "boolean", default: false },
-      edited: { type: "boolean", default: false },
+      quick: { type: "boolean", default: false },
       jobs: { type: "string", default: String(Math.min(availableParallelism() * 2, 8)) },
       timeout: { type: "string", default: "600" },
     },
   });
   const jobs = asCount("jobs", flags.jobs);
   const timeout = asCount("timeout", flags.timeout) * 1000;
-  const files: TestFile[] = [];
-  for (const file of await prepare(parts.map((part) => fromRoot(part, ROOT)))) {
-    if (!(flags.edited && await isUnedited(file.path, root, ROOT))) files.push(file);
-  }
+  const { runner, tests } = await prepare();
+  const files = chosen(flags.quick ? tests.filter(({ quick }) => quick) : tests, parts);
+  const goldenDifferences = await expectGolden(root, ACCEPTED_LINES);
 
-  // The release's own runner sets the variables that its tests read.
-  const { killAll, runFile }: typeof import("../test/file.ts") = await import(
-    pathToFileURL(join(root, "tools", "test_file.ts")).href
-  );
-  process.prependListener("exit", killAll);
+  process.prependListener("exit", runner.killAll);
   const output = new Output(files.length);
-  const run = async ({ path }: TestFile): Promise<void> => {
+  const run = async ({ path, golden }: PublicTest): Promise<void> => {
     using _ = output.running(path);
-    const env = { ...ownState(await mkdtemp(join(shared, "home-"))), MUON_TEST_BARE: String(!flags.servers) };
-    const outcome = await runFile(path, { runtime: "bun", root, shared, timeout, strict: false, env });
-    const failed = unacceptedFailures(outcome, ACCEPTED);
-    // Advice to install programs would mislead while the task itself hides them.
-    output.add({ ...outcome, failed, ...!flags.servers && { missing: [], skipped: [] } });
+    const env = { MUON_TEST_BARE: String(!flags.servers), WRITE_GOLDEN: golden ? "1" : "" };
+    const outcome = await runner.runFile(path, { runtime: "bun", root, shared, timeout, strict: false, env });
+    const differences = golden ? await goldenDifferences() : [];
+    output.add({
+      ...outcome,
+      failed: [...unacceptedFailures(outcome, ACCEPTED), ...differences.map(({ path }) => `${path} differs`)],
+      output: [outcome.output, ...differences.map(({ path, text }) => `${path}: ${text}`)].join("\n"),
+      // Advice to install programs would mislead while the task itself hides them.
+      ...!flags.servers && { missing: [], skipped: [] },
+    });
   };
 
-  const queue = files.filter(({ alone }) => !alone).values();
+  // The files that write golden files take turns.
+  const together = files.filter(({ alone }) => !alone);
+  const queue = [
+    together.filter(({ golden }) => golden),
+    ...together.filter(({ golden }) => !golden).map((file) => [file]),
+  ].values();
   await Promise.all(Array.from({ length: jobs }, async () => {
-    for (const file of queue) await run(file);
+    for (const turns of queue) for (const file of turns) await run(file);
   }));
   for (const file of files.filter(({ alone }) => alone)) await run(file);
   return output.finish();
 }
 
-/** Fills `root` with the release's tests and the current source. Returns the test files that these parts of paths name. */
-async function prepare(parts: readonly string[]): Promise<TestFile[]> {
+/** Fills `root` with the release's tests and the current source. */
+async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] }> {
   if (!hasCommit(LAST_RELEASE)) {
     throw new Error(
       `The task needs git and the commit ${LAST_RELEASE}. In a shallow clone, run "git fetch --unshallow".`,
@@ -91,16 +96,32 @@ async function prepare(parts: readonly string[]): Promise<TestFile[]> {
   }
   await mkdir(root);
   unpack(LAST_RELEASE, root);
-  const files = await publicTestsIn(root);
-  const unknown = parts.find((part) => !files.some(({ path }) => path.includes(part))) ??
-    ACCEPTED.find(({ file }) => !files.some(({ path }) => path === file))?.file;
+  // Before the source is replaced, because the runner imports some of it.
+  const runner = await runnerIn(root);
+  const tests = await publicTestsIn(root, { ...runner, entries: await entriesIn(root) });
+  const unknown = ACCEPTED.find(({ file }) => !tests.some(({ path }) => path === file));
   if (unknown !== undefined) {
-    throw new Error(`${LAST_RELEASE} has no test file of public behaviour with "${unknown}" in its path.`);
+    throw new Error(`${LAST_RELEASE} has no test file of public behaviour at ${unknown.file}.`);
   }
   console.log(
-    `The tests of ${LAST_RELEASE}. Failures that tools/released_tests/accepted.ts lists: ${ACCEPTED.length}`,
+    `The tests of ${LAST_RELEASE}. tools/released_tests/accepted.ts lists ${ACCEPTED.length} failures and ` +
+      `${ACCEPTED_LINES.length} lines of golden files.`,
   );
-  for (const name of await replaceSource(root, ROOT)) console.log(`Gone, so taken from the release: ${name}`);
+  for (const name of await replaceSource(root, ROOT, MOVED)) {
+    console.log(`Gone, so taken from the release: ${name}`);
+  }
   await symlink(join(ROOT, "node_modules"), join(root, "node_modules"), "junction");
+  return { runner, tests };
+}
+
+/** Returns the files that these parts of paths name, or all files if there are no parts. */
+function chosen(files: readonly PublicTest[], given: readonly string[]): PublicTest[] {
+  const parts = given.map((part) => fromRoot(part, ROOT));
+  const unknown = parts.find((part) => !files.some(({ path }) => path.includes(part)));
+  if (unknown !== undefined) {
+    throw new Error(
+      `None of the test files that this task runs has "${unknown}" in its path in ${LAST_RELEASE}.`,
+    );
+  }
   return files.filter(({ path }) => parts.length === 0 || parts.some((part) => path.includes(part)));
 }

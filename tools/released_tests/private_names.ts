@@ -11,7 +11,7 @@ import { build } from "esbuild";
 
 /** A private module that differs from that of the release. The text of a missing file is empty. */
 export interface Change {
-  /** From the project's root, with `/`. */
+  /** From the project's root, with `/`. For a module that has moved, it is the path in the release. */
   readonly path: string;
   readonly before: string;
   readonly after: string;
@@ -45,7 +45,8 @@ export async function restorePrivateNames(root: string, changes: readonly Change
   return ofRelease;
 }
 
-async function exportsOf(contents: string): Promise<Set<string>> {
+/** Returns the names of the values that a module exports, apart from those of `export *`. */
+export async function exportsOf(contents: string): Promise<Set<string>> {
   const { metafile } = await build({
     stdin: { contents, loader: "ts" },
     format: "esm",

@@ -4,18 +4,20 @@
  * @module
  */
 
-import type { Outcome } from "../test/file.ts";
-
-/** A test of the release that fails, although no correct program breaks. */
-export interface AcceptedFailure {
-  /** The path of the test file in the release. */
-  readonly file: string;
-  /** The name of the test, as the task prints it after `FAILED`. If several failed tests have it, list each. */
-  readonly test: string;
+/** Why a change breaks no correct program. */
+export interface Excuse {
   /** There are no other kinds. A step in the upgrade guide does not excuse a break. */
   readonly kind: "corrected wrong result" | "private detail" | "text of a message";
   /** What the test expects, and what happens now. */
   readonly reason: string;
+}
+
+/** A test of the release that fails, although no correct program breaks. */
+export interface AcceptedFailure extends Excuse {
+  /** The path of the test file in the release. */
+  readonly file: string;
+  /** The name of the test, as the task prints it after `FAILED`. If several failed tests have it, list each. */
+  readonly test: string;
 }
 
 /**
@@ -23,7 +25,11 @@ export interface AcceptedFailure {
  * the entry would hide a later break.
  */
 export function unacceptedFailures(
-  { file, failed, missing }: Pick<Outcome, "file" | "failed" | "missing">,
+  { file, failed, missing }: {
+    readonly file: string;
+    readonly failed: readonly string[];
+    readonly missing: readonly string[];
+  },
   accepted: readonly AcceptedFailure[],
 ): string[] {
   const left = [...failed];

@@ -1,0 +1,40 @@
+/**
+ * The test runner of the last release. It knows the lines `// test: …` of that release, and the variables that its tests read.
+ * The paths and types here describe that commit: check them when `LAST_RELEASE` changes.
+ *
+ * @module
+ */
+
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import type { Outcome } from "../test/file.ts";
+
+/** A test file of the release, with the marks that this task uses. */
+export interface MarkedFile {
+  /** From the release's root, with `/`. */
+  readonly path: string;
+  readonly alone: boolean;
+  readonly installs: boolean;
+  readonly heavy: boolean;
+  readonly slowOn: string | undefined;
+}
+
+/** What this task uses of the release's runner. */
+export interface ReleasedRunner {
+  readTestFile(path: string, text: string): MarkedFile;
+  runFile(path: string, options: {
+    readonly runtime: "bun";
+    readonly root: string;
+    readonly shared: string;
+    readonly timeout: number;
+    readonly strict: boolean;
+    readonly env: Readonly<Record<string, string>>;
+  }): Promise<Outcome>;
+  killAll(): void;
+}
+
+/** Loads the runner from the folder of the release. */
+export async function runnerIn(root: string): Promise<ReleasedRunner> {
+  const load = (name: string) => import(pathToFileURL(join(root, "tools", "test", name)).href);
+  return { ...await load("plan.ts"), ...await load("file.ts") };
+}
