@@ -79,6 +79,8 @@ class NatsBackend implements PolledBackend {
   #heard = new Set<string>();
   /** Services whose nodes are complete. `undefined`: all. */
   #complete: ReadonlySet<string> | undefined = new Set();
+  /** Services of the latest query, which may not have ended. `undefined`: all. */
+  #asked: ReadonlySet<string> | undefined = new Set();
   #changes: Subscription | undefined;
   #changed: () => void = () => {};
   #wake: () => void = () => {};
@@ -191,6 +193,7 @@ class NatsBackend implements PolledBackend {
     const began = this.#clock.now();
     const asked = ({ name }: ServiceRecord) => services === undefined || services.has(name);
     const before = new Set([...this.#nodes].filter(([, record]) => asked(record)).map(([key]) => key));
+    this.#asked = services;
     this.#heard = new Set();
     this.#alone = false;
     const queries = services === undefined
@@ -235,7 +238,9 @@ class NatsBackend implements PolledBackend {
 
   #hearChange(data: Uint8Array): void {
     const { action, service } = this.#read(() => decodeResult(data)) ?? {};
-    if (service === undefined || this.#complete?.has(service.name) === false) return;
+    if (service === undefined) return;
+    // A query does not find what changes after its responses.
+    if (this.#asked?.has(service.name) === false && this.#complete?.has(service.name) === false) return;
     if (action === "delete") this.#delete(service);
     else this.#add(service);
   }

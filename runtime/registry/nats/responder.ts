@@ -6,7 +6,6 @@
 
 import type { Msg, Subscription } from "@nats-io/transport-node";
 import { sameRecord, type ServiceRecord } from "../../model/record.ts";
-import { mergeRecords } from "../../model/record_set.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
 import type { Nats } from "../../engine/nats.ts";
 import { utf8 } from "../../util/bytes.ts";
@@ -103,6 +102,7 @@ export class Responder {
     }
     const own = Array.from(this.#own.values(), ({ record }) => record);
     const records = asked === undefined ? own : own.filter(({ name }) => name === asked);
-    for (const record of mergeRecords(records)) query.respond(utf8(JSON.stringify(record)));
+    // In a merged record, a node would keep the endpoints of another one after that has left.
+    for (const record of records) query.respond(utf8(JSON.stringify(record)));
   }
 }
