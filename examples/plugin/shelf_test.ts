@@ -8,17 +8,22 @@ import { createStore } from "./store.ts";
 
 testRegistry({
   name: "shelf",
-  ttl: 500,
+  ttl: 3_000,
   async create() {
-    const store = createStore();
+    // The time of the store passes only in `advance`, so that nothing expires because the machine is busy.
+    let time = 0;
+    const store = createStore({ now: () => time });
     await once(store.listen(0, "127.0.0.1"), "listening");
     const address = `127.0.0.1:${(store.address() as AddressInfo).port}`;
-    const open = () => connect({ registry: shelf({ address, shelf_poll: 50 }), log: SILENT });
+    const open = () => connect({ registry: shelf({ address, shelf_poll: 20 }), log: SILENT });
     const [here, there] = [await open(), await open()];
     return {
       here: here.registry,
       there: there.registry,
-      advance: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
+      advance(ms) {
+        time += ms;
+        return new Promise((resolve) => setTimeout(resolve, 20));
+      },
       async [Symbol.asyncDispose]() {
         await here[Symbol.asyncDispose]();
         await there[Symbol.asyncDispose]();

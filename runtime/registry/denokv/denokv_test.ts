@@ -9,11 +9,11 @@ import { machineClock } from "../../../adapters/node/clock.ts";
 import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
 import { openNpmKv } from "../../../adapters/node/kv.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
+import { manualTime, POLL } from "../../../tests/support/manual_time.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";
 import { MemoryKv } from "../../../tests/support/memory_kv.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { utf8 } from "../../util/bytes.ts";
-import { sleep } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { DenoKvStore } from "../../system/kv_store.ts";
 import { lineLogger } from "../../system/log.ts";
@@ -129,21 +129,18 @@ const opens: Record<string, (address: string) => Promise<DenoKvStore>> = {
 for (const [name, kv] of Object.entries(opens)) {
   testRegistry({
     name: `denokv, over a file with ${name}`,
-    ttl: 600,
+    ttl: 3_000,
     async create() {
       const home = await mkdtemp(join(tmpdir(), "muon-denokv-"));
-      const system = {
-        clock: machineClock,
-        random: seeded(1),
-        platform: platform(ownSystem().platform.files, home),
-      };
+      const { clock, advance } = manualTime();
+      const system = { clock, random: seeded(1), platform: platform(ownSystem().platform.files, home) };
       const alive = keepAlive();
       return {
-        ...registryPair(() => createDenoKvRegistry({ system, kv, poll: 50 }), async () => {
+        ...registryPair(() => createDenoKvRegistry({ system, kv, poll: POLL }), async () => {
           await rm(home, { recursive: true });
           alive[Symbol.dispose]();
         }),
-        advance: (ms) => sleep(machineClock, ms),
+        advance,
       };
     },
   });
@@ -154,19 +151,20 @@ const remote = process.env.MUON_KV_URL || undefined;
 for (const [name, kv] of remote === undefined ? [] : Object.entries(opens)) {
   testRegistry({
     name: `denokv, over a remote KV with ${name}`,
-    ttl: 900,
+    ttl: 3_000,
     async create() {
       const address = remote!;
       const store = await kv(address);
       for await (const { key } of store.list({ prefix: PREFIX })) await store.delete(key);
       store.close();
-      const system = { clock: machineClock, random: seeded(1), platform: platform() };
+      const { clock, advance } = manualTime();
+      const system = { clock, random: seeded(1), platform: platform() };
       const alive = keepAlive();
       return {
-        ...registryPair(() => createDenoKvRegistry({ system, kv, address, poll: 50 }), () => {
+        ...registryPair(() => createDenoKvRegistry({ system, kv, address, poll: POLL }), () => {
           alive[Symbol.dispose]();
         }),
-        advance: (ms) => sleep(machineClock, ms),
+        advance,
       };
     },
   });

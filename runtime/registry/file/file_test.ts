@@ -6,11 +6,11 @@ import { test } from "node:test";
 import { machineClock } from "../../../adapters/node/clock.ts";
 import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
+import { manualTime, POLL } from "../../../tests/support/manual_time.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";
 import { MemoryFiles } from "../../../tests/support/memory_files.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { text, utf8 } from "../../util/bytes.ts";
-import { sleep } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
 import { lineLogger, SILENT } from "../../system/log.ts";
 import type { Platform, Processes, System } from "../../system/platform.ts";
@@ -98,18 +98,19 @@ testStoredRegistry({
 
 testRegistry({
   name: "file, on the machine's own",
-  ttl: 600,
+  ttl: 3_000,
   async create() {
     const home = await mkdtemp(join(tmpdir(), "muon-registry-"));
     const uid = (await ownSystem().platform.files.stat(home))!.owner;
-    const system = { clock: machineClock, platform: platform(ownSystem().platform.files, home, uid) };
+    const { clock, advance } = manualTime();
+    const system = { clock, platform: platform(ownSystem().platform.files, home, uid) };
     const alive = keepAlive();
     return {
-      ...registryPair(() => createFileRegistry({ system, poll: 50 }), async () => {
+      ...registryPair(() => createFileRegistry({ system, poll: POLL }), async () => {
         await rm(home, { recursive: true });
         alive[Symbol.dispose]();
       }),
-      advance: (ms) => sleep(machineClock, ms),
+      advance,
     };
   },
 });
