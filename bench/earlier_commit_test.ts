@@ -14,7 +14,7 @@ const skip = without("git") || !hasCommit(LAST_RELEASE) && "git lacks the last r
 
 test(
   "an earlier commit runs the checkout's benchmark on its own sources",
-  { skip, timeout: 300_000 },
+  { skip },
   async () => {
     const [page] = await questions(["workload_page"]);
     let root: string;

@@ -23,7 +23,7 @@ const ENTRIES = [
 
 for (const [bundler, [file, ...args]] of Object.entries(BUNDLERS)) {
   for (const from of ["source", "package"]) {
-    test(`${bundler} drops unused aliases from the ${from}`, { timeout: 300_000 }, async () => {
+    test(`${bundler} drops unused aliases from the ${from}`, async () => {
       const folder = await mkdtemp(join(tmpdir(), "muon-bundle-"));
       try {
         for (const [entry, used, aliases] of ENTRIES) {

@@ -5,7 +5,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { kv } from "../../os/mod.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { without } from "../../tools/programs.ts";
 import { natsWebSocket } from "../../tools/servers/nats_websocket.ts";
@@ -39,10 +39,13 @@ describe("NATS over WebSocket", { skip: without("nats") }, () => {
       .subscribe("added", (event) => void heard.push(event), { queue: "q" });
     await service.start();
     await using mesh = await connect(options);
-    assert.equal(await mesh.client("counter").add({}), 1);
+    assert.equal(await mesh.client("counter").add({}, { timeout: realLimit(60_000) }), 1);
     await server.kill();
     await server.restart();
-    await until(() => mesh.client("counter").add({}).then((n) => n > 1, () => false));
+    // A call is lost if the node has not connected again yet.
+    await until(async () => await mesh.client("counter").add({}, { timeout: realLimit(1_000) }) > 1, {
+      despiteErrors: true,
+    });
     await mesh.publish("added", "x".repeat(500_000));
     const other = await wsconnect({ servers: server.url });
     other.publish("muon.ns.shop.added", '"from another client"');

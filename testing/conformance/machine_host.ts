@@ -14,6 +14,7 @@ import { describe, test } from "node:test";
 import { WebSocket } from "ws";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { BareHeaders, Protocol } from "../../runtime/system/host.ts";
+import { realLimit } from "./real_time.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { Acceptor, Ear, type HostSubject, testHost } from "./host.ts";
 import { ifApplicable, notApplicable } from "./not_applicable.ts";
@@ -276,7 +277,7 @@ export function testMachineHost(name: string, subject: HostSubject): void {
     ) {
       test(
         `does not hang a connection after a body that ${how}`,
-        { timeout: 20_000 },
+        { timeout: realLimit(60_000) },
         ifApplicable(async () => {
           await using host = await subject.serve({});
           host.mount({

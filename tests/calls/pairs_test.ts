@@ -118,16 +118,23 @@ for (const runtime of RUNTIMES) {
 
     test("a handler is aborted when its call is canceled or times out", async () => {
       const pair = mesh.client<Pair>("pair");
-      await assert.rejects(Promise.resolve(pair.hang(undefined, { timeout: 50 })), {
-        status: "deadline_exceeded",
+      // A deadline may also pass before its call has reached the handler.
+      await until(async () => {
+        await assert.rejects(Promise.resolve(pair.hang(undefined, { timeout: 50 })), {
+          status: "deadline_exceeded",
+        });
+        return (await pair.seen()).hangs > 0;
       });
+      const { hangs } = await pair.seen();
       const controller = new AbortController();
       const call = pair.hang(undefined, { signal: controller.signal });
-      setTimeout(() => controller.abort(), 20);
+      await until(async () => (await pair.seen()).hangs > hangs);
+      controller.abort();
       await assert.rejects(Promise.resolve(call), { status: "canceled" });
-      await until(async () => (await pair.seen()).aborted.filter((what) => what === "hang").length === 2, {
-        what: "both handlers' end",
-      });
+      await until(async () => {
+        const seen = await pair.seen();
+        return seen.aborted.filter((what) => what === "hang").length === seen.hangs;
+      }, { what: "the end of both handlers" });
     });
 
     test("a service receives events", async () => {

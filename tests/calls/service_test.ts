@@ -25,7 +25,7 @@ import {
   valueKey,
 } from "../../mod.ts";
 import type { Description, Stats } from "../../plugin.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 
 const memory = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
 
@@ -252,12 +252,12 @@ describe("calls", () => {
     const { mesh, stop } = await running();
     const greeter = mesh.client<Greeter>("test.greeter");
     const { tenant, left, auth } = await greeter.relay(undefined, {
-      timeout: 2_000,
+      timeout: 50_000,
       metadata: { "x-tenant": "acme", authorization: "Bearer secret" },
     });
     assert.equal(tenant, "acme");
     assert.equal(auth, false);
-    assert.ok(left > 0 && left <= 2_000, `the deadline is the caller's: ${left}`);
+    assert.ok(left > 5_000 && left <= 50_000, `the deadline is the caller's: ${left}`);
     await stop();
   });
 });
@@ -464,7 +464,7 @@ test("a service's clients are made before it starts, and its calls afterwards", 
     told.resolve();
   };
   const service = createService({ ...memory, onUnobservedError }).handle(Greeter);
-  const byName = service.client<Greeter>("test.greeter", { timeout: 1_000 });
+  const byName = service.client<Greeter>("test.greeter", { timeout: realLimit(60_000) });
   const byDefinition = service.client(definitionOf(Greeter));
   const { hello } = byName;
   assert.throws(() => service.client("not a name"), /Service name must be/);

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import postgres from "postgres";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { SERVERS } from "../../tools/servers/servers.ts";
@@ -20,7 +21,7 @@ const LIMIT = 5_000;
 export function testBadVersions(name: string, engines: Engines, skip: string | false = false): void {
   test(`${name}: three bad versions beside a good node`, {
     skip: skip || without("postgres"),
-    timeout: 240_000,
+    timeout: realLimit(240_000),
   }, async () => {
     await using server = await startServer("postgres");
     const database = SERVERS.postgres.url(server.port);

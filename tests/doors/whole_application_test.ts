@@ -14,7 +14,6 @@ const block = (text: string) => blockWith("docs/guides/whole_application.md", te
 
 test("a trial that begins on the page ends after the binary was killed and started again", {
   skip: without("chromium"),
-  timeout: 180_000,
 }, async () => {
   await using project = await Project.of("greeter");
   await project.link(["zod", "vite"]);

@@ -11,6 +11,7 @@ import memory from "../../os/store/drivers/memory.ts";
 import { RECENT } from "../../os/recent.ts";
 import { definePlugin } from "../../plugin.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 
 const prices = config("prices", z.object({ discount: z.number().default(0) }));
 
@@ -107,7 +108,7 @@ describe("the OS on the edge", () => {
     assert.ok(service.tries < 40, `${service.tries} tries`);
   });
 
-  test("a route ends at the timeout of its method", { timeout: 10_000 }, async () => {
+  test("a route ends at the timeout of its method", { timeout: realLimit(10_000) }, async () => {
     assert.equal((await posts({ MICRO_KV: "memory" }).post("/hang")).status, 504);
   });
 

@@ -365,9 +365,7 @@ if (currentRuntime() === "node") {
 
     const EVERY_EXPORT = 'export * as main from "@muon/muon"; export * as edge from "@muon/muon/edge";';
 
-    test("from the package has no import() of muon's modules, which would slow the start", {
-      timeout: 300_000,
-    }, async () => {
+    test("from the package has no import() of muon's modules, which would slow the start", async () => {
       const { inputs } = await bundleFromPackage(EVERY_EXPORT);
       const lazy = Object.entries(inputs).flatMap(([file, { imports }]) =>
         imports.filter(({ kind, external }) => kind === "dynamic-import" && !external)
@@ -376,9 +374,7 @@ if (currentRuntime() === "node") {
       assert.deepEqual(lazy, []);
     });
 
-    test("from the package loads without what older releases of workerd refuse in global scope", {
-      timeout: 300_000,
-    }, async () => {
+    test("from the package loads without what older releases of workerd refuse in global scope", async () => {
       const { output } = await bundleFromPackage(EVERY_EXPORT);
       const file = join(folder, "strict.mjs");
       await writeFile(
@@ -395,7 +391,6 @@ if (currentRuntime() === "node") {
 
     test(
       "from the package is as small, wherever the decorators come from",
-      { timeout: 300_000 },
       async () => {
         const lean = await readFile(join(FIXTURES, "lean.ts"), "utf8");
         for (const from of ["@muon/muon/edge", "@muon/muon"]) {
@@ -407,7 +402,7 @@ if (currentRuntime() === "node") {
       },
     );
 
-    test("of the guide's greeter with zod stays small", { timeout: 300_000 }, async () => {
+    test("of the guide's greeter with zod stays small", async () => {
       const guide = await readFile(join(ROOT, "docs", "guides", "edge.md"), "utf8");
       const [greeter = "", worker = ""] = Array.from(guide.matchAll(/```ts\n(.*?)```/gs), ([, code]) => code);
       await writeFile(join(folder, "greeter.ts"), greeter);

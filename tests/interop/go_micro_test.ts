@@ -70,6 +70,7 @@ let listening = () => {};
 
 @Service("muon.greeter", { handler: "Greeter" })
 class Greeter {
+  hasHung = false;
   readonly aborted = Promise.withResolvers<string>();
 
   @Method({ input: Name, output: Hello })
@@ -96,6 +97,7 @@ class Greeter {
 
   @Method()
   async hang(_: void, ctx: Context) {
+    this.hasHung = true;
     await new Promise((resolve) => ctx.signal.addEventListener("abort", resolve));
     this.aborted.resolve((ctx.signal.reason as MuonError).status);
   }
@@ -201,11 +203,15 @@ describe("Go Micro v5.12.0", { skip: without("go") }, () => {
     });
 
     test("sends its deadline along, and gives up at it", async () => {
-      const { output } = await callMuon("Greeter.Hello", { name: "x" }, { timeout: 2_000 });
-      assert.ok(output!.left! > 0 && output!.left! <= 2_000, String(output!.left));
-      const { error } = await callMuon("Greeter.Hang", {}, { timeout: 50 });
-      // Its own timer and muon's answer come at the same time.
-      assert.equal(error!.code, 408);
+      const { output } = await callMuon("Greeter.Hello", { name: "x" }, { timeout: 50_000 });
+      assert.ok(output!.left! > 5_000 && output!.left! <= 50_000, String(output!.left));
+      // A deadline may also pass before its call has reached the handler.
+      await until(async () => {
+        const { error } = await callMuon("Greeter.Hang", {}, { timeout: 50 });
+        // Its own timer and muon's answer come at the same time.
+        assert.equal(error!.code, 408);
+        return greeter.hasHung;
+      });
       assert.match(await greeter.aborted.promise, /^(deadline_exceeded|canceled)$/);
     });
 

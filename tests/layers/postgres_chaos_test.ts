@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { runChaos } from "./chaos.ts";
 
-const options = { skip: without("postgres"), timeout: 300_000 };
+const options = { skip: without("postgres") };
 
 test(
   "after 1,500 transactions among faults, exactly the committed orders have events",

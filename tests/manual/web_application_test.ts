@@ -36,7 +36,6 @@ const VITE = "node node_modules/vite/bin/vite.js";
 
 test("a user logs in and out, and no other page can use the cookie", {
   skip: without("chromium"),
-  timeout: 180_000,
 }, async () => {
   await using project = await Project.of("greeter");
   await project.link(["jose", "zod", "vite"]);

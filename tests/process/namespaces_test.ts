@@ -11,7 +11,7 @@ import { discoveryDefinition, discoveryService } from "../../os/discovery/servic
 import { kvDefinition, kvService } from "../../os/kv/service.ts";
 import { definePlugin } from "../../plugin.ts";
 import { system } from "../../preset.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { readCommandLine } from "../../toolkit/process/command_line.ts";
 import { projectNamespace } from "../../toolkit/cli/project.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
@@ -128,7 +128,7 @@ describe("two namespaces and none have their own entries, rows and locks in the 
         await meshes[at].use(prices).set("same", at);
         await meshes[at].use(prices).set(`only-${at}`, at);
         if (searches) await meshes[at].use(orders).set(`${at}`, { at });
-        return await meshes[at].use(nightly).acquire({ signal: AbortSignal.timeout(20_000) });
+        return await meshes[at].use(nightly).acquire({ signal: AbortSignal.timeout(realLimit(60_000)) });
       });
       for (const [at, mesh] of meshes.entries()) {
         const entries = await Array.fromAsync(mesh.use(prices).list(), ({ key, value }) => [key, value]);

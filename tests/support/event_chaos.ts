@@ -13,7 +13,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { seeded } from "../../runtime/system/random.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT, RUNTIMES } from "../../tools/runtimes.ts";
 import { type ClusterName, CLUSTERS, startCluster } from "../../tools/servers/clusters.ts";
@@ -75,7 +75,7 @@ export function testChaos(chaos: Chaos, setups: readonly Setup[] = DURABLE): voi
     const name = `${broker}${cluster ? ` on ${cluster}` : ""}${old ? `, beside ${old.commit}` : ""}`;
     test(
       `${name}: ${events} events are handled ${how}`,
-      { skip, timeout: 600_000 },
+      { skip, timeout: realLimit(600_000) },
       () => run(setup, chaos, seed),
     );
   }

@@ -6,6 +6,7 @@
 
 import * as z from "zod";
 import * as muon from "../../mod.ts";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 
 /** What `flood` sends, again and again. */
 export const FLOOD_ITEM = new Uint8Array(1_048_576);
@@ -97,7 +98,9 @@ export async function startFeed(
   const shared = { registry: "memory", broker: "memory", log: muon.SILENT, transport } as const;
   const state = new FeedState();
   await using stack = new AsyncDisposableStack();
-  const mesh = stack.use(await caller.connect({ ...shared, policy: { retries: 0, timeout: 20_000 } }));
+  const mesh = stack.use(
+    await caller.connect({ ...shared, policy: { retries: 0, timeout: realLimit(120_000) } }),
+  );
   const service = stack.use(node.createService({ ...shared, stopTimeout: 1, ...options.service }));
   await service.handle(createFeed(node, state)).start();
   stack.defer(() => state.released.resolve());

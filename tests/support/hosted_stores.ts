@@ -15,7 +15,7 @@ import type { KvStep } from "../../os/store/kv.ts";
 import { PAGE_BYTES } from "../../os/store/ranges.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testDb } from "../../testing/conformance/db.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { mirror, openStore } from "./engines.ts";
 import { type HostedDatabase, hostedDatabase, type SqlEngine } from "./hosted_sql.ts";
@@ -51,11 +51,11 @@ export function testHostedStore(engine: SqlEngine): HostedTest {
   const hostedTest: HostedTest = (name, run) =>
     void test(
       `hosted ${engine}: ${name}`,
-      { skip, timeout: 120_000 },
+      { skip, timeout: realLimit(120_000) },
       async () => run(await emptyDatabase()),
     );
 
-  const suite = { name: `hosted ${engine}`, skip, ttl: 500 };
+  const suite = { name: `hosted ${engine}`, skip, ttl: realLimit(500) };
   testStore({ ...suite, create: async () => harnessOf({ kv: (await emptyDatabase()).url }) });
   testDb({
     ...suite,

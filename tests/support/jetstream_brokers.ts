@@ -11,6 +11,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { connectNats } from "../../runtime/engine/nats.ts";
 import type { BrokerHarness, BrokerProcess } from "../../testing/conformance/broker.ts";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { breakableLink } from "./breakable_link.ts";
 
 /** Connects brokers to a NATS server. Disposing them deletes all its streams. */
@@ -31,7 +32,7 @@ export async function jetStreamHarness(
   const nats = await connect(admin);
   const { manager, layout } = await openJetStream(nats, namespace);
   const broker = async () =>
-    await createJetStreamBroker({ nats: await connect(), system, namespace, retry, lease: 2_000 });
+    await createJetStreamBroker({ nats: await connect(), system, namespace, retry, lease: realLimit(2_000) });
   const [here, there, other, operator] = [await broker(), await broker(), await broker(), await broker()];
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
@@ -43,7 +44,7 @@ export async function jetStreamHarness(
     there,
     other,
     counts: false,
-    minute: 4_500,
+    minute: realLimit(4_500),
     tooLarge: 1_048_576,
     empty,
     block: async (topic) => void await manager.streams.update(nameOf(layout.prefix + topic), { max_msgs: 1 }),

@@ -14,12 +14,13 @@ import {
   type PostgresBrokerOptions,
 } from "../../runtime/broker/postgres/postgres.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { breakableLink } from "./breakable_link.ts";
 
 const system = await machine();
 
 /** How long events stay reserved in tests, in ms. */
-const LEASE = 600;
+const LEASE = realLimit(600);
 
 /** Creates a broker. */
 export function open(address: string, options: Partial<PostgresBrokerOptions> = {}): Promise<PostgresBroker> {

@@ -13,12 +13,13 @@ import {
   type RedisBrokerOptions,
 } from "../../runtime/broker/redis/redis.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../testing/conformance/broker.ts";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { breakableLink } from "./breakable_link.ts";
 
 const system = await machine();
 
 /** How long events stay reserved in tests, in ms. */
-export const LEASE = 600;
+export const LEASE = realLimit(600);
 
 /** Creates a broker. */
 export function open(address: string, options: Partial<RedisBrokerOptions> = {}): Promise<RedisBroker> {

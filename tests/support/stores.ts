@@ -13,6 +13,7 @@ import type { System } from "../../runtime/system/platform.ts";
 import { inMemory } from "../../testing.ts";
 import { type KvHarness, type KvSuite, testKv } from "../../testing/conformance/kv.ts";
 import { testLock } from "../../testing/conformance/lock.ts";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import type { ServerName } from "../../tools/servers/servers.ts";
@@ -98,7 +99,7 @@ export function sharedServers(): {
     return {
       name,
       skip: without(name),
-      ttl: expiresItself ? 500 : 1,
+      ttl: expiresItself ? realLimit(500) : 1,
       async create() {
         const kv = (await serverOf(name)).url.replace(/^http/, name);
         return await emptied(await harnessOf({ kv }, expiresItself ? {} : { time: manualWall() }));

@@ -136,6 +136,7 @@ const GreeterService = registry.getService("acme.greeter.Greeter") as unknown as
 const Hello = z.object({ name: z.string().default("") });
 const Reply = z.object({ greeting: z.string(), number: z.string(), data: z.string() });
 const N = z.object({ n: z.number().default(0) });
+const begun: string[] = [];
 const ended: string[] = [];
 
 @Service("acme.greeter", { version: "1.0.0" })
@@ -159,6 +160,7 @@ class Greeter {
 
   @Method({ input: Hello })
   async hang({ name }: { name: string }, ctx: Context) {
+    begun.push(name);
     await new Promise((_resolve, reject) =>
       ctx.signal.addEventListener("abort", () => reject(ctx.signal.reason))
     ).finally(() => ended.push(`${name} ${(ctx.signal.reason as MuonError).status}`));
@@ -270,12 +272,17 @@ for (const [library, createTransport] of Object.entries(LIBRARIES)) {
     });
 
     test("a deadline and a canceled call end the handler", async () => {
-      const late = await failure(client.hang({ name: `late ${library}` }, { timeoutMs: 30 }));
-      assert.equal(late.code, Code.DeadlineExceeded);
+      // A deadline may also pass before its call has reached the handler.
+      await until(async () => {
+        const late = await failure(client.hang({ name: `late ${library}` }, { timeoutMs: 30 }));
+        assert.equal(late.code, Code.DeadlineExceeded);
+        return begun.includes(`late ${library}`);
+      });
       await until(() => ended.some((one) => one.startsWith(`late ${library} `)));
       const abort = new AbortController();
       const call = client.hang({ name: `left ${library}` }, { signal: abort.signal });
-      setTimeout(() => abort.abort(), 20);
+      await until(() => begun.includes(`left ${library}`));
+      abort.abort();
       assert.equal((await failure(call)).code, Code.Canceled);
       await until(() => ended.includes(`left ${library} canceled`));
     });
@@ -356,6 +363,7 @@ describe(`Connect's server, called by muon on ${runtime}`, () => {
           ]);
         },
         async hang(_request, { signal, timeoutMs }) {
+          begun.push("foreign");
           await new Promise((resolve) => signal.addEventListener("abort", resolve));
           left.push(timeoutMs() !== undefined);
           return {};
@@ -412,12 +420,16 @@ describe(`Connect's server, called by muon on ${runtime}`, () => {
       Promise.resolve(mesh.call("acme.greeter", "Greeter.Nowhere", {}, { address })),
       { status: "unimplemented" },
     );
-    await assert.rejects(
-      Promise.resolve(mesh.call("acme.greeter", "Greeter.Hang", {}, { address, timeout: 50 })),
-      { status: "deadline_exceeded" },
-    );
+    // A deadline may also pass before its call has reached the handler.
+    await until(async () => {
+      await assert.rejects(
+        Promise.resolve(mesh.call("acme.greeter", "Greeter.Hang", {}, { address, timeout: 50 })),
+        { status: "deadline_exceeded" },
+      );
+      return begun.includes("foreign");
+    });
     await until(() => left.length > 0);
-    assert.deepEqual(left, [true]);
+    assert.deepEqual(new Set(left), new Set([true]));
 
     const greeter = mesh.client<Foreign>(definition);
     assert.deepEqual(await collect(greeter.count({ n: 2 }, { address })), [1, 2]);

@@ -12,7 +12,7 @@ import { connect, createService, type ServiceDefinition, SILENT } from "../../mo
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 
 const { platform } = ownSystem();
@@ -143,7 +143,7 @@ describe(`fetch on ${runtime}`, () => {
     abort.abort();
     const state = await Promise.race([
       Promise.all(closed).then(() => "closed"),
-      delay(10_000, "open", { ref: false }),
+      delay(realLimit(10_000), "open", { ref: false }),
     ]);
     assert.equal(state, "closed");
     for (const reader of readers) await assert.rejects(reader.read());

@@ -28,6 +28,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 
 const Name = z.object({ name: z.string(), tags: z.array(z.string()).optional() });
 const N = z.object({ n: z.number() });
+const begun: string[] = [];
 const ended: string[] = [];
 
 @Service("acme.greeter", { version: "1.0.0" })
@@ -76,6 +77,7 @@ class Greeter {
 
   @Method({ input: z.object({ id: z.string() }) })
   async hang({ id }: { id: string }, ctx: Context) {
+    begun.push(id);
     await new Promise((_resolve, reject) =>
       ctx.signal.addEventListener("abort", () => reject(ctx.signal.reason))
     ).finally(() => ended.push(`${id} ${(ctx.signal.reason as MuonError).status}`));
@@ -172,15 +174,20 @@ describe(`the http transport on ${runtime}`, () => {
 
     test("the deadline travels, and cancelling reaches the handler", async () => {
       const greeter = mesh.client<Greeter>("acme.greeter");
-      const { left } = await greeter.left(undefined, { timeout: 2_000 });
-      assert.ok(left > 0 && left <= 2_000, `${left}`);
+      const { left } = await greeter.left(undefined, { timeout: 200_000 });
+      assert.ok(left > 100_000 && left <= 200_000, `${left}`);
       const controller = new AbortController();
       const call = greeter.hang({ id: "canceled" }, { signal: controller.signal });
-      setTimeout(() => controller.abort(), 20);
+      await until(() => begun.includes("canceled"));
+      controller.abort();
       await assert.rejects(Promise.resolve(call), { status: "canceled" });
       await until(() => ended.includes("canceled canceled"));
-      await assert.rejects(Promise.resolve(greeter.hang({ id: "late" }, { timeout: 30 })), {
-        status: "deadline_exceeded",
+      // A deadline may also pass before its call has reached the handler.
+      await until(async () => {
+        await assert.rejects(Promise.resolve(greeter.hang({ id: "late" }, { timeout: 30 })), {
+          status: "deadline_exceeded",
+        });
+        return begun.includes("late");
       });
       await until(() => ended.some((one) => one.startsWith("late ")));
     });
@@ -383,7 +390,8 @@ describe(`the http transport on ${runtime}`, () => {
         body: '{"id":"left"}',
         signal: controller.signal,
       });
-      setTimeout(() => controller.abort(), 20);
+      await until(() => begun.includes("left"));
+      controller.abort();
       await assert.rejects(call);
       await until(() => ended.includes("left canceled"));
       for (let i = 0; i < 3; i++) {

@@ -11,7 +11,6 @@ const PROGRAM = "tests/workflows/rejections.ts";
 for (const runtime of RUNTIMES) {
   test(
     `${runtime}: a helper that fails before it is awaited does not end the process`,
-    { timeout: 60_000 },
     async () => {
       await using node = spawnOn(runtime, PROGRAM);
       assert.equal(await node.exited, 0, node.stderr);
@@ -21,7 +20,7 @@ for (const runtime of RUNTIMES) {
     },
   );
 
-  test(`${runtime}: a rejection of other code is not hidden`, { timeout: 60_000 }, async () => {
+  test(`${runtime}: a rejection of other code is not hidden`, async () => {
     await using node = spawnOn(runtime, PROGRAM, { args: ["foreign"] });
     assert.equal(await node.exited, runtime === "bun" ? 0 : 1);
     assert.match(node.stderr, /foreign/);

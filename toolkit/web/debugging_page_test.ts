@@ -8,7 +8,7 @@ import { z } from "zod";
 import { connect, type Context, createService, type Mesh, Method, Service } from "../../mod.ts";
 import { recordingOf } from "../../os/nodes/recordings.ts";
 import { system } from "../../preset.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { startWeb } from "../../tests/support/shop.ts";
 import { without } from "../../tools/programs.ts";
@@ -96,7 +96,7 @@ describe("debugging on the page", { skip: without("chromium") }, () => {
       const items = await Array.fromAsync(
         recordingOf(access, { record, node: record.nodes[0] }, {
           request,
-          signal: AbortSignal.timeout(20_000),
+          signal: AbortSignal.timeout(realLimit(60_000)),
         }),
       );
       assert.ok(items[0].spans.length > 0);

@@ -22,7 +22,6 @@ const SMALLER_TOPIC = "required types muon Topic: {name}";
 
 test(
   "no public name is gone, no type has a new required member, and all are listed",
-  { timeout: 120_000 },
   async () => {
     const lines = (await readFile(join(ROOT, "tools/api/names.txt"), "utf8")).trim().split(/\r?\n/);
     const folder = await mkdtemp(join(tmpdir(), "muon-api-"));

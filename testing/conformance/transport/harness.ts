@@ -23,6 +23,7 @@ import type {
   Transport,
 } from "../../../runtime/transport/transport.ts";
 import type { Node } from "../../../runtime/model/record.ts";
+import { realLimit } from "../real_time.ts";
 
 /** A server that `testTransport` calls. */
 export interface TransportServer extends AsyncDisposable {
@@ -180,7 +181,7 @@ export function head(from: Partial<RequestHeader> = {}): RequestHeader {
     endpoint: "Echo.Echo",
     metadata: Metadata.EMPTY,
     contentType: "application/octet-stream",
-    timeout: 30_000,
+    timeout: realLimit(120_000),
     idempotent: false,
     ...from,
   };

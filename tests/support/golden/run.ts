@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { until } from "../../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../../testing/conformance/real_time.ts";
 import type { Io } from "../../../toolkit/cli/command.ts";
 import { main } from "../../../toolkit/cli/main.ts";
 import { argumentsOf } from "../command.ts";
@@ -80,7 +80,7 @@ export class Run {
       fetch: async (url: string, init: RequestInit) => await this.fetch(new Request(url, init)),
     });
     // A command that hangs fails with its output so far.
-    const timer = setTimeout(() => this.interrupt(), 60_000);
+    const timer = setTimeout(() => this.interrupt(), realLimit(60_000));
     try {
       const [exit] = await Promise.all([main(this.args, io, { system, code }), this.meanwhile()]);
       const text = VARYING.reduce((text, [pattern, fixed]) => text.replace(pattern, fixed), this.#output);

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
+import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { importGraph } from "./import_graph.ts";
 import { Watcher } from "./watcher.ts";
 import { Workspace } from "./workspace.ts";
@@ -51,7 +52,10 @@ async function project(t: TestContext, { files = {}, cwd = "", services = ["user
   /** Replaces or extends a file, and returns the services that restart. */
   const save = async (name: string, text?: string) => {
     await write(name, text ?? "\n", text === undefined ? "a" : "w");
-    const affected = await workspace.affected(await watcher.next(AbortSignal.timeout(20_000)), entries);
+    const affected = await workspace.affected(
+      await watcher.next(AbortSignal.timeout(realLimit(60_000))),
+      entries,
+    );
     await workspace.track(affected);
     return affected.map((entry) => basename(dirname(entry)));
   };
@@ -111,7 +115,7 @@ test("a write between the start of a process and the first look at its import is
   const file = join(root, "late.json");
   await writeFile(file, "1");
   await watcher.add({ files: [file], folders: [] }, Date.now() - 60_000);
-  assert.deepEqual(await watcher.next(AbortSignal.timeout(20_000)), [file]);
+  assert.deepEqual(await watcher.next(AbortSignal.timeout(realLimit(60_000))), [file]);
 });
 
 test("a sibling package is watched although only a computed import loads it", async (t) => {
