@@ -9,6 +9,7 @@ import { createPool } from "mysql2/promise";
 import postgres from "postgres";
 import { ROOT } from "../../tools/runtimes.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
+import { releasesSince } from "../stored/fixture.ts";
 import { startAsker } from "../support/outbox/asker.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
 import { recentReleases } from "../support/releases.ts";
@@ -43,6 +44,12 @@ const PLACES = {
   service: [(node, id) => node.withoutContext(id), (node, key) => node.withoutContext({ key })],
 };
 
+/** From 793fbd99 on, each method has its own records. So two methods share a key only if both name the scope. */
+const WITH_SCOPES = {
+  ...PLACES,
+  scope: [(node, key) => node.call("pay", { key, scope: "money" }), PLACES.scope[1]],
+};
+
 async function nodeOf(folder, { sql, transact }) {
   const load = (path) => import(pathToFileURL(join(folder, path)).href);
   const muon = { ...await load("mod.ts"), ...await load("os/mod.ts"), ...await load("testing.ts") };
@@ -52,13 +59,14 @@ async function nodeOf(folder, { sql, transact }) {
 }
 
 for (const old of recentReleases()) {
+  const places = releasesSince("793fbd99").includes(old.commit) ? WITH_SCOPES : PLACES;
   for (const [name, open] of Object.entries(DATABASES)) {
     const skip = old.skip || SERVERS[name]?.skip;
     test(`in ${name}, either ${old.commit} or a current node is the first`, { skip }, async () => {
       await using database = open();
       await using released = await nodeOf(old.folder, database);
       await using current = await nodeOf(ROOT, database);
-      for (const [place, [askOld, askNew]] of Object.entries(PLACES)) {
+      for (const [place, [askOld, askNew]] of Object.entries(places)) {
         const [up, down, race] = ["up", "down", "race"].map((order) => `${old.commit}-${place}-${order}`);
         assert.deepEqual([await askOld(released, up), await askNew(current, up)], [true, false], up);
         assert.deepEqual([await askNew(current, down), await askOld(released, down)], [true, false], down);
