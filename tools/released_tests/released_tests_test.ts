@@ -188,10 +188,14 @@ test("an entry accepts one failure in one file, and must go when its test passes
   assert.deepEqual(left({ failed: [], missing: ["redis"] }), []);
 });
 
-test("--quick runs the golden test, and the light files that need no program", async () => {
+test("--quick runs the golden test, and the light files that need no program and no private source", async () => {
   const usesEntry = 'import { run } from "../mod.ts";';
   const root = treeOf({
-    "os/light_test.ts": usesEntry,
+    "mod.ts": "",
+    "os/private.ts": "",
+    "os/light_test.ts": `${usesEntry}\nimport { z } from "zod";\nimport { world } from "../tests/world.ts";`,
+    "tests/world.ts": 'import { a } from "../os/private.ts";',
+    "os/private_test.ts": `${usesEntry}\nimport { a } from "./private.ts";`,
     "os/alone_test.ts": `// alone\n${usesEntry}`,
     "os/heavy_test.ts": `// heavy\n${usesEntry}`,
     "os/slow_test.ts": `// slowOn\n${usesEntry}`,
@@ -200,7 +204,7 @@ test("--quick runs the golden test, and the light files that need no program", a
     "toolkit/cli/golden_test.ts": '// heavy\nimport { run } from "../../mod.ts";\nassertGolden("a", run());',
   });
   const tests = await testsIn(root);
-  assert.equal(tests.length, 6);
+  assert.equal(tests.length, 7);
   assert.deepEqual(
     tests.filter(({ quick }) => quick).map(({ path, golden }) => [path, golden]),
     [["os/light_test.ts", false], ["toolkit/cli/golden_test.ts", true]],

@@ -28,7 +28,10 @@ export interface PublicTest {
   readonly path: string;
   /** Whether the file needs the machine for itself. */
   readonly alone: boolean;
-  /** Whether `--quick` runs the file. That depends only on the release. */
+  /**
+   * Whether `--quick` runs the file: it is light, needs no other program, and imports no private source itself. The test
+   * of the golden files also runs. This depends only on the release.
+   */
   readonly quick: boolean;
   /** Whether the file compares output with golden files. */
   readonly golden: boolean;
@@ -48,12 +51,14 @@ export async function publicTestsIn(
   root: string,
   { entries, readTestFile }: SelectionOptions,
 ): Promise<PublicTest[]> {
+  const paths = new Set(await pathsIn(root));
   const texts = new Map<string, string>();
-  for (const path of (await pathsIn(root)).filter((path) => path.endsWith(".ts") && isOfTests(path))) {
+  for (const path of paths.values().filter((path) => path.endsWith(".ts") && isOfTests(path))) {
     texts.set(path, await readFile(join(root, path), "utf8"));
   }
   const imports = new Map(texts.entries().map(([path, text]) => [path, importsOf(path, text)]));
   const isPublic = (path: string) => entries.has(path) || path === PROCESSES || path.startsWith("@muon/muon");
+  const isPrivate = (path: string) => paths.has(path) && !isOfTests(path) && !entries.has(path);
   return [...texts].flatMap(([path, text]) => {
     if (!path.endsWith("_test.ts") || LEFT_OUT.test(path)) return [];
     const { alone, installs, heavy, slowOn } = readTestFile(path, text);
@@ -61,7 +66,8 @@ export async function publicTestsIn(
     for (const file of reached) for (const imported of imports.get(file) ?? []) reached.add(imported);
     if (installs || !reached.values().some(isPublic)) return [];
     const isLight = !alone && !heavy && slowOn === undefined && !reached.has(PROGRAMS);
-    return { path, alone, quick: isLight || path === GOLDEN_TEST, golden: text.includes("assertGolden(") };
+    const quick = isLight && !imports.get(path)!.some(isPrivate) || path === GOLDEN_TEST;
+    return { path, alone, quick, golden: text.includes("assertGolden(") };
   });
 }
 
