@@ -63,6 +63,19 @@ export function never() {
   return new Promise(() => {});
 }
 
+/** @throws {Error} If a commit of a workflow has no condition, or writes a head or a gate whatever its revision is. */
+export function checkConditions(steps: readonly KvStep[]): void {
+  const unconditional = steps.filter(({ key, revision }) =>
+    key.startsWith("muon.flow/") && revision === undefined
+  );
+  if (
+    unconditional.length === steps.length ||
+    unconditional.some(({ key }) => /^muon.flow\/(run|gate)\//.test(key))
+  ) {
+    throw new Error(`A commit may undo the work of another node: ${steps.map(({ key }) => key)}`);
+  }
+}
+
 /** See the module. */
 export class WorkflowWorld extends AuthWorld {
   readonly memory: KvMemory = new KvMemory(this);
@@ -100,6 +113,7 @@ export class WorkflowWorld extends AuthWorld {
           if (isTooLarge || new Set(steps.map(({ key }) => key)).size < steps.length) {
             throw new Error("Invalid commit");
           }
+          checkConditions(steps);
           return through({ name: "commit", key: steps[0]!.key, steps }, () => kv.commit(steps));
         },
         async *list(key, range) {
@@ -120,6 +134,11 @@ export class WorkflowWorld extends AuthWorld {
     const mesh = await this.mesh();
     const here: Filter = { name: "here", keep: (candidate) => candidate.node.address === service.address };
     const client = workflows<InstanceType<typeof Shop>>(mesh, "shop", { filters: [here] });
+    const operate = async (action: "delete" | "retry", id: string, workflow = "order") => {
+      const job = definitionOf(Shop).jobs!.find(({ member }) => member === workflow)!;
+      const { operations } = await (service.use(job.scheduler) as WorkflowScheduler).engineOf("shop");
+      await operations[action]({ id }, { service: "shop", remaining: () => Infinity });
+    };
     await this.clock.advance(0);
     return Object.assign(node, {
       Shop,
@@ -129,11 +148,9 @@ export class WorkflowWorld extends AuthWorld {
       client,
       run: (id = "1", how?: RunOptions) => client.order(id, how),
       /** Deletes a run, as an operator does. */
-      async remove(id: string, workflow = "order") {
-        const job = definitionOf(Shop).jobs!.find(({ member }) => member === workflow)!;
-        const { operations } = await (service.use(job.scheduler) as WorkflowScheduler).engineOf("shop");
-        await operations.delete({ id }, { service: "shop", remaining: () => Infinity });
-      },
+      remove: (id: string, workflow?: string) => operate("delete", id, workflow),
+      /** Retries a run on this node. The client's `retry` may choose any node. */
+      retry: (id: string) => operate("retry", id),
       /** For the other nodes, this is a crash: nothing reaches the store any more. */
       cut: () => void (node.around = away),
     });

@@ -3,7 +3,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { z } from "zod";
 import { seeded } from "../../../runtime/system/random.ts";
-import { MINUTE, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
+import { checkConditions, MINUTE, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
 import { MemoryKv } from "../../store/drivers/memory.ts";
 import { decode, encode } from "../replay/facts.ts";
 import { decodeHead, encodeHead } from "../store/head.ts";
@@ -65,6 +65,8 @@ async function restore(world, moments, momentOf, beforeUse = () => {}) {
     if (value !== undefined) world.memory.commit([{ key, value }]);
   }
   const kv = world.own(new MemoryKv(world, world.memory));
+  const commit = kv.commit.bind(kv);
+  kv.commit = (steps) => (checkConditions(steps), commit(steps));
   const runs = new RunStore({ use: (work) => (beforeUse(), work(kv, {})) }, new Keys("shop", "order"));
   const losses = new Map();
   const { signal } = new AbortController();

@@ -13,6 +13,9 @@ import type { RunStore } from "./run_store.ts";
 /** The most entries that one commit deletes or replaces. */
 const BATCH = 90;
 
+/** The index and the revision of the journal's entry with a restart, and the retention of the workflow. */
+type Restart = Readonly<Record<"index" | "revision" | "retention", number>>;
+
 /**
  * Returns the step that drops the data of a signal. The rest is kept for `retention`, so that a repeated `send` is recognized.
  *
@@ -33,13 +36,13 @@ export function spending(
 export async function tidyAfterRestart(
   runs: RunStore,
   id: string,
-  { index, revision, retention }: Readonly<Record<"index" | "revision" | "retention", number>>,
+  { index, revision, retention }: Restart,
 ): Promise<void> {
   const key = runs.keys.log(id, index);
   for (;;) {
     const page = await runs.list(runs.keys.under("log", id), { before: key, limit: BATCH });
     if (page[0]?.key === runs.keys.log(id, 0)) {
-      await spendTakenSignals(runs, id, { spentBy: index, retention });
+      await spendTakenSignals(runs, id, { index, revision, retention });
     }
     const deletions = page.map((entry): KvStep => ({ key: entry.key, value: null }));
     if (await runs.commit([{ key, revision }, ...deletions]) === undefined || page.length < BATCH) return;
@@ -50,11 +53,14 @@ export async function tidyAfterRestart(
 async function spendTakenSignals(
   runs: RunStore,
   id: string,
-  how: Parameters<typeof spending>[1],
+  { index, revision, retention }: Restart,
 ): Promise<void> {
+  const how = { spentBy: index, retention };
   let after: string | undefined;
   for (;;) {
     const page = await runs.list(runs.keys.under("in", id), { after, limit: BATCH });
+    // Without the entry of the restart, these may be the signals of a later run with the same id.
+    if ((await runs.get(runs.keys.log(id, index)))?.revision !== revision) return;
     // The head is read last, so its inbox has each of these signals that is unread.
     const unread = new Set((await runs.head(id))?.head.inbox.map(({ digest }) => digest));
     const steps = page
