@@ -6,6 +6,7 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { DAY, down, numbers, start } from "../../tests/support/outbox/world.ts";
 import { KvOutbox } from "./kv_outbox.ts";
+import { leftPrefixOf } from "./outbox_entries.ts";
 
 const A = "redis://a:6379";
 const B = "redis://b:6379";
@@ -227,6 +228,61 @@ for (const [moment, prefix] of [["the relay first sees it", `${LANE}later/`], ["
     assert.deepEqual([shop.heard, shop.times, world.keys("muon.outbox")], [["moved"], [at], []]);
   });
 }
+
+for (const [who, prefix] of [["no relay", `${LANE}later/`], ["a relay", LATER]]) {
+  test(`an event that is delivered early has the value that has just replaced it, if ${who} has seen that`, async () => {
+    await using world = await start(inKv);
+    const shop = await world.process("a");
+    await shop.write("a", "replaced", { id: "1", delay: DAY });
+    await world.clock.advance(0);
+    const at = world.clock.wall() + DAY;
+    beforeDeletion(world, LATER, () => world.put(`${prefix}a/1`, stored("newer", { id: "1", at })));
+    await shop.later().deliverNow("a", "1");
+    await world.clock.advance(1_000);
+    assert.deepEqual([shop.heard, world.keys("muon.outbox")], [["newer"], []]);
+  });
+}
+
+test("an event that another relay has moved just as it becomes due comes only at its new time", async () => {
+  await using world = await start(inKv);
+  const shop = await world.process("a");
+  await shop.write("a", "replaced", { id: "1", delay: 500 });
+  await world.clock.advance(0);
+  const at = world.clock.wall() + 1_700;
+  beforeDeletion(world, DUE, async () => {
+    await world.put(`${LATER}a/1`, stored("moved", { id: "1", at }));
+    await world.put(`${DUE}00${at}/a/1`, "");
+  });
+  await world.clock.advance(6_000);
+  assert.deepEqual([shop.heard, shop.times[0] >= at], [["moved"], true]);
+});
+
+test("an event that is set again for a time whose stale key is being deleted is still published", async () => {
+  await using world = await start(inKv);
+  const at = world.clock.wall() - 1;
+  await world.put(`${DUE}00${at}/a/1`, "");
+  beforeDeletion(world, DUE, async () => {
+    await world.put(`${LATER}a/1`, stored("again", { id: "1", at }));
+    await world.put(`${DUE}00${at}/a/1`, "");
+  });
+  const shop = await world.process("a");
+  await world.clock.advance(6_000);
+  assert.deepEqual(shop.heard, ["again"]);
+});
+
+test("an event that two processes take back for their service at once is published once", async () => {
+  await using world = await start(inKv);
+  const left = leftPrefixOf({ service: "shop", broker: A });
+  await world.put(`${left}1`, stored("1"));
+  let other;
+  beforeDeletion(world, left, async () => {
+    other = await world.process("a", undefined, { service: "shop" });
+    await world.until(() => other.heard.length === 1);
+  });
+  await new KvOutbox(world.connect, world.clock, ["shop"]).takeBack(A);
+  await world.clock.advance(6_000);
+  assert.deepEqual([other.heard, world.keys("muon.outbox")], [["1"], []]);
+});
 
 test("reassigning keeps the newer of two events with one id, and leaves only damaged entries", async () => {
   await using world = await start(inKv);

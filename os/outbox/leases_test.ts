@@ -1,10 +1,16 @@
 /** One process at a time publishes the events of a broker. */
 import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
 import { describe, test } from "node:test";
+import { SILENT } from "../../mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
+import { leaseTests } from "../../tests/support/outbox/lease_suite.ts";
 import { inKv, inSqlite } from "../../tests/support/outbox/storages.ts";
 import { DAY, numbers, start } from "../../tests/support/outbox/world.ts";
 import { SteppedClock } from "../../tests/support/stepped_time.ts";
+import { LEASE } from "./outbox_store.ts";
+import { SqliteOutbox } from "./sqlite_outbox.ts";
+import { outboxTables } from "./tables.ts";
 
 const LEASES = "muon.outbox.relay";
 
@@ -98,6 +104,19 @@ for (const [name, storage] of Object.entries({ "a store": inKv, SQLite: inSqlite
     });
   });
 }
+
+describe("the table of leases in SQLite", () =>
+  leaseTests(() => {
+    const [sql, clock] = [new DatabaseSync(":memory:"), new SteppedClock()];
+    sql.exec(outboxTables("sqlite").join(";"));
+    const of = (owner) => new SqliteOutbox(sql, { clock, owner, log: SILENT, services: [] });
+    return {
+      lasts: LEASE,
+      take: (owner, lease) => of(owner).take(lease),
+      free: (owner, lease) => of(owner).free(lease),
+      pass: (ms) => clock.jump(ms),
+    };
+  }));
 
 test("a lease from before the clock was set back does not hold up events", async () => {
   await using world = await start(inSqlite);

@@ -10,6 +10,7 @@ import { orderPlaced } from "../../tests/fixtures/orders.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { firstTests } from "../../tests/support/outbox/first_suite.ts";
 import { laneTests } from "../../tests/support/outbox/lane_suite.ts";
+import { leaseTests } from "../../tests/support/outbox/lease_suite.ts";
 import { lockTests } from "../../tests/support/outbox/lock_suite.ts";
 import { operatorTests } from "../../tests/support/outbox/operator_suite.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
@@ -20,6 +21,10 @@ import { DAY, numbers, start } from "../../tests/support/outbox/world.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import { outbox } from "../mod.ts";
+import { freeLease, takeLease } from "./mysql_leases.ts";
+import { onClient } from "./mysql_query.ts";
+import { LONGEST_LEASE } from "./outbox_store.ts";
+import { outboxTables } from "./tables.ts";
 
 const inMysql: Transact = (caller, work) => {
   const outbox = caller.use(mysqlEvents);
@@ -46,6 +51,18 @@ async function storageIn(pool) {
     pause: () => pool.query("SELECT 1"),
     polls: true,
   });
+}
+
+async function leasesIn(pool) {
+  await pool.query("DROP TABLE IF EXISTS muon_outbox_locks");
+  await pool.query(outboxTables("mysql", ["muon_outbox_locks"])[0]);
+  const on = onClient(pool);
+  return {
+    lasts: LONGEST_LEASE,
+    take: (owner, lease) => takeLease(on, lease, { owner, ms: LONGEST_LEASE }),
+    free: (owner, lease) => freeLease(on, lease, owner),
+    pass: (ms) => pool.query("UPDATE muon_outbox_locks SET time = time - ?", [ms * 1_000]),
+  };
 }
 
 // The outbox alone does not keep a process alive.
@@ -96,6 +113,7 @@ describe(`an outbox in ${ENGINE}`, { skip: without(ENGINE) }, () => {
     tableTests(() => storageIn(pool));
     firstTests(() => storageIn(pool));
     laneTests(() => storageIn(pool));
+    leaseTests(() => leasesIn(pool));
     lockTests(() => storageIn(pool));
     operatorTests(() => storageIn(pool), "mysql");
 

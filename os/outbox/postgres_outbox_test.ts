@@ -11,6 +11,7 @@ import { keepAlive } from "../../tests/support/keep_alive.ts";
 import { relays } from "../../tests/support/outbox/client_settings.ts";
 import { firstTests } from "../../tests/support/outbox/first_suite.ts";
 import { laneTests } from "../../tests/support/outbox/lane_suite.ts";
+import { leaseTests } from "../../tests/support/outbox/lease_suite.ts";
 import { lockTests } from "../../tests/support/outbox/lock_suite.ts";
 import { operatorTests } from "../../tests/support/outbox/operator_suite.ts";
 import { relayTests } from "../../tests/support/outbox/relay_suite.ts";
@@ -21,6 +22,9 @@ import { DAY, down, numbers, start } from "../../tests/support/outbox/world.ts";
 import { without } from "../../tools/programs.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import { event, outbox } from "../mod.ts";
+import { LONGEST_LEASE } from "./outbox_store.ts";
+import { freeLease, takeLease } from "./postgres_leases.ts";
+import { PostgresConnection } from "./postgres_query.ts";
 import { outboxTables } from "./tables.ts";
 
 const inPostgres: Transact = async (caller, work) => {
@@ -47,6 +51,17 @@ async function storageIn(sql) {
     markFormat: (version) => [`COMMENT ON TABLE muon_outbox IS 'muon_format_${version}'`],
     pause: () => sql`SELECT 1`,
   });
+}
+
+async function leasesIn(sql) {
+  await sql.unsafe(["DROP TABLE IF EXISTS muon_outbox, muon_handled", ...outboxTables("postgres")].join(";"));
+  const on = new PostgresConnection((text, values) => sql.unsafe(text, values));
+  return {
+    lasts: LONGEST_LEASE,
+    take: (owner, lease) => takeLease(on, lease, { owner, ms: LONGEST_LEASE }),
+    free: (owner, lease) => freeLease(on, lease, owner),
+    pass: (ms) => sql.unsafe(`UPDATE muon_outbox SET time = time - interval '${ms} ms'`),
+  };
 }
 
 // The outbox alone does not keep a process alive.
@@ -123,6 +138,7 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
     tableTests(() => storageIn(pool));
     firstTests(() => storageIn(pool));
     laneTests(() => storageIn(pool));
+    leaseTests(() => leasesIn(pool));
     lockTests(() => storageIn(pool));
     operatorTests(() => storageIn(pool), "postgres");
 

@@ -76,7 +76,7 @@ export function inKv(
       put(`muon.outbox/${id}`, `{"id":"${id}","topic":"a","header":${header},"body":"${btoa(body)}"}`),
     old: () => Promise.resolve(values("muon.outbox/").map((value) => JSON.parse(value).id)),
   };
-  return { ...storage, memory, listed, hooks, put, keys, values };
+  return { ...storage, connect: create, memory, listed, hooks, put, keys, values };
 }
 
 export type AnyOutbox = DatabaseOutbox<unknown, string | Promise<string>, boolean | Promise<boolean>>;
