@@ -190,6 +190,8 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
       await expire();
       await rows.set("4", row, { ttl: 600_000 });
       await assert.rejects(rows.set("3", row), DUPLICATE);
+      await rows.set("3", {});
+      await assert.rejects(rows.set("5", row), DUPLICATE, "the expired row frees its values only once");
       assert.deepEqual(await keysOf(rows, { where: { email: "a" } }), ["4"]);
     });
 

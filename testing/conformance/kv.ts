@@ -72,6 +72,42 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.equal(text((await here.get("a"))!.value), "2");
     });
 
+    run(
+      "an old revision neither changes an entry, nor brings back a deleted one",
+      async ({ here, there }) => {
+        if (here.can.conditional === false) notApplicable("the store cannot check a revision");
+        const old = (await here.commit([{ key: "a", value: utf8("1") }]))!;
+        const last = (await here.commit([{ key: "a", value: utf8("2") }]))!;
+        const steps = [{ value: utf8("3") }, { value: utf8("3"), ttl: 600_000 }, { ttl: 600_000 }, {}];
+        for (const step of steps) {
+          assert.equal(await there.commit([{ key: "a", ...step, revision: old }]), undefined);
+        }
+        assert.deepEqual(readable(await here.get("a")), { key: "a", value: "2", revision: last });
+        await here.commit([{ key: "a", value: null }]);
+        for (const step of steps) {
+          assert.equal(await there.commit([{ key: "a", ...step, revision: last }]), undefined);
+        }
+        assert.equal(await here.get("a"), undefined);
+      },
+    );
+
+    run("a commit with several conditions needs each of them", async ({ here, there }) => {
+      if (here.can.steps < 3) {
+        notApplicable("a commit cannot have three steps");
+      }
+      const keys = ["a", "b", "c"];
+      const revision = (await here.commit(keys.map((key) => ({ key, value: utf8("1") }))))!;
+      for (const wrong of keys) {
+        const steps = keys.map((key) => ({
+          key,
+          value: null,
+          revision: key === wrong ? revision + 1 : revision,
+        }));
+        assert.equal(await there.commit(steps), undefined, wrong);
+      }
+      assert.equal(await present(here, keys), "a,b,c");
+    });
+
     run("a step with a revision is refused by a store that cannot check it", async ({ here, there }) => {
       if (here.can.conditional !== false) notApplicable("the store can check a revision");
       const revision = await here.commit([{ key: "a", value: utf8("1") }]);
@@ -176,7 +212,7 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       const { here, there, advance } = harness;
       const ttl = 4 * ttlOf(here);
       const revision = await here.commit([{ key: "a", value: utf8("1"), ttl }]);
-      await here.commit([{ key: "b", value: utf8("2"), ttl }]);
+      const expired = await here.commit([{ key: "b", value: utf8("2"), ttl }]);
       await here.commit([{ key: "c", value: utf8("3"), ttl }]);
       assert.equal(await present(there, ["a", "b", "c"]), "a,b,c");
       await there.commit([{ key: "c", value: utf8("without") }]);
@@ -184,6 +220,9 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       await there.commit([{ key: "a", ...ifRevision(here, revision!), ttl }]);
       await advance(0.7 * ttl);
       await there.commit([{ key: "b", ttl }]); // Too late.
+      if (here.can.conditional !== false) {
+        assert.equal(await there.commit([{ key: "b", value: utf8("late"), revision: expired! }]), undefined);
+      }
       assert.equal(await there.get("b"), undefined);
       assert.equal((await here.get("a"))!.revision, revision, "more time does not change the revision");
       assert.equal(

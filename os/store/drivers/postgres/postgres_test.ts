@@ -95,6 +95,29 @@ describe("the store postgres", { skip }, () => {
     assert.ok((await one.kv.commit(put("lost")))! > Math.max(...revisions.flat()), "without its sequence");
   });
 
+  test("an entry that has expired is absent for each kind of write, also before a sweep has found it", async () => {
+    const { url } = newDatabase();
+    await using store = await openStore(url);
+    const sql = postgres(url, { max: 1 });
+    /** Commits a step for an expired entry. Returns whether that succeeds, and whether the entry exists afterwards. */
+    async function afterExpiry(stepFor) {
+      const revision = await store.kv.commit(put("a"));
+      await sql`UPDATE muon_kv SET expires = now() - interval '1 s'`;
+      const result = await store.kv.commit([{ key: "a", ...stepFor(revision) }]);
+      return [result !== undefined, await store.kv.get("a") !== undefined];
+    }
+    try {
+      const value = utf8("2");
+      assert.deepEqual(await afterExpiry((revision) => ({ value, revision })), [false, false]);
+      assert.deepEqual(await afterExpiry((revision) => ({ revision })), [false, false]);
+      assert.deepEqual(await afterExpiry(() => ({ ttl: 600_000 })), [true, false]);
+      assert.deepEqual(await afterExpiry(() => ({ value, revision: 0 })), [true, true]);
+      assert.deepEqual(await afterExpiry(() => ({ value, keepTtl: true })), [true, true]);
+    } finally {
+      await sql.end();
+    }
+  });
+
   test("a store of format 1 keeps it until it is migrated, and running processes follow", async () => {
     const database = newDatabase();
     const fixture = readFileSync(join(ROOT, "tests/stored/d510b07/store_postgres.jsonl"), "utf8");
