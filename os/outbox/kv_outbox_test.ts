@@ -284,6 +284,14 @@ test("an event that two processes take back for their service at once is publish
   assert.deepEqual([other.heard, world.keys("muon.outbox")], [["1"], []]);
 });
 
+test("an outbox that has not got a lease does not release that of another process", async () => {
+  await using world = await start(inKv);
+  const [holder, other] = [0, 1].map(() => new KvOutbox(world.connect, world.clock));
+  assert.deepEqual([await holder.lease(A), await other.lease(A)], [true, false]);
+  await other.release(A);
+  assert.equal(await other.lease(A), false);
+});
+
 test("reassigning keeps the newer of two events with one id, and leaves only damaged entries", async () => {
   await using world = await start(inKv);
   await world.leave("a", ["replaced"], { id: "1", delay: 500 });

@@ -2,14 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers";
-import { SILENT } from "../../mod.ts";
 import { Codecs } from "../../runtime/codec/codecs.ts";
 import { json } from "../../runtime/codec/json.ts";
+import { SILENT } from "../../runtime/system/log.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { down, numbers } from "../../tests/support/outbox/world.ts";
 import { SteppedClock } from "../../tests/support/stepped_time.ts";
 import { BATCH, LEASE } from "./outbox_store.ts";
 import { Relay } from "./relay.ts";
+
+const numbers = (length) => Array.from({ length }, (_, n) => `${n}`);
 
 /**
  * Starts a relay on a store with a pool, whose `rows` are events in the lanes that `laneOf` names. `onEvent` is called before
@@ -128,7 +129,7 @@ test("a page that was read ahead is dropped after a failure of the store, which 
 test("a page that was read ahead does not overtake an event that has failed", async () => {
   let failures = 1;
   await using world = startRelay(2 * BATCH, {
-    onEvent: (n) => n === 1 && failures-- > 0 && Promise.reject(down()),
+    onEvent: (n) => n === 1 && failures-- > 0 && Promise.reject(new Error("the broker is down")),
   });
   await world.pass(1_000);
   assert.deepEqual(world.heard, numbers(2 * BATCH));

@@ -1,0 +1,154 @@
+/** What the owner of a run may record, and for how long it may begin steps. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { VirtualClock } from "../../../testing/virtual_clock.ts";
+import { KvMemory } from "../../store/drivers/memory.ts";
+import { encode } from "../replay/facts.ts";
+import { encodeHead } from "../store/head.ts";
+import { Keys } from "../store/keys.ts";
+import { RunStore } from "../store/run_store.ts";
+import { LostRun, Ownership } from "./ownership.ts";
+
+const LEASE = 9_000;
+const keys = new Keys("shop", "order");
+const ok = (name) => ({ kind: "ok", name, time: 1 });
+
+/** Claims a run that has one entry. With `losesResponse`, the next commit takes effect, and seems to fail. */
+async function claimedRun() {
+  const clock = new VirtualClock();
+  const memory = new KvMemory({ clock });
+  const kv = {
+    can: { steps: 100, maxValue: 1e6, ranges: true },
+    get: (key) => memory.get(key),
+    list: (prefix, range) => memory.list(prefix, range),
+    commit(steps) {
+      const revision = memory.commit(steps);
+      if (!world.losesResponse) return revision;
+      world.losesResponse = false;
+      throw new MuonError("unavailable", "The store is away");
+    },
+  };
+  const runs = new RunStore({ use: async (work) => await work(kv, {}) }, keys);
+  const head = { state: "running", version: 1, inbox: [], owner: "own", due: clock.wall() + LEASE };
+  const revision = memory.commit([
+    ...runs.replacing({ id: "1", revision: 0 }, head),
+    runs.appending("1", 0, [{ kind: "start", time: 0 }]),
+  ]);
+  const parts = { runs, system: { clock }, workflow: { settings: { lease: LEASE } } };
+  const claim = { id: "1", head, revision, sentAt: clock.now() };
+  const world = {
+    clock,
+    runs,
+    losesResponse: false,
+    owner: new Ownership({ parts, isStopping: () => false, onLapse() {} }, claim, await runs.journal("1")),
+    changeHead: (fields) =>
+      memory.commit([{ key: keys.of("run", "1"), value: encodeHead({ ...head, ...fields }) }]),
+    deleteHead: () => memory.commit([{ key: keys.of("run", "1"), value: null }]),
+    putEntry: (index, value) => memory.commit([{ key: keys.log("1", index), value }]),
+    names: async () => (await runs.journal("1")).facts.slice(1).map(({ name }) => name),
+  };
+  return world;
+}
+
+describe("an owner", () => {
+  for (
+    const [what, lose] of Object.entries({
+      "claimed by another node": (world) => world.changeHead({ owner: "other" }),
+      parked: (world) => world.changeHead({ owner: undefined }),
+      deleted: (world) => world.deleteHead(),
+    })
+  ) {
+    test(`records nothing in a run that was ${what}`, async () => {
+      const world = await claimedRun();
+      lose(world);
+      for (const head of [undefined, world.owner.head]) {
+        await assert.rejects(world.owner.commit({ facts: [ok("a")], head }), LostRun);
+      }
+      assert.deepEqual(await world.names(), []);
+    });
+  }
+
+  test("that has parked its run cannot record over a later change", async () => {
+    const { owner, changeHead } = await claimedRun();
+    await owner.commit({ facts: [], head: { ...owner.head, owner: undefined, due: 5 } });
+    assert.equal(owner.head.due, 5);
+    changeHead({ owner: undefined, canceled: true });
+    await assert.rejects(owner.commit({ facts: [], head: owner.head }), LostRun);
+  });
+
+  test("must decide again after a call has changed the head, and then sees the change", async () => {
+    const { owner, changeHead, names } = await claimedRun();
+    changeHead({ canceled: true });
+    assert.deepEqual([await owner.commit({ facts: [ok("a")] }), owner.head.canceled], [false, true]);
+    assert.deepEqual([await owner.commit({ facts: [ok("b")] }), await names()], [true, ["b"]]);
+  });
+
+  test("records a fact once if the response is lost, and goes on after it", async () => {
+    const world = await claimedRun();
+    world.losesResponse = true;
+    const committing = world.owner.commit({ facts: [ok("a")] });
+    await world.clock.advance(1_000);
+    assert.equal(await committing, true);
+    assert.equal(await world.owner.commit({ facts: [ok("b")] }), true);
+    assert.deepEqual(await world.names(), ["a", "b"]);
+  });
+
+  for (
+    const [what, index, value] of [
+      ["its last entry is lost", 0, null],
+      ["its last entry is replaced", 0, encode([ok("x")])],
+      ["the next entry has another fact", 1, encode([ok("b")])],
+      ["the next entry only begins as its own", 1, Uint8Array.of(...encode([ok("a")]), 0)],
+    ]
+  ) {
+    test(`gives up if ${what}`, async () => {
+      const { owner, putEntry } = await claimedRun();
+      putEntry(index, value);
+      await assert.rejects(owner.commit({ facts: [ok("a")] }), { status: "data_loss" });
+    });
+  }
+});
+
+describe("the lease of an owner", () => {
+  for (
+    const [name, pass] of Object.entries({
+      "steady clock, if the wall clock is set back": (clock, ms) => (clock.jump(-ms), clock.advance(ms)),
+      "wall clock, if the machine has slept": (clock, ms) => clock.jump(ms),
+    })
+  ) {
+    test(`ends by the ${name}`, async () => {
+      const { owner, clock } = await claimedRun();
+      const states = [];
+      for (const ms of [0.9 * LEASE - 1, 1, 0.1 * LEASE - 1, 1]) {
+        await pass(clock, ms);
+        states.push(owner.isSure() ? "sure" : owner.hasLapsed() ? "lapsed" : "unsure");
+      }
+      assert.deepEqual(states, ["sure", "unsure", "unsure", "lapsed"]);
+    });
+  }
+
+  test("is due for renewal after a third of its time, and only a new head renews it", async () => {
+    const { owner, clock, runs } = await claimedRun();
+    await clock.advance(LEASE / 3);
+    await owner.commit({ facts: [ok("a")] });
+    assert.equal(owner.untilRenewal(), 0);
+    await owner.commit({ facts: [], head: owner.head });
+    assert.deepEqual([owner.untilRenewal(), (await runs.head("1")).head.due], [
+      LEASE / 3,
+      clock.wall() + LEASE,
+    ]);
+  });
+});
+
+test("a journal is continued from memory only if it still has the very entry that the node wrote last", async () => {
+  const { owner, runs, putEntry } = await claimedRun();
+  await owner.commit({ facts: [ok("a")] });
+  const end = owner.journalEnd;
+  putEntry(2, encode([ok("b")]));
+  assert.deepEqual((await runs.journalAfter("1", end)).facts, [ok("b")]);
+  for (const value of [encode([ok("x")]), Uint8Array.of(...end.last, 0), null]) {
+    putEntry(1, value);
+    assert.equal(await runs.journalAfter("1", end), undefined);
+  }
+});
