@@ -7,6 +7,7 @@
 import { execFile } from "node:child_process";
 import { resolve } from "node:path";
 import process from "node:process";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { CommandError } from "./command.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./dev/program.ts";
 import { clean } from "./view/style.ts";
@@ -22,6 +23,8 @@ export interface DescribeOptions {
   readonly signal: AbortSignal;
   /** The command's `--timeout`, in ms. */
   readonly timeout: number | undefined;
+  /** Measures that time. */
+  readonly clock: Clock;
 }
 
 /**
@@ -32,7 +35,7 @@ export interface DescribeOptions {
  */
 export async function describeFile<T>(
   file: string,
-  { flag, signal, timeout = 0 }: DescribeOptions,
+  { flag, signal, timeout = 0, clock }: DescribeOptions,
 ): Promise<readonly T[]> {
   const path = resolve(file);
   const env = {
@@ -45,14 +48,19 @@ export async function describeFile<T>(
   const patience = Math.max(PATIENCE, Math.ceil(timeout));
   const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
     const args = [...argumentsFor(path), path, flag];
-    execFile(
-      process.execPath,
-      args,
-      { env, signal, timeout: patience, killSignal: "SIGKILL", maxBuffer: Infinity },
-      (error, out, err) => {
-        done([out, err, error?.killed === true]);
-      },
-    );
+const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
+let isOver = false;
+const child = execFile(process.execPath, args, options, (_error, out, err) => {
+timer.cancel();
+done([out, err, isOver]);
+});
+const timer = clock.after(patience, () => {
+isOver = true;
+// A process that the file has started may keep the output open.
+child.stdout?.destroy();
+child.stderr?.destroy();
+child.kill("SIGKILL");
+});
   });
   signal.throwIfAborted();
   const last = stdout.trim().split("\n").at(-1) ?? "";
