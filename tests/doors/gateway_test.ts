@@ -141,7 +141,8 @@ test("no call is lost while a service is replaced", async () => {
   const callers = Array.from({ length: 8 }, async () => {
     while (running) {
       const response = await fetch(`${url}/orders/7`);
-      assert.deepEqual([response.status, await response.text()], [200, '"7"']);
+      const text = await response.text();
+      assert.deepEqual([response.status, text], [200, '"7"'], `${text}\n${gateway.stderr}`);
       calls++;
     }
   });

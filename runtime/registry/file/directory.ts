@@ -87,9 +87,7 @@ export class RecordDirectory implements RecordStore {
       for (let i = 0; i < names.length; i += WIDTH) {
         const batch = names.slice(i, i + WIDTH);
         const infos = await Promise.all(batch.map((name) => files.stat(`${path}/${name}`)));
-        for (const [index, info] of infos.entries()) {
-          if (info !== undefined) values.push(this.#valueOf(batch[index]!, info));
-        }
+        for (const [index, info] of infos.entries()) values.push(this.#valueOf(batch[index]!, info));
       }
       return values;
     } catch (error) {
@@ -186,9 +184,10 @@ export class RecordDirectory implements RecordStore {
     return `${path}/${kind === "record" ? "" : kind === "renewal" ? "renewals/" : "endpoints/"}${name}${END}`;
   }
 
-  #valueOf(file: string, info: FileInfo): StoredValue {
-    const { modified, size, identity, owner } = info;
+  #valueOf(file: string, info: FileInfo | undefined): StoredValue {
     const name = file.slice(0, -END.length);
+    if (info === undefined) return { name, stamp: undefined, read: () => Promise.resolve(undefined) };
+    const { modified, size, identity, owner } = info;
     const unfit = this.#unfit(info);
     return {
       name,

@@ -115,6 +115,25 @@ testRegistry({
   },
 });
 
+for (const step of ["stat", "read"]) {
+  test(`a service does not seem gone if its node is replaced between the listing and the ${step}`, async () => {
+    const { files, open } = machine();
+    await using writer = open();
+    await using reader = open();
+    await writer.register(greeter("1", "old"), { ttl: 60_000 });
+    const original = files[step];
+    files[step] = async (path) => {
+      if (path === `${DIRECTORY}/${fileNameOf("greeter", "1", "old")}`) {
+        files[step] = original;
+        await writer.register(greeter("1", "new"), { ttl: 60_000 });
+        await writer.deregister(greeter("1", "old"));
+      }
+      return original.call(files, path);
+    };
+    assert.deepEqual(nodesOf(await reader.getService("greeter")), ["new"]);
+  });
+}
+
 test("only the user may read the directory and its files", async () => {
   const { files, open } = machine();
   await using registry = open();

@@ -34,6 +34,8 @@ import { isDenied } from "../../system/system_error.ts";
 const WIDTH = 16;
 /** Time after which records are listed though the store's revision is the same, in ms: some file systems are careless. */
 const LIST_AGAIN = 10_000;
+/** How often one look lists the records at most, if some are removed meanwhile. */
+const MOST_LISTINGS = 3;
 /** Time after which a record is written again, in ms, so that nothing that cleans up takes it for abandoned. */
 const WRITE_AGAIN = 3_600_000;
 
@@ -128,7 +130,8 @@ export class StoredRecords implements PolledBackend {
     const groups = new Set(services === undefined ? [undefined] : [...services].map(groupOf));
     for (const group of groups) {
       if (this.#listed.has(undefined) || this.#listed.has(group)) continue;
-      await this.#list(group);
+      // A node that has left since the listing may have a successor that the listing lacks.
+      for (let listings = 0; listings < MOST_LISTINGS; listings++) if (await this.#list(group)) break;
       this.#listed.add(group);
     }
     const nodes = new Map<string, Known>();
@@ -255,7 +258,8 @@ export class StoredRecords implements PolledBackend {
     await this.#store.close?.();
   }
 
-  async #list(group: string | undefined): Promise<void> {
+  /** Lists the records, and reads those that have changed. Returns whether all of them were still there. */
+  async #list(group: string | undefined): Promise<boolean> {
     const values = await this.#store.list(group);
     const names = new Set(values.map(({ name }) => name));
     for (const name of this.#known.keys()) {
@@ -264,12 +268,13 @@ export class StoredRecords implements PolledBackend {
     const changed = values.filter(({ name, stamp }) =>
       stamp === undefined || this.#known.get(name)?.stamp !== stamp
     );
-    if (changed.length === 0) return;
+    if (changed.length === 0) return true;
     for (let i = 0; i < changed.length; i += WIDTH) {
       await Promise.all(changed.slice(i, i + WIDTH).map((value) => this.#read(value)));
     }
     const used = new Set([...this.#known.values()].map(({ stored }) => stored?.endpoints));
     for (const name of this.#endpoints.keys()) if (!used.has(name)) this.#endpoints.delete(name);
+    return changed.every(({ name }) => this.#known.has(name));
   }
 
   async #read(value: StoredValue): Promise<void> {
