@@ -26,6 +26,7 @@ import {
 } from "../../mod.ts";
 import type { Description, Stats } from "../../plugin.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
+import { runningSystem } from "../support/running_clock.ts";
 
 const memory = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
 
@@ -526,7 +527,7 @@ test("metadata is read like a map with case-insensitive keys", () => {
 });
 
 test("the memory transport works together with the http broker and custom routes", async () => {
-  const options = { ...memory, broker: "http" };
+  const options = { ...memory, broker: "http", system: await runningSystem() };
   const service = createService(options).handle(new Greeter()).app((app) => {
     app.get("/", (context) => context.text("page"));
   });

@@ -18,8 +18,15 @@ import {
   type Service as MuonService,
   SILENT,
 } from "../../mod.ts";
+import { runningSystem } from "../support/running_clock.ts";
 
-const memory = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
+const memory = {
+  registry: "memory",
+  broker: "memory",
+  transport: "memory",
+  log: SILENT,
+  system: await runningSystem(),
+} as const;
 
 /** Who served a call, and what came with it. */
 const Served = z.object({

@@ -8,6 +8,7 @@ import { connect, createService, Method, MuonError, Service, SILENT } from "../.
 import { ErrorReports } from "../../runtime/system/error_reports.ts";
 import { lineLogger, LOG_LEVELS, writes } from "../../runtime/system/log.ts";
 import { inMemory, VirtualClock } from "../../testing.ts";
+import { runningSystem } from "../support/running_clock.ts";
 import { failEverywhere, USERS_BY_ERROR } from "../fixtures/failing_handlers.ts";
 import { Workflow, workflows } from "../../os/mod.ts";
 
@@ -177,9 +178,9 @@ test("onError gets an outage, a failed run, and a rare bug within a flood", asyn
   }
   const reported = new Set();
   const onError = (error) => reported.add(error.detail ?? error.message);
-  await using service = createService({ ...inMemory({ isolated: true }), log: SILENT, onError }).handle(
-    Stock,
-  );
+  const system = await runningSystem();
+  await using service = createService({ ...inMemory({ isolated: true }), system, log: SILENT, onError })
+    .handle(Stock);
   await service.start();
   await Promise.allSettled(
     [...Array(300).fill("flood"), "rare", "outage"].map((kind) => service.client("stock").take(kind)),

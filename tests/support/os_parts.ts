@@ -12,6 +12,7 @@ import { connect, createService, jsonLogger, type MeshOptions, type Resource, sy
 import { type OsPart, serveOs } from "../../os/services.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import type { PartHarness } from "../../testing/conformance/part.ts";
+import { runningClock } from "./running_clock.ts";
 import { VirtualCluster } from "./virtual_cluster.ts";
 
 /** The two halves of a part. */
@@ -29,7 +30,7 @@ export async function realCluster(choose: (folder: string) => MeshOptions): Prom
     isTerminal: { value: false },
   });
   // The memory registry, broker and store belong to a clock.
-  const clock = { ...real.clock };
+  const clock = runningClock();
   const started: AsyncDisposable[] = [];
   const options = (): MeshOptions => ({
     system: { ...real, clock, platform, random: seeded(started.length + 1) },

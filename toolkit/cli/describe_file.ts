@@ -48,19 +48,19 @@ export async function describeFile<T>(
   const patience = Math.max(PATIENCE, Math.ceil(timeout));
   const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
     const args = [...argumentsFor(path), path, flag];
-const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
-let isOver = false;
-const child = execFile(process.execPath, args, options, (_error, out, err) => {
-timer.cancel();
-done([out, err, isOver]);
-});
-const timer = clock.after(patience, () => {
-isOver = true;
-// A process that the file has started may keep the output open.
-child.stdout?.destroy();
-child.stderr?.destroy();
-child.kill("SIGKILL");
-});
+    const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
+    let isOver = false;
+    const child = execFile(process.execPath, args, options, (_error, out, err) => {
+      timer.cancel();
+      done([out, err, isOver]);
+    });
+    const timer = clock.after(patience, () => {
+      isOver = true;
+      // A process that the file has started may keep the output open.
+      child.stdout?.destroy();
+      child.stderr?.destroy();
+      child.kill("SIGKILL");
+    });
   });
   signal.throwIfAborted();
   const last = stdout.trim().split("\n").at(-1) ?? "";

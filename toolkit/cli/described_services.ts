@@ -44,7 +44,12 @@ export async function describedServices(
     return await Promise.all(records.map((record) => describeRecord(line, record, signal)));
   };
   if (line.words.length === 0) return await running();
-  const options = { flag: "--describe", signal, timeout: line.flags.timeout, clock: line.system.clock } as const;
+  const options = {
+    flag: "--describe",
+    signal,
+    timeout: line.flags.timeout,
+    clock: line.system.clock,
+  } as const;
   const described: Described[] = [];
   for (const word of new Set(line.words)) {
     described.push(...await (namesFile(io, word) ? servicesOfFile(word, options) : running(word)));

@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { connect, type Context, createService, Method, Service, SILENT, system } from "../../mod.ts";
+import { connect, type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
+import { runningSystem } from "../../tests/support/running_clock.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
 import { Catalog } from "../inspect/catalog.ts";
 import { exposureOf } from "../inspect/exposure.ts";
@@ -15,10 +16,11 @@ import { Tools } from "./tools.ts";
 
 async function serve(target, more = {}) {
   const stack = new AsyncDisposableStack();
-  const options = { ...inMemory(), log: SILENT };
+  const system = await runningSystem();
+  const options = { ...inMemory(), system, log: SILENT };
   await stack.use(createService(options).handle(...target)).start();
   const mesh = stack.use(await connect(options));
-  const { clock } = await system();
+  const { clock } = system;
   const catalog = stack.use(await Catalog.open({ mesh, clock }));
   const tools = new Tools({ catalog, mesh, clock, exposure: exposureOf("*"), allowChanges: true, ...more });
   const server = new McpServer(tools, { notifies: false });

@@ -1,11 +1,11 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { system as machine } from "../../../mod.ts";
 import { greeter, testRegistry } from "../../../testing/conformance/registry.ts";
 import { shape, watching } from "../../../testing/conformance/registry_watching.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
-import { realLimit, until } from "../../../testing/conformance/real_time.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { runningClock } from "../../../tests/support/running_clock.ts";
 import { LONG } from "../../../tests/support/registries.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
@@ -15,13 +15,14 @@ import { connectNats } from "../../engine/nats.ts";
 import { subjectsOf } from "./messages.ts";
 import { createNatsRegistry } from "./nats.ts";
 
-const { clock } = await machine();
+// A query waits only 100 ms for responses.
+const clock = runningClock();
 const { skip, address } = await serverOrSkip("nats");
 
 testRegistry({
   name: "nats",
   skip,
-  ttl: realLimit(600),
+  ttl: 600,
   async create() {
     // Each has its own clock, and so its own connection.
     const open = async () =>

@@ -85,8 +85,8 @@ async function pairsOfFile(io: Io, line: Line, file: string): Promise<Compared> 
   const services = await describeFile<Described>(file, {
     flag: "--describe",
     signal: io.signal,
-timeout: line.flags.timeout,
-clock: line.system.clock,
+    timeout: line.flags.timeout,
+    clock: line.system.clock,
   });
   const registry = await line.registry();
   const pairs: Pair[] = [];

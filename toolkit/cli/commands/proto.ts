@@ -37,8 +37,8 @@ export default defineCommand({
     const sources = await describeFile<ProtoSource>(file, {
       flag: "--describe=proto",
       signal: io.signal,
-timeout: line.flags.timeout,
-clock: line.system.clock,
+      timeout: line.flags.timeout,
+      clock: line.system.clock,
     });
     const source = choose(sources, { file, service });
     if (against === undefined) {
