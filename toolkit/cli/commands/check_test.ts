@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT, topic } from "../../../mod.ts";
 import { kv, table } from "../../../os/mod.ts";
+import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { runMuon } from "../../../tests/support/run_muon.ts";
 
@@ -44,7 +45,7 @@ test("a file is compared with the running versions of its services", async () =>
   try {
     await service.start();
     const check = (file: string) =>
-      runMuon(["check", join(folder, file), "--timeout=30s"], { code: options });
+      runMuon(["check", join(folder, file), `--timeout=${realLimit(120_000)}ms`], { code: options });
     await writeFile(join(folder, "notes.ts"), NEW);
     const { text, code } = await check("notes.ts");
     assert.equal(code, 1, text);
@@ -90,7 +91,7 @@ test("events of subscribe() and buckets outside of uses are compared, and --acce
   const file = join(folder, "billing.ts");
   await writeFile(file, NEW_BILLING);
   const check = (accepted: string) =>
-    runMuon(["check", file, "--timeout=30s", "--accept", accepted], { code: options });
+    runMuon(["check", file, `--timeout=${realLimit(120_000)}ms`, "--accept", accepted], { code: options });
 
   const { text, code } = await check("plans");
   assert.equal(code, 1, text);

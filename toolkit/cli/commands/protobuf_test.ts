@@ -5,10 +5,13 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/run_muon.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 
 const FIXTURES = join(ROOT, "tests", "fixtures");
+/** On a busy machine, Node takes longer to load a file than the command waits by default. */
+const PATIENT = `--timeout=${realLimit(120_000)}ms`;
 const scratch = mkdtempSync(join(tmpdir(), "muon-gen-"));
 const newFolder = () => mkdtempSync(join(scratch, "case-"));
 const read = (...path: string[]) => readFileSync(join(...path), "utf8");
@@ -35,7 +38,7 @@ test("muon gen reports an error with its file and line, and writes nothing", asy
 });
 
 test("muon proto prints the .proto file of a service", async () => {
-  assert.deepEqual(await runMuon(["proto", join(FIXTURES, "ledger.ts")]), {
+  assert.deepEqual(await runMuon(["proto", join(FIXTURES, "ledger.ts"), PATIENT]), {
     code: 0,
     text: read(FIXTURES, "ledger.proto"),
   });
@@ -51,6 +54,7 @@ test("muon proto --against reports a breaking change, and keeps the old file", a
   const { code, text } = await runMuon([
     "proto",
     join(FIXTURES, "ledger.ts"),
+    PATIENT,
     "--against",
     old,
     "--out",
