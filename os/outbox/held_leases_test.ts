@@ -20,8 +20,8 @@ async function holdingTwoLanes() {
 
 test("a lease that is still needed is kept without a gap, while others are released or taken", async () => {
   const { leases, asked } = await holdingTwoLanes();
-  assert.deepEqual([await leases.hold(["a"]), await leases.hold(["a", "c"])], [["a"], ["a", "c"]]);
-  assert.deepEqual(asked, ["release b", "take c"]);
+  assert.deepEqual([await leases.hold(["a"]), asked.splice(0)], [["a"], ["release b"]]);
+  assert.deepEqual([await leases.hold(["a", "c"]), asked], [["a", "c"], ["take c"]]);
 });
 
 test("a lane whose lease has ended is not held, although the lease of another lane lasts", async () => {

@@ -243,6 +243,18 @@ for (const [who, prefix] of [["no relay", `${LANE}later/`], ["a relay", LATER]])
   });
 }
 
+test("an event that was moved is not published at its former time, which the index still has", async () => {
+  await using world = await start(inKv);
+  const shop = await world.process("a");
+  for (const delay of [500, 1_700]) {
+    await shop.write("a", `${delay}`, { id: "1", delay });
+    await world.clock.advance(0);
+  }
+  const at = world.clock.wall() + 1_700;
+  await world.clock.advance(2_000);
+  assert.deepEqual([shop.heard, shop.times], [["1700"], [at]]);
+});
+
 test("an event that another relay has moved just as it becomes due comes only at its new time", async () => {
   await using world = await start(inKv);
   const shop = await world.process("a");

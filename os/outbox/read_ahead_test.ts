@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers";
 import { Codecs } from "../../runtime/codec/codecs.ts";
 import { json } from "../../runtime/codec/json.ts";
+import { sleep } from "../../runtime/system/clock.ts";
 import { SILENT } from "../../runtime/system/log.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { SteppedClock } from "../../tests/support/stepped_time.ts";
@@ -97,7 +98,7 @@ test("a page that was read ahead is dropped if another process has taken one of 
     async onEvent(n, world) {
       if (n !== BATCH - 1) return;
       world.lost.add("b");
-      await new Promise((resolve) => world.clock.after(LEASE / 2, resolve));
+      await sleep(world.clock, LEASE / 2);
     },
   });
   await world.pass(LEASE);
@@ -126,11 +127,16 @@ test("a page that was read ahead is dropped after a failure of the store, which 
   assert.deepEqual(world.heard, [...numbers(BATCH), `${2 * BATCH}`]);
 });
 
-test("a page that was read ahead does not overtake an event that has failed", async () => {
-  let failures = 1;
+test("a page that was read ahead does not overtake an event whose topic was skipped", async () => {
+  const [first, second] = [0, BATCH];
   await using world = startRelay(2 * BATCH, {
-    onEvent: (n) => n === 1 && failures-- > 0 && Promise.reject(new Error("the broker is down")),
+    async onEvent(n, { clock, heard }) {
+      if (n === first && heard.length === 0) throw new Error("the topic is away");
+      // The rest of the page takes so long that the topic is tried again with the next page.
+      if (n === 1 || n === 2) await sleep(clock, 3_000);
+    },
   });
-  await world.pass(1_000);
-  assert.deepEqual(world.heard, numbers(2 * BATCH));
+  for (const { order, event } of world.rows) if (order === first || order === second) event.topic = "b";
+  await world.pass(20_000);
+  assert.deepEqual(world.heard.filter((n) => n % BATCH === 0), [`${first}`, `${second}`]);
 });

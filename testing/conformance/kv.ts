@@ -213,6 +213,8 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       const ttl = 4 * ttlOf(here);
       const revision = await here.commit([{ key: "a", value: utf8("1"), ttl }]);
       const expired = await here.commit([{ key: "b", value: utf8("2"), ttl }]);
+      // A mere check leaves the time as it is. Otherwise a fenced write would make its lock last for ever.
+      if (here.can.conditional !== false) await there.commit([{ key: "b", revision: expired! }]);
       await here.commit([{ key: "c", value: utf8("3"), ttl }]);
       assert.equal(await present(there, ["a", "b", "c"]), "a,b,c");
       await there.commit([{ key: "c", value: utf8("without") }]);

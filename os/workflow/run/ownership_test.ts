@@ -99,6 +99,7 @@ describe("an owner", () => {
       ["its last entry is lost", 0, null],
       ["its last entry is replaced", 0, encode([ok("x")])],
       ["the next entry has another fact", 1, encode([ok("b")])],
+      ["the next entry is only the beginning of its own", 1, encode([ok("a")]).slice(0, -1)],
       ["the next entry only begins as its own", 1, Uint8Array.of(...encode([ok("a")]), 0)],
     ]
   ) {
@@ -134,6 +135,7 @@ describe("the lease of an owner", () => {
     await owner.commit({ facts: [ok("a")] });
     assert.equal(owner.untilRenewal(), 0);
     await owner.commit({ facts: [], head: owner.head });
+    assert.equal((await runs.journal("1")).entries, 2, "a renewal adds no entry");
     assert.deepEqual([owner.untilRenewal(), (await runs.head("1")).head.due], [
       LEASE / 3,
       clock.wall() + LEASE,

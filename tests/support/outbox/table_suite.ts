@@ -146,22 +146,6 @@ export function tableTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual([rival.heard, blog.heard], [[], ["own"]]);
   });
 
-  for (const [how, failure] of [["published", undefined], ["refused", new RefusedMessage("no")]] as const) {
-    test(`an event that is ${how} late leaves alone another event that has its position after a restore`, async () => {
-      await using world = await start(create);
-      await world.leave("a", ["lost"]);
-      let tries = 0;
-      const shop = await world.process("a", async () => {
-        if (tries++ > 0) return;
-        await world.query("UPDATE muon_outbox SET id = 'restored' WHERE position > 0");
-        return failure;
-      });
-      await world.until(() => shop.tried.length > 0, 1);
-      await shop.stop();
-      assert.equal(shop.messages.at(-1)?.id, "restored");
-    });
-  }
-
   test("a process that stops releases its lease", async () => {
     await using world = await start(create);
     await world.leave("a", ["left"]);

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { MuonError } from "../../../../runtime/model/errors.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
 import { VirtualClock } from "../../../../testing/virtual_clock.ts";
+import { WRITE_ONE } from "./sql.ts";
 import { PostgresWriter } from "./writer.ts";
 
 const put = (key, more = {}) => [{ key, value: utf8("1"), ...more }];
@@ -41,7 +42,7 @@ function setUp() {
     sent.shift();
     return results.slice(1).map(({ value }) => value ?? "failed");
   };
-  return { clock, sent, announced, removed, gates, writer, together };
+  return { clock, sent, announced, removed, gates, session, writer, together };
 }
 
 /** Options as a bucket gives them: the signal must be read only after the abort. */
@@ -82,6 +83,21 @@ test("a commit that is aborted before its response does not succeed", async () =
   options.aborted = true;
   responding.resolve();
   await assert.rejects(commit, /too late/);
+});
+
+test("a single write between two sweeps keeps its condition", async () => {
+  const { writer, session } = setUp();
+  await writer.commit(put("sweeps"));
+  const statements = [];
+  session.prepared = (statement, values) => (statements.push([statement, values[3]]), Promise.resolve([]));
+  for (const revision of [undefined, 0, 5]) {
+    assert.equal(await writer.commit(put("a", { revision })), undefined);
+  }
+  assert.deepEqual(statements, [
+    [WRITE_ONE.always, undefined],
+    [WRITE_ONE.ifMissing, undefined],
+    [WRITE_ONE.ifRevision, 5],
+  ]);
 });
 
 test("a plain signal ends the wait for a silent server", async () => {
