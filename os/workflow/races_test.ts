@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { track } from "../../tests/support/stepped_time.ts";
-import { MINUTE, never, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/workflow_world.ts";
 
 const signals = { go: z.number() };
 const KEY = { idempotencyKey: "k" };
@@ -240,5 +240,57 @@ describe("a slow claim", () => {
     await slow.run().cancel();
     await release();
     assert.equal(world.head().canceled, true);
+  });
+});
+
+describe("another node leaves a run to its owner", () => {
+  /** Starts two nodes. The owner has parked a run, which pauses for a second and then has a step of 30 s. */
+  async function twoNodes(world) {
+    const begun = [];
+    const method = (name) => async (_, flow) => {
+      await flow.sleep("pause", 1_000);
+      await flow.step("a", () => (begun.push(name), world.sleep(30_000)));
+    };
+    const owner = await world.node(method("owner"), { signals });
+    await owner.run().start();
+    await world.clock.advance(0);
+    return { owner, begun, startOther: () => world.node(method("other"), { signals }) };
+  }
+
+  test("while that node still reads the journal after its claim", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const { owner, begun, startOther } = await twoNodes(world);
+    const release = delay(world, owner, ({ key }) => key.includes("/log/"));
+    await world.clock.advance(1_000);
+    await startOther();
+    await world.clock.advance(2_000);
+    await release();
+    assert.deepEqual([begun, world.head().takeovers], [["owner"], undefined]);
+  });
+
+  test("when it stores a signal or a cancellation for the run", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const { begun, startOther } = await twoNodes(world);
+    await world.clock.advance(1_000);
+    const { run } = await startOther();
+    const { owner } = world.head();
+    await run().send("go", 1);
+    await run().cancel();
+    await world.clock.advance(2_000);
+    assert.deepEqual([begun, world.head().owner], [["owner"], owner]);
+  });
+
+  test("for a moment after an outage of the store, although it is the first to see the lease ended", async () => {
+    await using world = new WorkflowWorld({ polls: true });
+    const { owner, begun, startOther } = await twoNodes(world);
+    await world.clock.advance(1_000);
+    const other = await startOther();
+    owner.around = other.around = away;
+    await world.clock.advance(15_000);
+    const found = Promise.withResolvers();
+    other.around = (perform, { key }) => (key.includes("/run/") && found.resolve(), perform());
+    await world.until(found.promise);
+    owner.around = (perform) => perform();
+    assert.deepEqual([await world.state(other.run(), 20_000), begun], ["done", ["owner"]]);
   });
 });
