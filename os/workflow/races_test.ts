@@ -95,6 +95,24 @@ describe("a node that tidies up late after a restart", () => {
   });
 });
 
+test("a slow deletion of a long run ends at its first refusal, and keeps a later run with the same id", async () => {
+  await using world = new WorkflowWorld();
+  const method = async (steps, flow) => {
+    for (let n = 0; n < steps; n++) await flow.step(`${n}`, () => {});
+    return steps;
+  };
+  const [slow, other] = [await world.node(method), await world.node(method)];
+  await other.run().start(50);
+  await world.until(other.run().result());
+  const release = delay(world, slow, ({ steps }) => steps?.some(({ key }) => key.includes("/log/")));
+  const deletion = track(slow.remove("1"));
+  await world.clock.advance(0);
+  await other.run().start(1);
+  await world.clock.advance(0);
+  await release();
+  assert.deepEqual([deletion.state, await other.run().result()], ["resolved", 1]);
+});
+
 describe("a slow retry", () => {
   /** Starts two nodes, and a run whose two steps fail one after the other, each at its first attempt. */
   async function failedRun(world) {
