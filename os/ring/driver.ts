@@ -56,6 +56,8 @@ export const ownRings: Resource<Set<string>> = { name: "own rings", open: () => 
 
 /** Pauses while this process and a member disagree on who owns a key, in ms. */
 const PAUSES: readonly number[] = [20, 80, 200, 400, 800, 1_500];
+/** After so many failed calls of one member, it counts as dead. */
+const FAILURES = 3;
 /** Room for everything in a message but the value, in bytes. */
 const FRAME = 4_096;
 
@@ -155,6 +157,7 @@ class RingKv implements Kv {
     { isRead, options }: { readonly isRead: boolean; readonly options: KvOptions | undefined },
   ): Promise<T | undefined> {
     if (!this.#members.known) await untilAborted(this.#members.load(), options?.signal);
+    const failures = new Map<string | undefined, number>();
     for (let tries = 0;; tries++) {
       throwIfAborted(options);
       const owner = this.#members.ownerOf(key);
@@ -169,11 +172,13 @@ class RingKv implements Kv {
         failure = error;
       }
       const hasMoved = failure?.id === MOVED;
+      const isHarmless = isRead || hasMoved || failure === undefined || failure.notProcessed;
+      const failed = (failures.get(owner?.address) ?? 0) + (hasMoved ? 0 : 1);
+      failures.set(owner?.address, failed);
       // A member that stops leaves the registry first. One that has died stays in it for long, so waiting is useless.
-      const mayRepeat = hasMoved
-        ? tries < PAUSES.length
-        : tries < 2 && (isRead || failure === undefined || failure.notProcessed);
-      if (!mayRepeat) throw this.#unavailable(failure, isRead || hasMoved);
+      if (!isHarmless || failed === FAILURES || tries === PAUSES.length) {
+        throw this.#unavailable(failure, isHarmless);
+      }
       await sleep(this.#clock, PAUSES[tries]!, { signal: options?.signal });
     }
   }
@@ -192,7 +197,7 @@ class RingKv implements Kv {
 
   #unavailable(cause: MuonError | undefined, isHarmless: boolean): MuonError {
     const { name } = this.#definition;
-    const outcome = isHarmless || cause?.notProcessed ? "" : ". It is unknown whether the write has happened";
+    const outcome = isHarmless ? "" : ". It is unknown whether the write has happened";
     const message = cause === undefined
       ? `${name} has no member: start a service with serveRing, or "muon os" for the ring without a name`
       : `The member of ${name} that owns the key cannot be used: ${cause.detail}${outcome}`;

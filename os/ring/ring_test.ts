@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { connect, createService, type Mesh, type Service, SILENT, system } from "../../mod.ts";
+import { connect, createService, type Mesh, MuonError, type Service, SILENT, system } from "../../mod.ts";
 import { ownerOf } from "../../runtime/selector/rendezvous.ts";
 import { below, seeded } from "../../runtime/system/random.ts";
 import { VirtualClock, VirtualFiles } from "../../testing.ts";
@@ -10,7 +10,7 @@ import { testKv } from "../../testing/conformance/kv.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
 import { harnessOf, withStore } from "../../tests/support/stores.ts";
-import { ringDefinition } from "./driver.ts";
+import { MOVED, ringDefinition } from "./driver.ts";
 import { auth, kv, lock, osCredentials } from "../mod.ts";
 import { callTo } from "../nodes/places.ts";
 import { serveOs, serveRing } from "../services.ts";
@@ -141,6 +141,39 @@ test("a dead member's keys are unavailable until the registry drops it, and a me
   await member.registry.deregister(dead);
   await whileTimePasses(world, writing);
   assert.equal(await member.use(pages).get(key), "two");
+});
+
+/** Reads a key from members that fail in these ways, one way for each call. Returns the status and the number of calls. */
+async function readThrough(failures: ("moved" | "fails" | "leaves")[]) {
+  await using world = new AuthWorld();
+  let calls = 0;
+  for (let n = 0; n < 4; n++) {
+    await world.serve((member) =>
+      member.handle(ringDefinition("shop"), {
+        async get() {
+          const failure = failures[calls++];
+          if (failure === undefined) return null;
+          if (failure === "moved") throw new MuonError("not_found", "not mine", { id: MOVED });
+          if (failure === "leaves") {
+            const [record] = await member.registry.getService("muon.ring.shop");
+            const nodes = record.nodes.filter(({ address }) => address === member.address);
+            await member.registry.deregister({ ...record, nodes });
+          }
+          throw new MuonError("unavailable", "not now");
+        },
+        commit: assert.fail,
+      })
+    );
+  }
+  const mesh = await world.mesh({ settings });
+  return [await statusOf(whileTimePasses(world, mesh.use(pages).get("a"))), calls];
+}
+
+test("an operation gives up after three failures of one member, and follows its key to others", async () => {
+  assert.deepEqual(await readThrough(["fails", "fails", "fails"]), ["unavailable", 3]);
+  assert.deepEqual(await readThrough(["leaves", "leaves", "leaves"]), ["ok", 4]);
+  assert.deepEqual(await readThrough(["moved", "moved", "leaves"]), ["ok", 4]);
+  assert.deepEqual(await readThrough(["leaves", ...Array(9).fill("moved")]), ["unavailable", 7]);
 });
 
 test("a member stays below its limit, and keeps the entries that are in use", async () => {
