@@ -146,3 +146,37 @@ function untilTimer(setTimer: (done: () => void) => Timer, signal: AbortSignal |
     signal?.addEventListener("abort", abort, { once: true });
   });
 }
+
+/** The longest part of a pause of the process that can count as quiet, in ms. */
+const QUIET_STEP = 25;
+
+/**
+ * The time without requests that a stopping server waits for. Meanwhile, time in which its process does not run does not count:
+ * after a pause, the event loop runs its timers before it reads the requests that have arrived meanwhile.
+ */
+export class QuietPeriod {
+  readonly #clock: Clock;
+  #end = -Infinity;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Whether the period has ended. */
+  get isOver(): boolean {
+    return this.#end <= this.#clock.now();
+  }
+
+  /** Lets the period last at least until this time, in ms on the steady clock. */
+  extendTo(time: number): void {
+    this.#end = Math.max(this.#end, time);
+  }
+
+  /** Waits for a short part of the period, or until the signal. */
+  async step(signal: AbortSignal): Promise<void> {
+    const start = this.#clock.now();
+    const ms = Math.max(0, Math.min(QUIET_STEP, this.#end - start));
+    await sleep(this.#clock, ms, { signal }).catch(() => {});
+    this.#end += Math.max(0, this.#clock.now() - start - ms);
+  }
+}

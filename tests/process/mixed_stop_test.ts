@@ -12,7 +12,7 @@ import { after, before, describe, test } from "node:test";
 import { connect, type Mesh, SILENT, system } from "../../mod.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { SLOWNESS, until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, RUNTIMES } from "../../tools/runtimes.ts";
 import { buildGo, GoPeer } from "../interop/go.ts";
@@ -86,7 +86,9 @@ describe("stopped under load of muon, HTTP clients and Go Micro", { skip: withou
   const controller = new AbortController();
 
   const start = async (runtime = currentRuntime()) => {
-    const process = spawnOn(runtime, SERVICE, { env: { MICRO_REGISTRY_ADDRESS: directory } });
+    const process = spawnOn(runtime, SERVICE, {
+      env: { MICRO_REGISTRY_ADDRESS: directory, PACE: String(6 * SLOWNESS) },
+    });
     await process.ready(/muon: mixed/);
     return process;
   };

@@ -53,6 +53,20 @@ export class SteppedClock extends VirtualClock {
   }
 }
 
+/** A virtual clock whose process can be paused. Timers that become due during the pause fire at its end. */
+export class PausingClock extends VirtualClock {
+  #resumes = -Infinity;
+
+  /** Begins a pause. It holds back the timers that are set from now on. */
+  pause(ms: number): void {
+    this.#resumes = this.now() + ms;
+  }
+
+  override after(ms: number, callback: () => void): Timer {
+    return super.after(Math.max(ms, this.#resumes - this.now()), callback);
+  }
+}
+
 /** What has become of a promise so far. */
 export interface Tracked<T> {
   /** Whether it has settled, and how. */

@@ -6,7 +6,7 @@
 
 import { type Reading, readSized } from "../../util/body.ts";
 import { gunzip } from "../../util/compression.ts";
-import { type Clock, sleep } from "../../system/clock.ts";
+import { type Clock, QuietPeriod } from "../../system/clock.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../../system/cors.ts";
 import { MuonError, type Status } from "../../model/errors.ts";
 import { isPromise } from "../../util/async.ts";
@@ -82,8 +82,7 @@ export class HttpServer implements ServedProtocol {
   #calls = 0;
   readonly #streams = new Set<HttpCall>();
   #draining = false;
-  /** When a drain may end if no further request arrives, in ms on the steady clock. */
-  #quietAt = -Infinity;
+  readonly #quiet: QuietPeriod;
   #idle: PromiseWithResolvers<void> | undefined;
   readonly #finished = () => {
     if (--this.#calls === 0) this.#idle?.resolve();
@@ -103,6 +102,7 @@ export class HttpServer implements ServedProtocol {
     const { contentTypes } = options;
     this.#options = options;
     this.#cors = new Cors(options);
+    this.#quiet = new QuietPeriod(options.clock);
     this.#reading = { limit: options.limits.maxMessage, what: "input", id: "muon.http" };
     const enveloped = [CONNECT_STREAM, GRPC_WEB].flatMap((protocol) =>
       contentTypes.map((type) => envelopedType(type, protocol))
@@ -139,7 +139,7 @@ export class HttpServer implements ServedProtocol {
 
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer {
     const arrived = this.#options.clock.now();
-    this.#quietAt = Math.max(this.#quietAt, arrived + (this.#calls > 0 ? QUIET_AFTER_LOAD : QUIET));
+    this.#quiet.extendTo(arrived + (this.#calls > 0 ? QUIET_AFTER_LOAD : QUIET));
     const path = request.path ?? pathOfUrl(request.url);
     const route = routeOf(path)!;
     const given = new CallHeaders(request.headers);
@@ -173,16 +173,11 @@ export class HttpServer implements ServedProtocol {
    * streams that are still open.
    */
   async drain(signal: AbortSignal): Promise<void> {
-    const { clock } = this.#options;
     this.#draining = true;
     while (!signal.aborted) {
-      if (this.#calls > 0) {
-        await this.#untilIdle(signal);
-        continue;
-      }
-      const left = this.#quietAt - clock.now();
-      if (left <= 0) return;
-      await sleep(clock, left, { signal }).catch(() => {});
+      if (this.#calls > 0) await this.#untilIdle(signal);
+      else if (this.#quiet.isOver) return;
+      else await this.#quiet.step(signal);
     }
     for (const call of this.#streams) {
       call.stop(new MuonError("unavailable", STOPPED, { id: "muon.http" }));

@@ -7,7 +7,7 @@
 
 import { readBody } from "../../util/body.ts";
 import { looseText } from "../../util/bytes.ts";
-import { type Clock, sleep } from "../../system/clock.ts";
+import { type Clock, QuietPeriod } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { pathOfUrl } from "../../system/request_path.ts";
@@ -65,12 +65,13 @@ export class MucpServer implements ServedProtocol {
   readonly matches = isServedByMucp;
   readonly #options: MucpServerOptions;
   #inflight = 0;
-  /** When the last call ended, in ms on the steady clock. */
-  #last: number | undefined;
+  #wasCalled = false;
+  readonly #quiet: QuietPeriod;
   #idle: (() => void) | undefined;
 
   constructor(options: MucpServerOptions) {
     this.#options = options;
+    this.#quiet = new QuietPeriod(options.clock);
   }
 
   async fetch(request: Request, peer: Peer): Promise<Response> {
@@ -93,7 +94,8 @@ export class MucpServer implements ServedProtocol {
       return reply.failure(error);
     } finally {
       this.#inflight--;
-      this.#last = this.#options.clock.now();
+      this.#wasCalled = true;
+      this.#quiet.extendTo(this.#options.clock.now() + QUIET);
       if (this.#inflight === 0) this.#idle?.();
     }
   }
@@ -116,7 +118,8 @@ export class MucpServer implements ServedProtocol {
   }
 
   async drain(signal: AbortSignal): Promise<void> {
-    const { clock } = this.#options;
+    // The node has only just left the registry, so the time before says nothing about what its callers know.
+    if (this.#wasCalled) this.#quiet.extendTo(this.#options.clock.now() + QUIET);
     while (!signal.aborted) {
       if (this.#inflight > 0) {
         await new Promise<void>((resolve) => {
@@ -125,9 +128,8 @@ export class MucpServer implements ServedProtocol {
         });
         continue;
       }
-      const quiet = this.#last === undefined ? QUIET : clock.now() - this.#last;
-      if (quiet >= QUIET) return;
-      await sleep(clock, QUIET - quiet, { signal }).catch(() => {});
+      if (this.#quiet.isOver) return;
+      await this.#quiet.step(signal);
     }
   }
 

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { concat, text, utf8 } from "../../util/bytes.ts";
 import { type ErrorDetail, MuonError } from "../../model/errors.ts";
 import type { Metadata } from "../../model/metadata.ts";
-import { VirtualClock } from "../../../testing/virtual_clock.ts";
+import { PausingClock } from "../../../tests/support/stepped_time.ts";
 import type { IncomingCall, RequestHeader, ServedProtocol } from "../transport.ts";
 import { createMucpTransport } from "./mucp.ts";
 
@@ -12,14 +12,14 @@ const entropy = { fill: <T extends Uint8Array>(bytes: T) => bytes.fill(7) };
 
 interface Served {
   readonly protocol: ServedProtocol;
-  readonly clock: VirtualClock;
+  readonly clock: PausingClock;
   readonly calls: IncomingCall[];
   post(headers: Record<string, string>, body?: string | Uint8Array, init?: RequestInit): Promise<Response>;
 }
 
 /** A protocol whose calls are answered by their endpoint's name. */
 function served(limits: { maxMessage?: number; maxMetadata?: number } = {}): Served {
-  const clock = new VirtualClock();
+  const clock = new PausingClock();
   const calls: IncomingCall[] = [];
   const protocol = createMucpTransport({ system: { clock, entropy }, limits }).protocol!((call) => {
     calls.push(call);
@@ -232,7 +232,7 @@ describe("the mucp server", () => {
 
   test("the error for bytes that fail validation says to call with JSON", async () => {
     const misfit = (details: ErrorDetail[]) =>
-      createMucpTransport({ system: { clock: new VirtualClock(), entropy } }).protocol!((call) =>
+      createMucpTransport({ system: { clock: new PausingClock(), entropy } }).protocol!((call) =>
         call.fail(new MuonError("invalid_argument", "The input does not fit", { id: "greeter", details }))
       );
     const ask = async (type: string, details: ErrorDetail[]) =>
@@ -421,7 +421,7 @@ describe("the mucp server", () => {
   });
 
   test("an error that is too long for a header is truncated", async () => {
-    const protocol = createMucpTransport({ system: { clock: new VirtualClock(), entropy } }).protocol!((
+    const protocol = createMucpTransport({ system: { clock: new PausingClock(), entropy } }).protocol!((
       call,
     ) => call.fail(new MuonError("internal", "ß".repeat(50_000), { details: [{ type: "x", value: 1n }] })));
     const response = await protocol.fetch!(
@@ -436,7 +436,7 @@ describe("the mucp server", () => {
 
   test("an error response says that its details were left out", async () => {
     const details = [{ type: "x", value: "y".repeat(10_000) }];
-    const protocol = createMucpTransport({ system: { clock: new VirtualClock(), entropy } }).protocol!((
+    const protocol = createMucpTransport({ system: { clock: new PausingClock(), entropy } }).protocol!((
       call,
     ) => call.fail(new MuonError("aborted", "no", { details })));
     const request = new Request("http://x/", { method: "POST", headers: HELLO, body: "{}" });
@@ -467,6 +467,24 @@ describe("the mucp server", () => {
     await post(HELLO, "{}");
     await protocol.drain(AbortSignal.abort());
   });
+
+  for (
+    const [when, idle, pause] of [
+      ["its last call was long ago", 60_000, 0],
+      ["its process pauses", 0, 5_000],
+    ] as const
+  ) {
+    test(`a draining mucp server gives its callers time to learn of the stop, also if ${when}`, async () => {
+      const { post, protocol, clock } = served();
+      await post(HELLO, "{}");
+      await clock.advance(idle);
+      clock.pause(pause);
+      const running = clock.now() + pause;
+      const drained = protocol.drain(new AbortController().signal).then(() => clock.now() - running);
+      await clock.advance(pause + 1_000);
+      assert.ok(await drained > 200 && await drained <= 250, `${await drained} ms`);
+    });
+  }
 });
 
 function turn(): Promise<void> {
