@@ -1,4 +1,5 @@
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

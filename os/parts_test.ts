@@ -1,5 +1,6 @@
 /** The conformance suites of event, log, monitor, router and trace: embedded, through their services, and on real servers. */
 // test: slow, on deno
+// test: programs
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { MeshOptions, Resource } from "../mod.ts";

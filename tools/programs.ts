@@ -68,7 +68,6 @@ export function without(...names: readonly ProgramName[]): string | false {
   // In CI, the runner holds back the machine's PATH until a file asks for a program.
   if (MUON_TEST_PATH !== undefined) process.env.PATH = MUON_TEST_PATH;
   const missing = REQUIRED ? [] : names.flatMap(missingFor);
-  // Also if none is missing: that the file exists tells the runner that programs are needed.
   if (MUON_TEST_MISSING !== undefined) appendFileSync(MUON_TEST_MISSING, `${missing.join("\n")}\n`);
   return missing.length > 0 && missing.map(explainMissing).join("; ");
 }

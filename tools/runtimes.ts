@@ -80,16 +80,16 @@ export function runCommand(runtime: Runtime, script: string, args: readonly stri
 }
 
 /**
- * Returns the command that runs one test file and writes a JUnit report. Errors that Deno would ignore go to a second
+ * Returns the command that runs test files and writes a JUnit report. Errors that Deno would ignore go to a second
  * file, named like the report with `.uncaught` appended (tools/test/uncaught.ts).
  *
- * @param script The file's path, absolute or from the project's root.
+ * @param scripts The files' paths, absolute or from the project's root. Only Bun takes more than one.
  * @param options `report`: absolute path of the report. `timeout`: maximum duration of a test in ms, for runtimes with
  * their own limit (Bun's default is 5000). `shared`: the folder of the run. `bail`: Deno and Bun stop at the first failure.
  */
 export function testCommand(
   runtime: Runtime,
-  script: string,
+  scripts: readonly string[],
   options: {
     readonly report: string;
     readonly timeout: number;
@@ -97,7 +97,8 @@ export function testCommand(
     readonly bail?: boolean;
   },
 ): Command {
-  const path = resolve(ROOT, script);
+  const paths = scripts.map((script) => resolve(ROOT, script));
+  const path = paths[0]!;
   const { report, timeout, shared, bail } = options;
   const file = binaryOf(runtime);
   switch (runtime) {
@@ -120,7 +121,7 @@ export function testCommand(
     case "bun": {
       const reporter = ["--reporter=junit", `--reporter-outfile=${report}`];
       const limits = [`--timeout=${timeout}`, ...bail ? ["--bail"] : []];
-      return { file, args: ["test", ...limits, ...reporter, path], env: {} };
+      return { file, args: ["test", ...limits, ...reporter, ...paths], env: {} };
     }
     case "node": {
       const shown = ["--test-reporter=spec", "--test-reporter-destination=stdout"];

@@ -1,4 +1,5 @@
 /** On Deno, the headers come from its internal list. The other runtimes have no such list, and test the other way. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DenoRequest } from "./request.ts";

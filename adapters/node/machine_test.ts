@@ -1,3 +1,5 @@
+// test: own process
+// test: every runtime
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { chmod, mkdtemp, rm, symlink } from "node:fs/promises";

@@ -1,4 +1,5 @@
 /** The platform on an imitated Windows and macOS. `tests/platforms/` runs the real builds. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,3 +1,5 @@
+// test: every runtime
+// test: own process
 import assert from "node:assert/strict";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,3 +1,4 @@
+// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ownSystem } from "../../testing/conformance/own_adapter.ts";

@@ -1,4 +1,5 @@
 /** The wait of a stopping server for requests that are on their way. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";

@@ -1,5 +1,6 @@
 /** `--db registry:NAME`. */
 // test: slow, on deno
+// test: programs
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

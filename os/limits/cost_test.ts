@@ -1,4 +1,5 @@
 // test: once
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing.ts";

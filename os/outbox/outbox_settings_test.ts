@@ -1,5 +1,6 @@
 /** An outbox shares the program's connections, whatever their settings. */
 // test: slow, on node
+// test: programs
 import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { after, test } from "node:test";

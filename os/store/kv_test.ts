@@ -1,4 +1,5 @@
 /** The conformance suites, for the stores that need no server. */
+// test: every runtime
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

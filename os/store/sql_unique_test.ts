@@ -1,5 +1,6 @@
 /** Unique fields in SQLite and PostgreSQL. */
 // test: once
+// test: programs
 import { release } from "../../tests/support/releases.ts";
 import { testUniqueFields } from "../../tests/support/unique_fields.ts";
 

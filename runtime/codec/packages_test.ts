@@ -1,4 +1,5 @@
 /** The codecs over packages: msgpack and bson. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";

@@ -1,3 +1,4 @@
+// test: programs
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { system } from "../../mod.ts";

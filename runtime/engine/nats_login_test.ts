@@ -1,4 +1,5 @@
 // test: once
+// test: programs
 import { nkeys } from "@nats-io/transport-node";
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

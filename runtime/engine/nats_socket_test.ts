@@ -1,4 +1,5 @@
 /** NATS over WebSocket. No connection of this file uses TCP. */
+// test: programs
 import { wsconnect } from "@nats-io/nats-core";
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";

@@ -1,4 +1,5 @@
 /** Seeded tests of the parsers of queries, forms and routes. */
+// test: heavy
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";

@@ -1,4 +1,5 @@
 /** What `run` does with a command line and with signals, on a machine in memory. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { registryThat, service, within, type World, world } from "../../tests/support/service_world.ts";

@@ -1,3 +1,4 @@
+// test: own process
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService } from "../../mod.ts";

@@ -2,6 +2,7 @@
 // test: installs
 // test: once
 // test: posix
+// test: very heavy
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { without } from "../../tools/programs.ts";

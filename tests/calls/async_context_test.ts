@@ -1,3 +1,4 @@
+// test: every runtime
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { connect as connectHttp2 } from "node:http2";

@@ -1,4 +1,5 @@
 // test: posix
+// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { currentRuntime } from "../../tools/runtimes.ts";

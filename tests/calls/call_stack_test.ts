@@ -1,4 +1,5 @@
 /** The stack of a failed call leads to the code that made the call, on each runtime in its way. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { connect, createService, type Interceptor, type Mesh, MuonError, SILENT, system } from "../../mod.ts";

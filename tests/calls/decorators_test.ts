@@ -2,6 +2,7 @@
  * One source, both decorator dialects, several compilers, whole and minified: the same definitions, and the same
  * answer to every misuse.
  */
+// test: every runtime
 
 import { build, stop } from "esbuild";
 import assert from "node:assert/strict";

@@ -1,5 +1,6 @@
 /** Stores that are reached over a Unix socket. */
 // test: posix
+// test: programs
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";

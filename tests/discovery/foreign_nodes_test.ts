@@ -1,4 +1,5 @@
 /** Services, callers and tools on a read-only registry, whose records have no methods: a real DNS server. */
+// test: programs
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";

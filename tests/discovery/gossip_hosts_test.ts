@@ -1,3 +1,4 @@
+// test: programs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { allServices } from "../../toolkit/cli/services.ts";

@@ -1,4 +1,5 @@
 /** What strangers get to see of a service. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService } from "../../mod.ts";

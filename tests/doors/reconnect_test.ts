@@ -1,4 +1,5 @@
 /** After which ends of a stream an `EventSource` connects again. */
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";

@@ -1,4 +1,6 @@
 /** With `web`, every door serves the same site in the same way. */
+// test: every runtime
+// test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

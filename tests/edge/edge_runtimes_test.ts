@@ -4,6 +4,7 @@
  * process, and call it; and the bundle for workerd stays small.
  */
 // test: installs
+// test: every runtime
 import { build, stop } from "esbuild";
 import assert from "node:assert/strict";
 import { once } from "node:events";

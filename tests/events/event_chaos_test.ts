@@ -1,6 +1,6 @@
 // test: once
 // test: posix
-// test: heavy
+// test: very heavy
 import { testChaos } from "../support/event_chaos.ts";
 
 testChaos({ events: 6_000, rounds: 1, pause: 120 });

@@ -1,6 +1,7 @@
 /** Go Micro's gRPC client, server and transport in both directions, and grpc-go's client while nodes stop. */
 // test: installs
 // test: slow, on node
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";

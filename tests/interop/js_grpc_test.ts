@@ -1,4 +1,5 @@
 /** grpc-js and connect-node, which run on Node, call muon over gRPC and are called by it. */
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type CallOptions, createService, SILENT } from "../../mod.ts";

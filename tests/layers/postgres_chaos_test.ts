@@ -1,5 +1,6 @@
 // test: installs
 // test: once
+// test: very heavy
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
 import { runChaos } from "./chaos.ts";

@@ -3,6 +3,7 @@
  * Transports declare no abilities.
  */
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";

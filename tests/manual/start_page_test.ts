@@ -1,6 +1,7 @@
 /** docs/start.md, followed as a reader follows it. The page itself uses two runtimes. */
 // test: installs
 // test: once
+// test: very heavy
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

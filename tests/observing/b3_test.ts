@@ -1,4 +1,5 @@
 /** B3's headers, with OpenTelemetry's propagator. It is a file of its own, as that is registered for the whole process. */
+// test: own process
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { propagation, trace } from "@opentelemetry/api";

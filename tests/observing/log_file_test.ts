@@ -1,4 +1,6 @@
 /** `--log_file` and the option `logFile`. */
+// test: every runtime
+// test: heavy
 import assert from "node:assert/strict";
 import {
   copyFileSync,

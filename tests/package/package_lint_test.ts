@@ -2,6 +2,7 @@
 // test: once
 // test: installs
 // test: posix
+// test: very heavy
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";

@@ -213,7 +213,7 @@ describe("the installed package", () => {
     assert.equal((await muon("list")).stdout, "shop.hello-world\n");
     const { stdout } = await muon("call", "shop.hello-world", "hello", "name=John");
     assert.equal(stdout, `{"greeting":"Hello John"}\n`);
-    const { file, args, env: own } = testCommand(runtime, join(where, "main_test.ts"), {
+    const { file, args, env: own } = testCommand(runtime, [join(where, "main_test.ts")], {
       report: join(folder, "report.xml"),
       timeout: 30_000,
     });

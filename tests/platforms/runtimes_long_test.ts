@@ -57,7 +57,7 @@ function install(runtime, wanted) {
 
 async function assertPasses({ file, only }, { runtime, binary }) {
   const report = join(await sharedFolder("reports", async () => {}), "runtimes.xml");
-  const { args, env } = testCommand(runtime, file, { report, timeout: 120_000 });
+  const { args, env } = testCommand(runtime, [file], { report, timeout: 120_000 });
   const filter = only === undefined ? [] : [`--test-name-pattern=${only}`];
   await using tests = spawnProgram(binary, { args: args.toSpliced(-1, 0, ...filter), env });
   assert.equal(await tests.exited, 0, tests.stdout + tests.stderr);

@@ -1,4 +1,5 @@
 /** A service that listens on every address, as one in a container does, called from another machine. */
+// test: programs
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

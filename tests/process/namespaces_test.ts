@@ -1,4 +1,5 @@
 // test: slow, on node
+// test: programs
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,4 +1,6 @@
 /** How a process ends: what flags and signals do to a real one, on this runtime. */
+// test: every runtime
+// test: heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,4 +1,5 @@
 /** A service that stops while somebody still listens to a stream: handlers and routes learn it from `stopping`. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect as dial } from "node:net";

@@ -1,4 +1,5 @@
 // test: once
+// test: heavy
 import { test } from "node:test";
 import { ROOT } from "../../tools/runtimes.ts";
 import { keepAlive } from "../support/keep_alive.ts";

@@ -1,5 +1,6 @@
 /** The markers of formats need no right that an account did not need for its data. */
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,5 +1,6 @@
 /** What the releases have stored on servers. */
 // test: once
+// test: programs
 import { ENGINES } from "./engines.ts";
 import { testStored } from "./suite.ts";
 

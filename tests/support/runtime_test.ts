@@ -1,4 +1,5 @@
 /** Each runtime's suite says which runtime it is meant for: a suite that ran on another one would prove nothing. */
+// test: every runtime
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";

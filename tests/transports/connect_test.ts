@@ -20,6 +20,7 @@
  * }
  * ```
  */
+// test: every runtime
 import { create, createFileRegistry, type Message, toBinary } from "@bufbuild/protobuf";
 import type { GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import {

@@ -1,4 +1,5 @@
 /** The fetch that http, mucp and the http broker make their requests with, as this runtime's adapter has it. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type RequestListener, type Server } from "node:http";

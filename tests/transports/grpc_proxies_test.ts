@@ -1,4 +1,5 @@
 /** muon's gRPC client with servers that behave as proxies do: they renew connections, and send headers early. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";

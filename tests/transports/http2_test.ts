@@ -1,4 +1,5 @@
 /** The net host serves every protocol over HTTP/2. The client is `node:http2`. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http2";

@@ -1,6 +1,7 @@
 /**
  * Services over the http transport, on this runtime's own server: called by muon, and by any HTTP client.
  */
+// test: every runtime
 import assert from "node:assert/strict";
 import { connect as dial, createServer } from "node:net";
 import { after, before, describe, test } from "node:test";

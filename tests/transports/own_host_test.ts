@@ -1,6 +1,7 @@
 // Every pair of host and dialler that this runtime has: its own by its own, its own by ws, the net host by its own.
 // The net host dialled with ws, on every runtime, is in adapters/node/net_host_test.ts.
 // test: heavy
+// test: every runtime
 import { dialWs } from "../../adapters/node/dial.ts";
 import { serveNet } from "../../adapters/node/net_host.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";

@@ -1,4 +1,5 @@
 /** Requests as health checks, proxies and old clients write them, byte by byte, on this runtime's own server. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { after, before, test } from "node:test";

@@ -1,4 +1,5 @@
 /** Streams that nobody reads do not keep the memory of a node's connections from the streams that are read. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts";

@@ -1,4 +1,5 @@
 /** Services over TLS, by flags' files and by options, on this runtime's own sockets. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";

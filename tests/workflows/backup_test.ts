@@ -1,5 +1,6 @@
 /** The runs of workflows in real stores: backups, moves, and stores that nodes do not share. */
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

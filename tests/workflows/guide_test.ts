@@ -1,4 +1,5 @@
 // test: once
+// test: heavy
 /** The order of the guide, in the simulator: its process crashes before and after each call and event of its steps. */
 import assert from "node:assert/strict";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";

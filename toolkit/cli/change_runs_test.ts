@@ -1,4 +1,5 @@
 /** `muon workflows` after a bad release. `golden/workflows.txt` has the texts. */
+// test: heavy
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";

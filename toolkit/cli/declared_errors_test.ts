@@ -1,4 +1,5 @@
 /** What `muon call`, `get` and `check` say about declared errors and `once`. */
+// test: own process
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import * as v from "valibot";

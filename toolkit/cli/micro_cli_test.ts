@@ -1,4 +1,5 @@
 /** Compares `docs/reference/micro_cli.md` with the help text of Go Micro's `micro`, and tries each of its rows. */
+// test: heavy
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

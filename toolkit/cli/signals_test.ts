@@ -1,6 +1,7 @@
 /** The exit codes of commands that a signal ends. */
 // test: once
 // test: posix
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { until } from "../../testing/conformance/real_time.ts";

@@ -1,4 +1,5 @@
 /** `muon` in a pseudo-terminal, which util-linux's `script` provides. */
+// test: programs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { spawnProgram } from "../../tests/support/processes.ts";

@@ -1,4 +1,6 @@
 /** What passes the gateway besides the table of `tests/doors/requests_test.ts`: quiet streams, and Go Micro's handlers. */
+// test: every runtime
+// test: heavy
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";

@@ -1,4 +1,5 @@
 /** A gateway that passes a service's JSON on responds as one that decodes the outputs. */
+// test: heavy
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { z } from "zod";

@@ -1,4 +1,5 @@
 /** Streams of inputs over WebSockets, from the client that browsers have. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { request } from "node:http";

@@ -1,4 +1,5 @@
 /** How a parent on Windows stops its children. Each signal kills, as it does there. */
+// test: every runtime
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";

@@ -1,5 +1,6 @@
 /** The web proxy of `muon web`, and that neither its apps nor the origins of `--web_cors` reach the dashboard's API. */
 // test: slow, on bun
+// test: programs
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -1,4 +1,5 @@
 /** Whom the page names for calls, events and failures. */
+// test: own process
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";

@@ -1,5 +1,6 @@
 /** What the page shows to a developer, in a real browser. */
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";

@@ -1,5 +1,6 @@
 /** The page of `muon web` in a real browser, with five services behind it. */
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -18,9 +18,12 @@ const tests = args.length === process.argv.length - 2;
 const tool = (name: string, ...rest: string[]) =>
   deno("run", "-A", "--no-check", "--quiet", join(ROOT, "tools", name), ...rest);
 
-// Run every step, even after a failure, to report all problems at once.
-let good = await step("fmt", deno("fmt", "--check"));
-good = await step("lint", deno("lint")) && good;
-good = await step("check", tool("check/main.ts"), { shown: true }) && good;
+// Run every step, even after a failure, to report all problems at once. The check of types leaves a core idle.
+const checks = await Promise.all([
+  step("fmt", deno("fmt", "--check")),
+  step("lint", deno("lint")),
+  step("check", tool("check/main.ts"), { shown: true }),
+]);
+let good = !checks.includes(false);
 if (tests) good = await step("test", tool("test/main.ts", "--all", ...args), { shown: true }) && good;
 process.exit(good ? 0 : 1);

@@ -1,5 +1,5 @@
 /**
- * Runs the steps of a check one after the other. Prints one line for each, and its output if it fails.
+ * Runs the steps of a check. Prints one line for each, and its output if it fails.
  *
  * @module
  */

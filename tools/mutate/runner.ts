@@ -6,7 +6,8 @@
 
 import { chmodSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { killAll, type Outcome, runFile } from "../test/file.ts";
+import { type Outcome, runFile } from "../test/file.ts";
+import { killAll } from "../test/process.ts";
 import { readSample } from "./sample.ts";
 import { PASSABLE, type Settings } from "./settings.ts";
 
@@ -99,7 +100,7 @@ export class FileRunner {
     // A test that is killed leaves its temporary files behind. Here they are deleted at the end of the run.
     const shared = mkdtempSync(join(folder, "t"));
     chmodSync(shared, PASSABLE);
-    const options = { runtime, root: copy, shared, timeout, strict: false, bail: true };
+    const options = { runtime, root: copy, shared, timeout, bail: true };
     return runFile(file, { ...options, env: { ...env, TMPDIR: shared } });
   }
 }

@@ -4,17 +4,14 @@
  * @module
  */
 
-import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { mkdtemp, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import process from "node:process";
 import { readReport, type Report } from "./junit.ts";
 import type { ProgramName } from "../programs.ts";
-import { type Command, ROOT, type Runtime, testCommand } from "../runtimes.ts";
+import { type Runtime, testCommand } from "../runtimes.ts";
+import { runProcess } from "./process.ts";
 import { ownState } from "./state.ts";
-import { hasCode } from "../../runtime/system/system_error.ts";
-import { killProcess } from "../../toolkit/process/child_process.ts";
 
 /** How a file is run. */
 export interface RunOptions {
@@ -23,10 +20,8 @@ export interface RunOptions {
   readonly root: string;
   /** The run's own folder, for reports and for what tests share. */
   readonly shared: string;
-  /** Time after which the file is killed, in ms. */
+  /** Time after which the process is killed, in ms. */
   readonly timeout: number;
-  /** Whether a skipped test counts as failed. One that does not apply never does. */
-  readonly strict: boolean;
   /** Whether the file may stop at its first failure. @default {false} */
   readonly bail?: boolean;
   /** More environment variables. */
@@ -37,121 +32,66 @@ export interface RunOptions {
 export interface Outcome extends Report {
   readonly file: string;
   readonly runtime: Runtime;
-  /** Whether it asked for programs of `programs.ts`. */
-  readonly needsPrograms: boolean;
   /** The programs for want of which it skipped tests. */
   readonly missing: readonly ProgramName[];
   readonly output: string;
   readonly seconds: number;
+  /** CPU time, in seconds. In a shared process, it lacks the time of the programs that the file starts. */
+  readonly cpu: number;
 }
 
-/** The variables of muon that tests see. */
-const FOR_TESTS: ReadonlySet<string> = new Set(["MUON_REQUIRE_BACKENDS", "MUON_KV_URL"]);
-
-const children = new Set<ChildProcess>();
-
-/** Kills all files that are running, and what they have started. */
-export function killAll(): void {
-  for (const child of children) killGroup(child);
+/** What a file needs of its environment. */
+export interface Surroundings {
+  /** The variables that give the file a state directory and a file of notes. */
+  readonly env: Readonly<Record<string, string>>;
+  /** Reads which programs the file has missed. */
+  missing(): Promise<ProgramName[]>;
 }
 
 /** Runs a file. */
 export async function runFile(file: string, options: RunOptions): Promise<Outcome> {
-  const { runtime, root, shared, timeout, strict, bail } = options;
-  const start = performance.now();
+  const { runtime, root, shared, timeout, bail } = options;
   const report = join(shared, `${randomUUID()}.xml`);
-  const read = (ending: string) => readFile(report + ending, "utf8").catch(() => undefined);
   // The runtime's own timeout is longer, so that this tool ends a hanging test.
-  const command = testCommand(runtime, join(root, file), { report, timeout: timeout * 2, shared, bail });
-  const env = {
-    ...ownState(await mkdtemp(join(shared, "home-"))),
-    MUON_TEST_RUNTIME: runtime,
-    MUON_TEST_SHARED: shared,
-    MUON_TEST_MISSING: `${report}.missing`,
-  };
-  const { ended, output, printed } = await run(
+  const command = testCommand(runtime, [join(root, file)], { report, timeout: timeout * 2, shared, bail });
+  const { env, missing } = await surroundingsOf(options);
+  const { problem, late, output, stdout, seconds, cpu } = await runProcess(
     { ...command, env: { ...command.env, ...env, ...options.env } },
-    timeout,
+    options,
   );
 
-  const { passed, failed, skipped, notApplicable } = readReport(await read("") ?? "", printed);
-  const uncaught = await read(".uncaught");
-  const noted = await read(".missing");
-  const missing = (noted?.match(/.+/g) ?? []) as ProgramName[];
+  const results = readReport(await textOf(report), stdout);
+  const failed = [...results.failed];
+  const uncaught = (await textOf(`${report}.uncaught`)).trim();
+  if (uncaught !== "") failed.push(`an error that nobody caught: ${uncaught}`);
+  if (late || (problem !== undefined && results.failed.length === 0)) failed.push(`it ${problem}`);
+  return withTests({ ...results, file, runtime, failed, missing: await missing(), output, seconds, cpu });
+}
 
-  const problems = [...failed];
-  if (uncaught !== undefined) problems.push(`an error that nobody caught: ${uncaught.trim()}`);
-  if (ended === "late") {
-    const last = output.trim().split("\n").at(-1)!.trim();
-    problems.push(`it had not ended after ${timeout / 1000} s, and was killed. Its last line: ${last}`);
-  } else if (failed.length === 0 && ended !== "code 0") problems.push(`it ended with ${ended}`);
-  // Bun reports nothing of a skipped `describe`: only `missing` tells that from an empty file.
-  else if (passed + problems.length + skipped.length + notApplicable.length + missing.length === 0) {
-    problems.push("it ended without a test");
-  }
-  if (strict) problems.push(...skipped.map((name) => `skipped, which counts as failed: ${name}`));
-  const seconds = (performance.now() - start) / 1000;
+/** Prepares the run of one file. */
+export async function surroundingsOf({ runtime, shared }: RunOptions): Promise<Surroundings> {
+  const home = await mkdtemp(join(shared, "home-"));
+  const notes = `${home}.missing`;
   return {
-    file,
-    runtime,
-    passed,
-    failed: problems,
-    skipped,
-    notApplicable,
-    needsPrograms: noted !== undefined,
-    missing,
-    output,
-    seconds,
+    env: {
+      ...ownState(home),
+      MUON_TEST_RUNTIME: runtime,
+      MUON_TEST_SHARED: shared,
+      MUON_TEST_MISSING: notes,
+    },
+    missing: async () => ((await textOf(notes)).match(/.+/g) ?? []) as ProgramName[],
   };
 }
 
-/** Runs a command in its own process group. Kills what is left of the group at the end. */
-function run(command: Command, timeout: number): Promise<{ ended: string; output: string; printed: string }> {
-  return new Promise((resolve, reject) => {
-    const inherited = Object.entries(process.env).filter(([name]) =>
-      FOR_TESTS.has(name) || !/^(MICRO|MUON)_/.test(name)
-    );
-    const child = spawn(command.file, command.args, {
-      cwd: ROOT,
-      env: { ...Object.fromEntries(inherited), NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1", ...command.env },
-      stdio: ["ignore", "pipe", "pipe"],
-      // On Windows, this would open a console for each program that the test starts.
-      detached: process.platform !== "win32",
-    });
-    children.add(child);
-    let output = "";
-    // The standard output alone, where no line is cut in two by the other stream.
-    let printed = "";
-    let ended = "";
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.setEncoding("utf8");
-      stream.on("data", (chunk: string) => output += chunk);
-    }
-    child.stdout.on("data", (chunk: string) => printed += chunk);
-    const timer = setTimeout(() => {
-      ended = "late";
-      killGroup(child);
-    }, timeout);
-    child.on("error", reject);
-    // Child processes may keep the output open. `close` is emitted when they are gone, too.
-    child.on("exit", (code, signal) => {
-      clearTimeout(timer);
-      ended ||= signal === null ? `code ${code}` : `signal ${signal}`;
-      killGroup(child);
-    });
-    child.on("close", () => {
-      children.delete(child);
-      resolve({ ended, output, printed });
-    });
-  });
+/** Returns the outcome, as a failure if the file had no test. */
+export function withTests(outcome: Outcome): Outcome {
+  const { passed, failed, skipped, notApplicable, missing } = outcome;
+  // Bun reports nothing of a skipped `describe`: only `missing` tells that from an empty file.
+  const isEmpty = passed + failed.length + skipped.length + notApplicable.length + missing.length === 0;
+  return isEmpty ? { ...outcome, failed: ["it ended without a test"] } : outcome;
 }
 
-function killGroup(child: ChildProcess): void {
-  if (process.platform === "win32") return killProcess(child);
-  try {
-    process.kill(-child.pid!, "SIGKILL");
-  } catch (error) {
-    // macOS reports EPERM for a group that has only zombies left.
-    if (!hasCode(error, ["ESRCH", "EPERM"])) throw error;
-  }
+/** Reads a file that a process of tests may have written. */
+export function textOf(path: string): Promise<string> {
+  return readFile(path, "utf8").catch(() => "");
 }

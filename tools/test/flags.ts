@@ -7,22 +7,28 @@
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { parseArgs } from "node:util";
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { asCount, asRuntime, fromRoot } from "../flag_values.ts";
 import { ROOT, type Runtime, RUNTIMES } from "../runtimes.ts";
 import { GROUPS } from "./groups.ts";
-import type { Scope } from "./plan.ts";
+import { type Stage, STAGES } from "./plan.ts";
 
 /** What the command line asks for. */
 export interface TestFlags {
-  readonly scope: Scope;
+  /** `named`: the files of `parts` run whole and on all their runtimes, whatever the stage. */
+  readonly stages: readonly Stage[] | "named";
   /** A file runs if its path has one of these texts, or if the list is empty. */
   readonly parts: readonly string[];
   readonly group: string | undefined;
   readonly runtimes: readonly Runtime[];
-  /** How many files run at the same time. */
+  /** How many processes run at the same time. */
   readonly jobs: number;
-  /** Time after which a file is killed, in ms. */
+  /** Time after which a process is killed, in ms. */
   readonly timeout: number;
+  /** How many of the runs with the most CPU time are listed at the end. */
+  readonly dearest: number;
+  /** Whether each file gets its own process. */
+  readonly isolate: boolean;
   readonly bare: boolean;
   readonly ci: boolean;
   readonly root: string;
@@ -38,42 +44,52 @@ export function readTestFlags(): TestFlags {
     allowPositionals: true,
     options: {
       all: { type: "boolean", default: false },
-      rest: { type: "boolean", default: false },
+      stage: { type: "string" },
       long: { type: "boolean", default: false },
       group: { type: "string" },
       runtime: { type: "string", default: RUNTIMES.join(",") },
       // Two for each core, as many tests wait for servers.
       jobs: { type: "string", default: String(Math.min(availableParallelism() * 2, 8)) },
       timeout: { type: "string" },
+      dearest: { type: "string" },
+      isolate: { type: "boolean", default: false },
       bare: { type: "boolean", default: false },
       root: { type: "string", default: ROOT },
       ci: { type: "boolean", default: !["", "0", "false"].includes(process.env.CI ?? "") },
     },
   });
-  const { group, bare, ci, root } = values;
+  const { group, isolate, bare, ci, root } = values;
   if (group !== undefined && !GROUPS.includes(group)) {
     throw new TypeError(`--group=${group}: there are ${GROUPS.join(", ")}`);
   }
   return {
-    scope: scopeOf(values, parts),
+    stages: stagesOf(values, parts),
     parts: parts.map((part) => fromRoot(part, root)),
     group,
     runtimes: values.runtime.split(",").map(asRuntime),
     jobs: asCount("jobs", values.jobs),
-    timeout: asCount("timeout", values.timeout ?? (values.long ? "1800" : "600")) * 1000,
+    timeout: values.timeout === undefined
+      ? realLimit(values.long ? 1_800_000 : 600_000)
+      : asCount("timeout", values.timeout) * 1000,
+    dearest: values.dearest === undefined ? 0 : asCount("dearest", values.dearest),
+    isolate,
     bare,
     ci,
     root,
   };
 }
 
-function scopeOf(
-  { all, rest, long }: Record<"all" | "rest" | "long", boolean>,
+function stagesOf(
+  { all, long, stage }: { readonly all: boolean; readonly long: boolean; readonly stage?: string },
   parts: readonly string[],
-): Scope {
-  if (long && (all || rest)) throw new TypeError("test:long cannot be combined with --all or --rest");
-  if (long) return "long";
-  if (rest) return "rest";
-  if (parts.length > 0) return "named";
-  return all ? "all" : "quick";
+): TestFlags["stages"] {
+  if (long && (all || stage !== undefined)) {
+    throw new TypeError("test:long cannot be combined with --all or --stage");
+  }
+  if (long) return ["long"];
+  const ofAll = STAGES.filter((name) => name !== "long");
+  if (stage === undefined) return parts.length > 0 ? "named" : all ? ofAll : ["quick"];
+  const chosen = ofAll.filter((name) => name === stage);
+  if (chosen.length === 0) throw new TypeError(`--stage=${stage}: there are ${ofAll.join(", ")}`);
+  return chosen;
 }

@@ -39,14 +39,18 @@ const CASE = /<testcase((?:\s+[\w-]+="[^"]*")*)\s*(?:\/>|>([^]*?)<\/testcase>)/g
  *
  * @param xml What a runtime wrote.
  * @param printed What the tests printed to the standard output.
+ * @param file Reads only the tests of the file with this name, from Bun's report of several files.
  *
  * @example
  * ```ts
  * readReport(`<testsuites><testcase name="adds"/></testsuites>`).passed; // 1
  * ```
  */
-export function readReport(xml: string, printed = ""): Report {
-  const cases = [...xml.matchAll(CASE)].map(([, attributes = "", body = ""]): Case => ({
+export function readReport(xml: string, printed = "", file?: string): Report {
+  const found = [...xml.matchAll(CASE)].filter(([, attributes = ""]) =>
+    file === undefined || /\sfile="([^"]*)"/.exec(attributes)?.[1]?.endsWith(file)
+  );
+  const cases = found.map(([, attributes = "", body = ""]): Case => ({
     name: unescape(/\sname="([^"]*)"/.exec(attributes)?.[1] ?? "(a test without a name)"),
     outcome: /<(failure|error)\b/.test(body) ? "failed" : /<skipped\b/.test(body) ? "skipped" : "passed",
     message: unescape(/<skipped\b[^>]*?\smessage="([^"]*)"/.exec(body)?.[1] ?? ""),

@@ -1,27 +1,19 @@
 /**
- * Runs the files `*_test.ts` on Deno, Bun and Node, each in its own process. The last line is the total of the three
- * runtimes: `N passed, N failed`.
+ * Runs the files `*_test.ts` on Deno, Bun and Node. The last line is the total of the three runtimes:
+ * `N passed, N failed`.
  *
  * ```
- * deno task test [--runtime=deno,bun,node] [--jobs=4] [--timeout=600] [--ci] [--bare] [--root=folder] [part of a path]…
- * deno task test:all [--rest] [the same]
+ * deno task test [--runtime=deno,bun,node] [--jobs=4] [--timeout=600] [--dearest=20] [--isolate] [--ci] [--bare]
+ *   [--root=folder] [part of a path]…
+ * deno task test:all [--stage=ci] [the same]
  * deno task test:long [--group=kafka] [the same]
  * ```
  *
- * `test` runs most files on one runtime. `test:all` is `--all`, and `--rest` leaves out of it what `test` runs. `test:long`
- * is `--long`. plan.ts says what each command runs, and groups.ts has the groups. A file that a part of its
- * path names runs on all its runtimes.
+ * `test:all` is `--all`, and `test:long` is `--long`. plan.ts says what each command runs, groups.ts has the groups, and
+ * contributing/tests.md describes the flags.
  *
  * What does not run counts as failed: a file without tests, and a file that fails outside of its tests or does not end in
  * time.
- *
- * `--bare` hides all programs that a fresh machine lacks. With `--ci`, or `CI` in the environment, every file has to pass
- * that way, too: a file sees those programs only once it asks for one (`without` of programs.ts), and then runs a second
- * time without them, on one runtime. In the first run, a skipped test counts as failed.
- *
- * Tests do not see `MUON_*` and `MICRO_*` variables, which configure services. There are two exceptions:
- * `MUON_REQUIRE_BACKENDS` (if true, a missing backend is a failure, as in CI) and `MUON_KV_URL`, the address of a
- * remote KV.
  *
  * @module
  */
@@ -33,21 +25,20 @@ import { join } from "node:path";
 import process from "node:process";
 import { createBarePath } from "./bare_path.ts";
 import { pathsIn } from "../files.ts";
-import type { Runtime } from "../runtimes.ts";
-import { killAll, runFile } from "./file.ts";
+import { type Outcome, runFile } from "./file.ts";
 import { readTestFlags, type TestFlags } from "./flags.ts";
 import { groupOf } from "./groups.ts";
+import { doJobs, type Job, jobsOf } from "./jobs.ts";
 import { Output } from "./output.ts";
-import { quickest, readTestFile, runtimesOf, type TestFile } from "./plan.ts";
-
-/** Imports of the files that take longest: they start processes or servers, or run a conformance suite. */
-const SLOW = /from "[^"]*(processes\.ts|child_process|programs\.ts|support\/|conformance\/|suite\.ts)/;
+import { isPartial, readTestFile, type Run, runsOf } from "./plan.ts";
+import { killAll } from "./process.ts";
+import { runTogether } from "./shared_process.ts";
 
 let flags: TestFlags;
-let files: readonly TestFile[];
+let runs: readonly Run[];
 try {
   flags = readTestFlags();
-  files = await findFiles();
+  runs = await findRuns();
 } catch (error) {
   console.log(`${(error as Error).message}\n\n0 passed, 1 failed`);
   process.exit(1);
@@ -60,63 +51,69 @@ process.on("exit", () => {
 });
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => process.exit(130));
 
-const fullPath = process.env.PATH ?? "";
-const PATH = flags.ci || flags.bare ? await createBarePath(join(shared, ".bin")) : fullPath;
-const common = { root: flags.root, shared, timeout: flags.timeout };
-const hidden = { ...common, strict: false, env: { PATH, MUON_TEST_BARE: "true" } };
-const usual = {
-  ...common,
-  strict: flags.ci,
-  env: { PATH, ...(flags.ci && { MUON_TEST_PATH: fullPath, MUON_REQUIRE_BACKENDS: "true" }) },
-};
+const PATH = await createBarePath(join(shared, ".bin"));
+const hiddenEnv = { PATH, MUON_TEST_BARE: "true" };
+// In CI, a file sees the machine's programs only once it asks for one (`without` of programs.ts).
+const ciEnv = { PATH, MUON_TEST_PATH: process.env.PATH ?? "", MUON_REQUIRE_BACKENDS: "true" };
 
-const output = new Output(files.length);
-const together = files.filter(({ alone }) => !alone);
-// The slow files first, so that the quick ones keep all cores busy until the end.
-const queue = [...new Set([...together.filter(({ path }) => SLOW.test(textOf(path))), ...together])];
-await Promise.all(Array.from({ length: flags.jobs }, async () => {
-  for (let file = queue.shift(); file !== undefined; file = queue.shift()) await runEverywhere(file);
-}));
-for (const file of files.filter(({ alone }) => alone)) await runEverywhere(file);
-process.exitCode = output.finish() ? 0 : 1;
+const output = new Output(runs.length);
+await doJobs(jobsOf(runs, flags), { limit: flags.jobs, run: runJob });
+const note = runs.some(isPartial) && runs.every(({ hidden }) => hidden)
+  ? "This command starts no servers. The task test:all also runs the tests that need them."
+  : undefined;
+process.exitCode = output.finish({ dearest: flags.dearest, note }) ? 0 : 1;
 
-/** Returns the files of this run. Throws if there are none, or if a part of a path names none. */
-async function findFiles(): Promise<TestFile[]> {
-  const { root, parts, group, scope, runtimes } = flags;
+/** Returns what this command runs. Throws if that is nothing, or if a part of a path names no file. */
+async function findRuns(): Promise<Run[]> {
+  const { root, parts, group, stages, runtimes } = flags;
   const named = (await pathsIn(root))
     .filter((path) => path.endsWith("_test.ts"))
     .filter((path) => parts.length === 0 || parts.some((part) => path.includes(part)));
   const found = named.filter((path) => group === undefined || groupOf(path) === group)
-    .map((path) => readTestFile(path, textOf(path)))
-    .filter((file) => runtimesOf(file, scope, runtimes).length > 0);
-  const unused = parts.find((part) => !found.some(({ path }) => path.includes(part)));
+    .flatMap((path) => runsOf(readTestFile(path, readFileSync(join(root, path), "utf8")), runtimes))
+    .filter((run) => stages === "named" ? isNamedRun(run) : stages.includes(run.stage));
+  const unused = parts.find((part) => !found.some(({ file }) => file.path.includes(part)));
   if (unused !== undefined) {
     const leftOut = named.find((path) => path.includes(unused));
     if (leftOut === undefined) throw new Error(`No test file has "${unused}" in its path.`);
     const task = leftOut.endsWith("_long_test.ts") ? "test:long" : "test";
     throw new Error(`This command leaves out ${leftOut}. To run that file: deno task ${task} ${leftOut}`);
   }
-  const skipped = found.filter(({ posix }) => posix && process.platform === "win32");
-  for (const { path } of skipped) console.log(`Skipped, because it needs Linux or macOS: ${path}`);
+  const skipped = found.filter(({ file }) => file.marks.has("posix") && process.platform === "win32");
+  for (const { path } of new Set(skipped.map(({ file }) => file))) {
+    console.log(`Skipped, because it needs Linux or macOS: ${path}`);
+  }
   if (found.length === skipped.length) throw new Error("This command has no test file to run.");
-  return found.filter((file) => !skipped.includes(file));
+  return found.filter((run) => !skipped.includes(run));
 }
 
-/** Runs a file on one runtime after the other, so that it never competes with itself for a port or a folder. */
-async function runEverywhere(file: TestFile): Promise<void> {
-  using _ = output.running(file.path);
-  const needy: Runtime[] = [];
-  for (const runtime of runtimesOf(file, flags.scope, flags.runtimes)) {
-    const outcome = await runFile(file.path, { runtime, ...(flags.bare ? hidden : usual) });
-    output.add(outcome);
-    if (outcome.needsPrograms) needy.push(runtime);
-  }
-  const hiddenByTest = flags.scope === "rest" && runtimesOf(file, "quick", flags.runtimes).length > 0;
-  if (flags.ci && !flags.bare && needy.length > 0 && !hiddenByTest) {
-    output.add(await runFile(file.path, { runtime: quickest(needy), ...hidden }), { repeat: true });
-  }
+/** A file that the command line names runs whole, and on all its runtimes. */
+function isNamedRun(run: Run): boolean {
+  return !isPartial(run) && !run.file.path.endsWith("_long_test.ts");
 }
 
-function textOf(path: string): string {
-  return readFileSync(join(flags.root, path), "utf8");
+async function runJob(job: Job): Promise<void> {
+  const [{ runtime, hidden }] = job;
+  const paths = job.map(({ file }) => file.path);
+  using _ = output.running(...paths);
+  const env = hidden || flags.bare ? hiddenEnv : flags.ci ? ciEnv : {};
+  const options = { runtime, root: flags.root, shared, timeout: flags.timeout, env };
+  const outcomes = job.length === 1 ? [await runFile(paths[0]!, options)] : await runTogether(paths, options);
+  for (const outcome of outcomes) output.add(judged(outcome, job[paths.indexOf(outcome.file)]!));
+}
+
+/** Decides whether the tests that a run has skipped are failures. */
+function judged(outcome: Outcome, run: Run): Outcome {
+  const { failed, skipped, missing } = outcome;
+  if (isPartial(run)) return { ...outcome, skipped: [], missing: [] };
+  if (run.hidden && missing.length > 0) {
+    // Without the line, no command would run these tests.
+    const advice = `it needs ${[...new Set(missing)].join(", ")}, so it needs the line "// test: programs"`;
+    return { ...outcome, failed: [...failed, advice], skipped: [], missing: [] };
+  }
+  if (!flags.ci || flags.bare) return outcome;
+  return {
+    ...outcome,
+    failed: [...failed, ...skipped.map((name) => `skipped, which counts as failed: ${name}`)],
+  };
 }

@@ -32,6 +32,34 @@ const note = (text) => appendFileSync(new URL("order", import.meta.url), text);
 test("takes a while", async () => { note("(${name}"); await setTimeout(300); note(")"); });
 `;
 
+/** A file that notes its process, and fails if it finds what another such file has left behind. */
+const NEIGHBOUR = `import assert from "node:assert/strict";
+import { appendFileSync, existsSync, mkdirSync } from "node:fs";
+import process from "node:process";
+import { test } from "node:test";
+import { machineClock } from "${new URL("../../adapters/node/clock.ts", import.meta.url)}";
+import { sharedBy } from "${new URL("../../runtime/util/shared.ts", import.meta.url)}";
+test("finds nothing of other files", () => {
+  appendFileSync(new URL("pids", import.meta.url), process.pid + "\\n");
+  assert.equal(sharedBy(machineClock, "registry", () => import.meta.url), import.meta.url);
+  assert.equal(process.env.LEFT_BEHIND, undefined);
+  process.env.LEFT_BEHIND = "yes";
+  assert.ok(!existsSync(process.env.XDG_STATE_HOME));
+  mkdirSync(process.env.XDG_STATE_HOME);
+});
+`;
+
+/** A test that uses so many ms of CPU time, and then sleeps. */
+const costing = (cpu: number, sleep: number) =>
+  `import process from "node:process";
+import { test } from "node:test";
+const used = () => (process.cpuUsage().user + process.cpuUsage().system) / 1000;
+test("takes time", () => {
+  for (const end = used() + ${cpu}; used() < end;);
+  return new Promise((resolve) => setTimeout(resolve, ${sleep}));
+});
+`;
+
 const FILES: Record<string, string> = {
   "good_test.ts": GOOD,
   "deeper/good_test.ts": GOOD,
@@ -74,19 +102,32 @@ test("passes", () => {});
   "alone/c_test.ts": `// test: alone\n${noting("c")}`,
   "shared/one_test.ts": `// test: slow, on node\n${GOOD}`,
   "split/plain_test.ts": GOOD,
-  "split/adapters/host_test.ts": GOOD,
+  "split/host_test.ts": `// test: every runtime\n${GOOD}`,
   "split/kafka/pack_test.ts": `// test: installs\n${GOOD}`,
   "bin/git": "#!/bin/sh\n",
-  "programs/declared_test.ts": `${PROGRAMS}
+  "programs/declared_test.ts": `// test: programs\n${PROGRAMS}
 describe("all", { skip: without("git") }, () => { test("uses git", () => void execFileSync("git")); });
 `,
-  "careless/undeclared_test.ts": `${PROGRAMS}
+  "careless/undeclared_test.ts": `// test: heavy\n${PROGRAMS}
 test("uses git", () => void execFileSync("git"));
 `,
-  "careless/half_test.ts": `${PROGRAMS}
+  "careless/half_test.ts": `// test: programs\n${PROGRAMS}
 test("says so", { skip: without("git") }, () => void execFileSync("git"));
 test("does not", () => void execFileSync("git"));
 `,
+  "unmarked/one_test.ts": `${PROGRAMS}
+describe("all", { skip: without("git") }, () => { test("uses git", () => void execFileSync("git")); });
+`,
+  "neighbours/a_test.ts": NEIGHBOUR,
+  "neighbours/b_test.ts": NEIGHBOUR,
+  "neighbours/c_test.ts": `// test: own process\n${NEIGHBOUR}`,
+  "exits/a_test.ts": GOOD,
+  "exits/b_test.ts": `import { test } from "node:test";
+test("ends the process", () => process.exit(0));
+`,
+  "exits/c_test.ts": GOOD,
+  "costs/busy_test.ts": costing(1_000, 0),
+  "costs/idle_test.ts": costing(0, 1_000),
   "hangs/hang_test.ts": `import { test } from "node:test";
 test("never ends", () => new Promise((resolve) => setTimeout(resolve, 1_000_000)));
 `,
@@ -119,7 +160,7 @@ describe("the test runner", () => {
     const { code, stdout, last } = await run("good");
     assert.equal(last, "18 passed, 0 failed");
     assert.equal(code, 0);
-    assert.match(stdout, /^\[\d+ s\] 0\/2 files/);
+    assert.match(stdout, /^\[\d+ s\] 0\/6 runs/);
     for (const runtime of RUNTIMES) {
       assert.match(stdout, new RegExp(`^${runtime} +6 passed, 0 failed, 0 skipped in 2 files`, "m"));
     }
@@ -168,11 +209,50 @@ describe("the test runner", () => {
   test("with --ci, a test fails if it uses a program without saying so", async () => {
     assert.equal((await run("--ci", "programs/")).last, "3 passed, 0 failed");
     assert.equal((await run("--runtime=bun", "careless/")).last, "3 passed, 0 failed");
-    const { code, stdout, last } = await run("--ci", "careless/");
+    const { code, stdout, last } = await run(`--root=${join(root, "careless")}`, "--ci", "--all");
     assert.deepEqual([code, last], [1, "6 passed, 4 failed"]);
-    assert.match(stdout, /deno: careless\/undeclared_test\.ts\nFAILED {2}uses git/);
-    assert.match(stdout, /bun, with programs hidden: careless\/half_test\.ts\nFAILED {2}does not/);
+    assert.match(stdout, /deno: undeclared_test\.ts\nFAILED {2}uses git/);
+    assert.match(stdout, /bun: half_test\.ts\nFAILED {2}does not/);
   });
+
+  test("test uses no program that the machine has, and the stage ci runs the tests that it leaves out", async () => {
+    const flags = [`--root=${join(root, "programs")}`, "--ci"];
+    assert.match((await run(...flags)).stdout, /starts no servers.*\n\n0 passed, 0 failed\n$/);
+    assert.equal((await run(...flags, "--all", "--stage=ci")).last, "1 passed, 0 failed");
+  });
+
+  test("a file fails if it needs a program and lacks the line, because no stage would run its tests", async () => {
+    const { code, stdout } = await run(`--root=${join(root, "unmarked")}`);
+    assert.match(stdout, /FAILED {2}it needs git, so it needs the line "\/\/ test: programs"/);
+    assert.equal(code, 1);
+  });
+
+  test("files share a process on Bun, but neither variables nor stored data", async () => {
+    const processesWith = async (...flags) => {
+      assert.equal((await run("--runtime=bun", ...flags, "neighbours/")).last, "3 passed, 0 failed");
+      const pids = await readFile(join(root, "neighbours/pids"), "utf8");
+      await rm(join(root, "neighbours/pids"));
+      return new Set(pids.trim().split("\n")).size;
+    };
+    assert.equal(await processesWith(), 2);
+    assert.equal(await processesWith("--isolate"), 3);
+  });
+
+  test("names the file that ends a shared process, also with the code 0", async () => {
+    const { code, stdout } = await run("--runtime=bun", "exits/");
+    assert.match(stdout, /bun: exits\/b_test\.ts\nFAILED {2}its process, which 3 files share, ended early/);
+    assert.equal(code, 1);
+  });
+
+  for (const flags of [[], ["--isolate"]]) {
+    test(`lists the CPU time and the wall time of the dearest files ${flags}`.trim(), async () => {
+      const { stdout } = await run("--runtime=bun", "--dearest=2", ...flags, "costs/");
+      const [busy, idle] = stdout.matchAll(/^ +([\d.]+) s +([\d.]+) s {2}bun +costs\/(\w+)_test/gm)
+        .map(([, cpu, wall, name]) => ({ name, cpu: Number(cpu), wall: Number(wall) }));
+      assert.deepEqual([busy.name, idle.name], ["busy", "idle"]);
+      assert.ok(busy.cpu >= 0.95 && idle.cpu < idle.wall && idle.wall >= 0.95, stdout);
+    });
+  }
 
   test("slow tests run only with --long, and then no others", async () => {
     const runtime = `--runtime=${currentRuntime()}`;
@@ -183,30 +263,26 @@ describe("the test runner", () => {
   test("a slow file runs on one runtime, with --long on the others, and on all if it is named", async () => {
     const on = async (...args: string[]) =>
       (await run(`--root=${join(root, "shared")}`, ...args)).stdout.match(/^\w+(?= +3 passed)/gm);
-    assert.deepEqual(await on(), ["node"]);
+    assert.deepEqual(await on("--all"), ["node"]);
     assert.deepEqual(await on("--long"), ["deno", "bun"]);
     assert.deepEqual(await on("one"), RUNTIMES);
   });
 
-  test("test and --rest together run what --all runs", async () => {
+  test("test and the stages ci and rest together run what --all runs", async () => {
     const last = async (...args) => (await run(`--root=${join(root, "split")}`, ...args)).last;
-    assert.equal(await last(), "12 passed, 0 failed");
-    assert.equal(await last("--all", "--rest"), "15 passed, 0 failed");
+    assert.equal(await last(), "6 passed, 0 failed");
+    assert.equal(await last("--all", "--stage=ci"), "9 passed, 0 failed");
+    assert.equal(await last("--all", "--stage=rest"), "12 passed, 0 failed");
     assert.equal(await last("--all"), "27 passed, 0 failed");
     assert.equal(await last("--all", "--group=kafka"), "9 passed, 0 failed");
-  });
-
-  test("with --ci, --rest does not hide the programs from a file again", async () => {
-    const flags = [`--root=${join(root, "programs")}`, "--ci"];
-    assert.match((await run(...flags)).stdout, /with programs hidden/);
-    assert.doesNotMatch((await run(...flags, "--rest")).stdout, /with programs hidden/);
   });
 
   test("says what is wrong with its command line", async () => {
     for (
       const [args, message] of [
         [["--group=kafk"], /--group=kafk: there are .*kafka/],
-        [["--long", "--rest"], /cannot be combined/],
+        [["--long", "--stage=ci"], /cannot be combined/],
+        [["--all", "--stage=long"], /--stage=long: there are quick, ci, rest/],
         [["good", "nosuch"], /No test file has "nosuch"/],
         [["./lasting/two"], /leaves out .* deno task test:long lasting\/two_long_test\.ts/],
         [["--long", join(root, "once")], /leaves out .* deno task test once\/one_test\.ts/],

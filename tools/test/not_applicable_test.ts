@@ -52,10 +52,9 @@ describe("a test that does not apply", () => {
   after(() => rm(root, { recursive: true, force: true }));
 
   for (const runtime of RUNTIMES) {
-    const run = (file: string) =>
-      runFile(file, { runtime, root, shared: root, timeout: 60_000, strict: true, env: {} });
+    const run = (file: string) => runFile(file, { runtime, root, shared: root, timeout: 60_000, env: {} });
 
-    test(`is neither passed, skipped nor failed, also in CI, on ${runtime}`, async () => {
+    test(`is neither passed, skipped nor failed, on ${runtime}`, async () => {
       const { passed, failed, skipped, notApplicable } = await run("some_test.ts");
       assert.deepEqual({ passed, failed, skipped }, { passed: 2, failed: [], skipped: [] });
       assert.deepEqual(notApplicable.map((name) => name.replace("group > ", "")).toSorted(), [
@@ -69,10 +68,10 @@ describe("a test that does not apply", () => {
       assert.deepEqual([passed, failed, notApplicable.length], [0, [], 1]);
     });
 
-    test(`does not excuse a skipped test of the same name in CI, on ${runtime}`, async () => {
+    test(`does not excuse a skipped test of the same name, on ${runtime}`, async () => {
       const { passed, failed, skipped, notApplicable } = await run("skipped_test.ts");
-      assert.deepEqual([passed, failed.length, skipped.length, notApplicable.length], [0, 1, 1, 1]);
-      assert.match(failed[0]!, /^skipped, which counts as failed: .*same name$/);
+      assert.deepEqual([passed, failed.length, skipped.length, notApplicable.length], [0, 0, 1, 1]);
+      assert.match(skipped[0]!, /same name$/);
     });
 
     test(`hides no error, on ${runtime}`, async () => {

@@ -18,73 +18,73 @@ const ERROR_LENGTH = 400;
 /** The output of one run. */
 export class Output {
   readonly #outcomes: Outcome[] = [];
-  /** Second runs, with programs hidden. Their passes are not in the total, which has those tests already. */
-  readonly #repeats: Outcome[] = [];
   readonly #running = new Set<string>();
   readonly #terminal = process.stdout.isTTY === true;
   readonly #start = performance.now();
   readonly #timer = setInterval(() => this.#showProgress(), this.#terminal ? 1_000 : LOG_EVERY);
-  readonly #files: number;
+  readonly #runs: number;
   #done = 0;
 
-  constructor(files: number) {
-    this.#files = files;
+  /** @param runs How many outcomes are expected. */
+  constructor(runs: number) {
+    this.#runs = runs;
     this.#showProgress();
   }
 
-  /** Shows a file as running until the result is disposed. */
-  running(file: string): Disposable {
-    this.#running.add(file);
+  /** Shows the files of a process as running until the result is disposed. */
+  running(...files: readonly string[]): Disposable {
+    const label = files.length === 1 ? files[0]! : `${files[0]} and ${files.length - 1} more`;
+    this.#running.add(label);
     return {
       [Symbol.dispose]: () => {
-        this.#running.delete(file);
-        this.#done++;
+        this.#running.delete(label);
+        this.#done += files.length;
       },
     };
   }
 
   /** Counts an outcome, and prints it if it failed. */
-  add(outcome: Outcome, { repeat = false } = {}): void {
-    (repeat ? this.#repeats : this.#outcomes).push(outcome);
+  add(outcome: Outcome): void {
+    this.#outcomes.push(outcome);
     const { runtime, file, failed, output } = outcome;
     if (failed.length === 0) return;
-    this.#print(`\n──── ${runtime}${repeat ? ", with programs hidden" : ""}: ${file}`);
+    this.#print(`\n──── ${runtime}: ${file}`);
     for (const name of failed) this.#print(`FAILED  ${name}`);
     this.#print(`\n${output.trim()}\n────\n`);
   }
 
-  /** Prints the summary. Returns whether all went well. */
-  finish(): boolean {
+  /**
+   * Prints the summary. Returns whether all went well.
+   *
+   * @param options `dearest`: lists so many runs, those with the most CPU time. `note`: a line about the whole command.
+   */
+  finish({ dearest = 0, note }: { readonly dearest?: number; readonly note?: string } = {}): boolean {
     clearInterval(this.#timer);
     this.#print("");
-    if (this.#files === 1) this.#showNotApplicable();
+    if (new Set(this.#outcomes.map(({ file }) => file)).size === 1) this.#showNotApplicable();
+    if (dearest > 0) this.#showDearest(dearest);
     for (const runtime of RUNTIMES) {
       this.#showSum(runtime, this.#outcomes.filter((outcome) => outcome.runtime === runtime));
     }
-    this.#showSum("again, with programs hidden:", this.#repeats);
+    if (note !== undefined) this.#print(note);
     this.#showSkipped();
-    const failed = [...this.#outcomes, ...this.#repeats].filter(({ failed }) => failed.length > 0);
+    const failed = this.#outcomes.filter(({ failed }) => failed.length > 0);
     // With the first failure of each file, because a CI service may keep only the end of a long log.
     for (const { runtime, file, failed: [first], output } of failed) {
       this.#print(`Failed on ${runtime}: ${file}: ${first!.split("\n")[0]}${firstError(output)}`);
     }
-    const total = this.#total();
+    const total = sum(this.#outcomes);
     this.#print(`\n${total.passed} passed, ${total.failed} failed`);
     return total.failed === 0;
   }
 
-  #total(): { passed: number; failed: number } {
-    const { passed, failed } = sum(this.#outcomes);
-    return { passed, failed: failed + sum(this.#repeats).failed };
-  }
-
   #showProgress(): void {
     const seconds = Math.round((performance.now() - this.#start) / 1000);
-    const { passed, failed } = this.#total();
+    const { passed, failed } = sum(this.#outcomes);
     const [oldest = ""] = this.#running;
     // Unlike the last line, so that a run that was cut short is not taken for a whole one.
     const line =
-      `[${seconds} s] ${this.#done}/${this.#files} files, passed: ${passed}, failed: ${failed}  ${oldest}`;
+      `[${seconds} s] ${this.#done}/${this.#runs} runs, passed: ${passed}, failed: ${failed}  ${oldest}`;
     if (this.#terminal) process.stdout.write(`\r\x1b[K${line.slice(0, (process.stdout.columns || 80) - 1)}`);
     else this.#print(line.trimEnd());
   }
@@ -97,6 +97,18 @@ export class Output {
     this.#print(
       `${title.padEnd(4)}  ${passed} passed, ${failed} failed, ${skipped} skipped in ${files} files, ` +
         `${notApplicable} not applicable (longest: ${file}, ${seconds.toFixed(1)} s)`,
+    );
+  }
+
+  #showDearest(count: number): void {
+    const column = (seconds: number): string => `${seconds.toFixed(2)} s`.padStart(9);
+    const dearest = this.#outcomes.toSorted((a, b) => b.cpu - a.cpu).slice(0, count);
+    this.#print("      CPU       wall");
+    for (const { cpu, seconds, runtime, file } of dearest) {
+      this.#print(`${column(cpu)}  ${column(seconds)}  ${runtime.padEnd(4)}  ${file}`);
+    }
+    this.#print(
+      `${column(this.#outcomes.reduce((all, { cpu }) => all + cpu, 0))} of CPU time in all files\n`,
     );
   }
 

@@ -8,43 +8,67 @@ import { parse } from "yaml";
 import { pathsIn } from "../files.ts";
 import { ROOT, RUNTIMES } from "../runtimes.ts";
 import { groupOf, GROUPS } from "./groups.ts";
-import { readTestFile, runtimesOf } from "./plan.ts";
+import { isPartial, readTestFile, runsOf } from "./plan.ts";
 
 const read = (path) => readFileSync(join(ROOT, path), "utf8");
 const files = (await pathsIn(ROOT)).filter((path) => path.endsWith("_test.ts"))
   .map((path) => readTestFile(path, read(path)));
-const on = (file, ...scopes) => scopes.flatMap((scope) => runtimesOf(file, scope, RUNTIMES)).sort();
-const quick = files.filter((file) => on(file, "quick").length > 0);
+const runs = files.flatMap((file) => runsOf(file, RUNTIMES));
+const inStage = (...stages) => runs.filter(({ stage }) => stages.includes(stage));
+const quick = inStage("quick").map(({ file }) => file);
+const planOf = (text, allowed = RUNTIMES) =>
+  runsOf(readTestFile("a_test.ts", text), allowed).map(({ stage, runtime }) => `${stage} ${runtime}`).sort();
 
-test("test, the rest of test:all and test:long run each file exactly once on each of its runtimes", () => {
+test("the stages together run each whole file exactly once on each of its runtimes", () => {
   for (const file of files) {
-    assert.deepEqual(on(file, "quick", "rest"), on(file, "all"), file.path);
-    assert.deepEqual(on(file, "all", "long"), file.once ? ["bun"] : RUNTIMES.toSorted(), file.path);
+    const runtimes = runsOf(file, RUNTIMES).filter((run) => !isPartial(run)).map(({ runtime }) => runtime);
+    assert.deepEqual(runtimes, file.marks.has("once") ? ["bun"] : RUNTIMES, file.path);
   }
 });
 
-test("test runs the adapters on all runtimes, and each other file on one", () => {
-  const ordinary = files.filter(({ path, installs, heavy }) =>
-    !installs && !heavy && !path.endsWith("_long_test.ts")
+test("the lines of a file decide its stages", () => {
+  for (
+    const [marks, expected] of [
+      [[], ["quick bun", "rest deno", "rest node"]],
+      [["once"], ["quick bun"]],
+      [["every runtime"], ["ci deno", "ci node", "quick bun"]],
+      [["programs"], ["ci bun", "quick bun", "rest deno", "rest node"]],
+      [["heavy"], ["ci bun", "rest deno", "rest node"]],
+      [["heavy", "every runtime"], ["ci bun", "ci deno", "ci node"]],
+      [["very heavy", "once"], ["rest bun"]],
+      [["slow, on node"], ["ci node", "long bun", "long deno"]],
+      [["slow, on node", "programs"], ["ci node", "long bun", "long deno", "quick bun"]],
+    ]
+  ) {
+    assert.deepEqual(planOf(marks.map((mark) => `// test: ${mark}\n`).join("")), expected, String(marks));
+  }
+});
+
+test("no run of test sees the machine's programs", () => {
+  assert.deepEqual(inStage("quick").filter(({ hidden }) => !hidden), []);
+});
+
+test("test has a file of each part of the product", () => {
+  const partsOf = (files) =>
+    new Set(files.flatMap(({ path }) => /^(adapters|os|runtime|toolkit)\/\w+\//.exec(path)?.[0] ?? []));
+  assert.deepEqual(partsOf(files).difference(partsOf(quick)), new Set());
+});
+
+test("CI runs the adapters on all runtimes", () => {
+  const late = inStage("rest").filter(({ file }) => file.path.startsWith("adapters/"));
+  assert.deepEqual(
+    late.map(({ file }) => file.path),
+    [],
+    'these files need the line "// test: every runtime"',
   );
-  for (const file of ordinary) {
-    assert.equal(on(file, "quick").length, file.path.startsWith("adapters/") ? 3 : 1, file.path);
-  }
 });
 
-test("test leaves the heavy files to the rest of test:all, and they are few", () => {
-  const heavy = files.filter((file) => file.heavy);
-  assert.ok(heavy.length > 0 && heavy.length < quick.length / 10, `${heavy.length} files`);
-  for (const file of heavy) {
-    assert.deepEqual([on(file, "quick"), on(file, "rest").length > 0], [[], true], file.path);
-  }
-});
-
-test("Deno and Bun each run at least 30 % of the files of test", () => {
-  for (const runtime of ["deno", "bun"]) {
-    const share = quick.filter((file) => on(file, "quick").includes(runtime)).length / quick.length;
-    assert.ok(share >= 0.3, `${runtime}: ${share}`);
-  }
+test("CI runs the snippets of the manual, installs the package, and keeps the tests of each server", () => {
+  const inCi = new Set(inStage("quick", "ci").filter((run) => !isPartial(run)).map(({ file }) => file.path));
+  const ofServers = inStage("rest").map(({ file }) => file.path)
+    .filter((path) => /^(os\/(store|outbox)|runtime\/(broker|engine|registry|transport))\//.test(path));
+  const wanted = ["tests/manual/docs_test.ts", "tests/package/package_test.ts", ...ofServers];
+  assert.deepEqual(wanted.filter((path) => !inCi.has(path)), []);
 });
 
 test("no file of test builds the package or a Go program", () => {
@@ -56,7 +80,7 @@ test("no file of test builds the package or a Go program", () => {
 
 test("a file moves to another runtime if its own is left out", () => {
   for (const runtime of RUNTIMES) {
-    assert.deepEqual(runtimesOf(readTestFile("a_test.ts", ""), "quick", [runtime]), [runtime]);
+    assert.deepEqual(planOf("", [runtime]), [`quick ${runtime}`]);
   }
 });
 
@@ -65,11 +89,11 @@ test("a mistyped line is an error, and a line may have other spaces or CRLF", ()
     () => readTestFile("a_test.ts", "// test: slow, on nod\n"),
     /a_test\.ts: .*on nod" is unknown/,
   );
-  assert.equal(readTestFile("a_test.ts", "//test:  slow, on node\r\n").slowOn, "node");
+  assert.deepEqual([...readTestFile("a_test.ts", "//test:  slow, on node\r\n").marks], ["slow, on node"]);
 });
 
 test("the workflow runs each group of test:long, and no group is empty", () => {
   assert.deepEqual(parse(read(".github/workflows/tests.yml")).jobs.long.strategy.matrix.group, GROUPS);
-  const used = files.filter((file) => on(file, "long").length > 0).map(({ path }) => groupOf(path));
+  const used = inStage("long").map(({ file }) => groupOf(file.path));
   assert.deepEqual(new Set(used), new Set(GROUPS));
 });

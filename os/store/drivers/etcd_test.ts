@@ -1,4 +1,5 @@
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { generateKeyPairSync } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";

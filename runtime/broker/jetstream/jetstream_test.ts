@@ -1,4 +1,5 @@
 // test: slow, on deno
+// test: programs
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { system as machine } from "../../../mod.ts";

@@ -1,3 +1,4 @@
+// test: programs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { system as machine } from "../../../mod.ts";

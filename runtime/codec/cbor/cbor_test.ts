@@ -1,3 +1,4 @@
+// test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { runInNewContext } from "node:vm";

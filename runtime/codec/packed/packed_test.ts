@@ -1,3 +1,5 @@
+// test: every runtime
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {

@@ -1,3 +1,4 @@
+// test: every runtime
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import process from "node:process";

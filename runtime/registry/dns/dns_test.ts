@@ -1,3 +1,4 @@
+// test: programs
 import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";

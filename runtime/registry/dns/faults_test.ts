@@ -1,4 +1,5 @@
 /** The `dns` registry on servers that fail in part. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { execFile } from "node:child_process";

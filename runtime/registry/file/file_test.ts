@@ -1,3 +1,4 @@
+// test: every runtime
 import assert from "node:assert/strict";
 import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

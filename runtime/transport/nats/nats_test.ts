@@ -1,3 +1,4 @@
+// test: programs
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import nats from "./nats.ts";

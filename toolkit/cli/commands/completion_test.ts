@@ -1,4 +1,5 @@
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import process from "node:process";

@@ -1,4 +1,5 @@
 // test: slow, on bun
+// test: programs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import postgres from "postgres";

@@ -1,5 +1,6 @@
 /** The page `/docs` of `muon api` in a real browser. */
 // test: once
+// test: programs
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { once } from "node:events";

@@ -1,3 +1,4 @@
+// test: heavy
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import assert from "node:assert/strict";

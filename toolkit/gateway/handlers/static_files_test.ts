@@ -1,4 +1,5 @@
 /** `--api_static`. */
+// test: every runtime
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,5 @@
 /** A store that is closed while NATS creates the consumer of a watch or a list. */
+// test: programs
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { once } from "node:events";

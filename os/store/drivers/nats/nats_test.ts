@@ -1,4 +1,5 @@
 // test: once
+// test: programs
 import { jetstreamManager } from "@nats-io/jetstream";
 import { Kvm } from "@nats-io/kv";
 import { connect } from "@nats-io/transport-node";

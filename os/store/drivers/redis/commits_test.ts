@@ -1,4 +1,5 @@
 // test: once
+// test: programs
 import { Redis } from "ioredis";
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";

@@ -1,5 +1,6 @@
 /** All times are virtual. Each difference from memberlist is tested with and without it. */
 // test: once
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
