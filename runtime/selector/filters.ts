@@ -25,7 +25,7 @@ const FILTERS = new Reused<Filter>();
  * ```
  */
 export function byVersion(range: string): Filter {
-  return FILTERS.get(`version ${range}`, () => {
+  return FILTERS.get(`version ${typeof range} ${range}`, () => {
     const fits = parseVersionRange(range);
     // Many nodes share a record.
     const known = new WeakMap<ServiceRecord, boolean>();

@@ -206,6 +206,7 @@ describe("the options of a client", () => {
       [{ signal: AbortSignal.abort() }, /Unknown client option "signal"/],
       ["^1.2", /must be an object: current value is \^1\.2$/],
     ];
+    mesh.client<Catalog>("catalog", { version: "1" });
     for (const [options, message] of wrong) {
       const make = () => mesh.client<Catalog>("catalog", options as ClientOptions);
       assert.throws(make, message, JSON.stringify(options));
