@@ -7,7 +7,6 @@
 import { availableParallelism } from "node:os";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { realLimit } from "../../testing/conformance/real_time.ts";
 import { asCount, asRuntime, fromRoot } from "../flag_values.ts";
 import { ROOT, type Runtime, RUNTIMES } from "../runtimes.ts";
 import { GROUPS } from "./groups.ts";
@@ -23,8 +22,8 @@ export interface TestFlags {
   readonly runtimes: readonly Runtime[];
   /** How many processes run at the same time. */
   readonly jobs: number;
-  /** Time after which a process is killed, in ms. */
-  readonly timeout: number;
+  /** Time after which a process is killed, in ms. `undefined`: it depends on the file. */
+  readonly timeout: number | undefined;
   /** How many of the runs with the most CPU time are listed at the end. */
   readonly dearest: number;
   /** Whether each file gets its own process. */
@@ -68,9 +67,7 @@ export function readTestFlags(): TestFlags {
     group,
     runtimes: values.runtime.split(",").map(asRuntime),
     jobs: asCount("jobs", values.jobs),
-    timeout: values.timeout === undefined
-      ? realLimit(values.long ? 1_800_000 : 600_000)
-      : asCount("timeout", values.timeout) * 1000,
+    timeout: values.timeout === undefined ? undefined : asCount("timeout", values.timeout) * 1000,
     dearest: values.dearest === undefined ? 0 : asCount("dearest", values.dearest),
     isolate,
     bare,

@@ -30,7 +30,7 @@ import { readTestFlags, type TestFlags } from "./flags.ts";
 import { groupOf } from "./groups.ts";
 import { doJobs, type Job, jobsOf } from "./jobs.ts";
 import { Output } from "./output.ts";
-import { isPartial, readTestFile, type Run, runsOf } from "./plan.ts";
+import { isPartial, readTestFile, type Run, runsOf, timeLimitOf } from "./plan.ts";
 import { killAll } from "./process.ts";
 import { runTogether } from "./shared_process.ts";
 
@@ -93,11 +93,11 @@ function isNamedRun(run: Run): boolean {
 }
 
 async function runJob(job: Job): Promise<void> {
-  const [{ runtime, hidden }] = job;
+  const [{ file, runtime, hidden }] = job;
   const paths = job.map(({ file }) => file.path);
   using _ = output.running(...paths);
   const env = hidden || flags.bare ? hiddenEnv : flags.ci ? ciEnv : {};
-  const options = { runtime, root: flags.root, shared, timeout: flags.timeout, env };
+  const options = { runtime, root: flags.root, shared, timeout: flags.timeout ?? timeLimitOf(file), env };
   const outcomes = job.length === 1 ? [await runFile(paths[0]!, options)] : await runTogether(paths, options);
   for (const outcome of outcomes) output.add(judged(outcome, job[paths.indexOf(outcome.file)]!));
 }

@@ -18,6 +18,7 @@
  * @module
  */
 
+import { realLimit } from "../../testing/conformance/real_time.ts";
 import { type Runtime, RUNTIMES } from "../runtimes.ts";
 
 /** The stages, from the one that runs most often. */
@@ -98,4 +99,9 @@ export function runsOf(file: TestFile, allowed: readonly Runtime[]): Run[] {
 /** Whether a run leaves out those tests of its file that need programs. Another run has them. */
 export function isPartial({ file, hidden }: Run): boolean {
   return hidden && file.marks.has("programs");
+}
+
+/** Returns the time after which the process of a file counts as hanging, in ms. */
+export function timeLimitOf({ path, marks }: TestFile): number {
+  return realLimit(path.endsWith("_long_test.ts") || marks.has("very heavy") ? 1_800_000 : 600_000);
 }
