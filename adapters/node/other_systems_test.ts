@@ -1,5 +1,6 @@
 /** The platform on an imitated Windows and macOS. `tests/platforms/` runs the real builds. */
 // test: every runtime
+// test: heavy
 import assert from "node:assert/strict";
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,6 +1,5 @@
 /** Stores whose tables an operator empties or drops. */
 // test: slow, on bun
-// test: programs
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
