@@ -24,7 +24,9 @@ for (const file of files.filter((file) => file.endsWith(".ts"))) {
   }
 }
 
-let good = await step("deno check", deno("check", "--quiet", ...sources));
+// It takes longest, and uses only one core.
+const denoCheck = step("deno check", deno("check", "--quiet", ...sources));
+let good = true;
 for (const config of files.filter((file) => basename(file) === "tsconfig.json")) {
   const folder = relative(ROOT, dirname(config));
   const project = folder === "" ? await withoutTests(config) : config;
@@ -33,7 +35,7 @@ for (const config of files.filter((file) => basename(file) === "tsconfig.json"))
 good =
   await step("exports", deno("run", "-A", "--no-check", join(ROOT, "tools", "check", "check_exports.ts"))) &&
   good;
-process.exit(good ? 0 : 1);
+process.exit(await denoCheck && good ? 0 : 1);
 
 /** Writes a configuration that narrows the given one, which editors also use for tests. Returns its path. */
 async function withoutTests(config: string): Promise<string> {
