@@ -65,7 +65,6 @@ export class MucpServer implements ServedProtocol {
   readonly matches = isServedByMucp;
   readonly #options: MucpServerOptions;
   #inflight = 0;
-  #wasCalled = false;
   readonly #quiet: QuietPeriod;
   #idle: (() => void) | undefined;
 
@@ -94,7 +93,6 @@ export class MucpServer implements ServedProtocol {
       return reply.failure(error);
     } finally {
       this.#inflight--;
-      this.#wasCalled = true;
       this.#quiet.extendTo(this.#options.clock.now() + QUIET);
       if (this.#inflight === 0) this.#idle?.();
     }
@@ -118,8 +116,6 @@ export class MucpServer implements ServedProtocol {
   }
 
   async drain(signal: AbortSignal): Promise<void> {
-    // The node has only just left the registry, so the time before says nothing about what its callers know.
-    if (this.#wasCalled) this.#quiet.extendTo(this.#options.clock.now() + QUIET);
     while (!signal.aborted) {
       if (this.#inflight > 0) {
         await new Promise<void>((resolve) => {

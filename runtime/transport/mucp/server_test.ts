@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { concat, text, utf8 } from "../../util/bytes.ts";
 import { type ErrorDetail, MuonError } from "../../model/errors.ts";
 import type { Metadata } from "../../model/metadata.ts";
+import { soFar } from "../../../tests/support/elapse.ts";
 import { PausingClock } from "../../../tests/support/stepped_time.ts";
 import type { IncomingCall, RequestHeader, ServedProtocol } from "../transport.ts";
 import { createMucpTransport } from "./mucp.ts";
@@ -468,23 +469,22 @@ describe("the mucp server", () => {
     await protocol.drain(AbortSignal.abort());
   });
 
-  for (
-    const [when, idle, pause] of [
-      ["its last call was long ago", 60_000, 0],
-      ["its process pauses", 0, 5_000],
-    ] as const
-  ) {
-    test(`a draining mucp server gives its callers time to learn of the stop, also if ${when}`, async () => {
-      const { post, protocol, clock } = served();
-      await post(HELLO, "{}");
-      await clock.advance(idle);
-      clock.pause(pause);
-      const running = clock.now() + pause;
-      const drained = protocol.drain(new AbortController().signal).then(() => clock.now() - running);
-      await clock.advance(pause + 1_000);
-      assert.ok(await drained > 200 && await drained <= 250, `${await drained} ms`);
-    });
-  }
+  test("time in which the process does not run does not end a drain", async () => {
+    const { post, protocol, clock } = served();
+    await post(HELLO, "{}");
+    clock.pause(5_000);
+    const running = clock.now() + 5_000;
+    const drained = protocol.drain(new AbortController().signal).then(() => clock.now() - running);
+    await clock.advance(6_000);
+    assert.ok(await drained > 200 && await drained <= 250, `${await drained} ms`);
+  });
+
+  test("a drain needs no time if the last call was long ago, so a virtual clock may stand still", async () => {
+    const { post, protocol, clock } = served();
+    await post(HELLO, "{}");
+    await clock.advance(250);
+    assert.equal(await soFar(protocol.drain(new AbortController().signal)), undefined);
+  });
 });
 
 function turn(): Promise<void> {
