@@ -6,6 +6,7 @@
  * - `muon/packages`: which packages a file may import ({@link strays});
  * - `muon/private`: `#name`, never TypeScript's `private`;
  * - `muon/realms`: no `instanceof` for promises and errors;
+ * - `muon/skips`: a test is skipped only under a condition;
  * - `muon/params`: exported functions take few positional parameters;
  * - `muon/documented`: exports have doc comments.
  *
@@ -78,6 +79,7 @@ const plugin = {
     packages: { create: packages },
     private: { create: privates },
     realms: { create: realms },
+    skips: { create: skips },
     params: { create: params },
     documented: { create: documented },
   },
@@ -236,6 +238,26 @@ function realms(ctx: RuleContext): Visitor {
         node,
         message: `instanceof ${right.name} is false for one of another realm or library: use ${instead}`,
       });
+    },
+  };
+}
+
+const TEST_FUNCTIONS: ReadonlySet<unknown> = new Set(["describe", "suite", "test", "it"]);
+const LEAVE_OUT: ReadonlySet<unknown> = new Set(["skip", "todo", "only"]);
+
+/** Bun reports nothing of a skipped `describe`, so the runner cannot notice one that was forgotten. */
+function skips(ctx: RuleContext): Visitor {
+  const nameOf = (node: unknown): unknown => (node as Syntax | undefined)?.name;
+  const report = (node: Syntax): void =>
+    ctx.report({ node, message: 'Skip a test only under a condition, such as { skip: without("git") }' });
+  return {
+    MemberExpression(node) {
+      if (TEST_FUNCTIONS.has(nameOf(node.object)) && LEAVE_OUT.has(nameOf(node.property))) report(node);
+    },
+    Property(node) {
+      const isOfTest = TEST_FUNCTIONS.has(nameOf(node.parent?.parent?.callee));
+      const isFixed = ["Literal", "TemplateLiteral"].includes((node.value as Syntax).type);
+      if (isOfTest && isFixed && LEAVE_OUT.has(nameOf(node.key))) report(node);
     },
   };
 }

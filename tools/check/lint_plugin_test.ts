@@ -243,6 +243,14 @@ console.log((null as unknown) instanceof Promise); //! realms
   "runtime/util/realms_test.ts": `
 console.log((null as unknown) instanceof Promise);
 `,
+  "runtime/util/skips_test.ts": `
+import { describe, test } from "node:test";
+describe.skip("a", () => {}); //! skips
+describe("b", { skip: "later" }, () => {}); //! skips
+test.only("c", () => {}); //! skips
+test("d", { todo: true }, () => {}); //! skips
+describe("e", { skip: Math.random() > 2, timeout: 5 }, () => console.log({ skip: true }));
+`,
   "runtime/util/exported.ts": `
 /**
  * The module — its text has wide letters: 漢字 😀, so that offsets in bytes would not do.

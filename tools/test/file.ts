@@ -64,7 +64,8 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
   const failed = [...results.failed];
   const uncaught = (await textOf(`${report}.uncaught`)).trim();
   if (uncaught !== "") failed.push(`an error that nobody caught: ${uncaught}`);
-  if (late || (problem !== undefined && results.failed.length === 0)) failed.push(`it ${problem}`);
+  if (late) failed.push(`it ${problem}. Its last line: ${output.trim().split("\n").at(-1)!.trim()}`);
+  else if (problem !== undefined && results.failed.length === 0) failed.push(`it ${problem}`);
   return withTests({ ...results, file, runtime, failed, missing: await missing(), output, seconds, cpu });
 }
 

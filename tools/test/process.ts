@@ -76,9 +76,8 @@ export async function runProcess(
   children.delete(child);
 
   const { exitCode, signalCode } = child;
-  const lastLine = text.output.trim().split("\n").at(-1)!.trim();
   const problem = late
-    ? `had not ended after ${timeout / 1000} s, and was killed. Its last line: ${lastLine}`
+    ? `had not ended after ${timeout / 1000} s, and was killed`
     : exitCode === 0
     ? undefined
     : `ended with ${signalCode === null ? `code ${exitCode}` : `signal ${signalCode}`}`;

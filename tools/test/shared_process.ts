@@ -46,7 +46,10 @@ export async function runTogether(files: readonly string[], options: RunOptions)
     ...readReport(""),
     file: files[index]!,
     runtime,
-    failed: [`its process, which ${files.length} files share, ${ended.problem ?? "ended early"}`],
+    failed: [
+      `its process, which ${files.length} files share, ${ended.problem ?? "ended early"}. ` +
+      "To get the result of each file, use --isolate",
+    ],
     missing: [],
     output: stderr.length === 0 ? ended.output : outputOf(index),
     seconds: ended.seconds,
