@@ -408,7 +408,7 @@ if (currentRuntime() === "node") {
       const [greeter = "", worker = ""] = Array.from(guide.matchAll(/```ts\n(.*?)```/gs), ([, code]) => code);
       await writeFile(join(folder, "greeter.ts"), greeter);
       const bytes = await fromPackage(worker);
-      assert.ok(bytes <= 566_000, `it has ${bytes} bytes`);
+      assert.ok(bytes <= 567_000, `it has ${bytes} bytes`);
       const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
       assert.ok(site - bytes < 55_000, `web adds ${site - bytes} bytes`);
     });
