@@ -1,5 +1,4 @@
 /** The providers `store` and `oidc`, and `muon.auth`, against the packages oidc-provider and openid-client. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { once } from "node:events";

@@ -1,5 +1,4 @@
 /** The conformance suites, for the stores that need no server. */
-// test: every runtime
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

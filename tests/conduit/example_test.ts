@@ -1,6 +1,6 @@
 /** `examples/conduit` on muon's sources, without the packages of its page, and the guide that quotes it. */
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";

@@ -1,5 +1,4 @@
 /** Keys, tokens and secrets at each server of the command, over real ports. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { once } from "node:events";

@@ -1,5 +1,4 @@
 /** With `web`, every door serves the same site in the same way. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";

@@ -1,5 +1,4 @@
 // The http broker over this runtime's own servers and its own fetch; its logic alone is tested beside it, on a turned clock.
-// test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { createHttpBroker, type HttpBroker, type HttpBrokerOptions } from "../../runtime/broker/http/http.ts";

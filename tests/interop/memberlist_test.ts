@@ -1,6 +1,7 @@
 /** The gossip registry in one ring with members of hashicorp/memberlist v0.5.4. */
 // test: installs
 // test: slow, on bun
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { greeter } from "../../testing/conformance/registry.ts";

@@ -1,5 +1,6 @@
 // test: installs
 // test: slow, on bun
+// test: very heavy
 import { testWithGoMicro } from "./registries.ts";
 
 testWithGoMicro("etcd");

@@ -1,6 +1,7 @@
 /** The outbox with each database layer, on real servers. `recipes_test.ts` runs the layers on the other runtimes. */
 // test: installs
 // test: slow, on node
+// test: very heavy
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import process from "node:process";

@@ -4,7 +4,7 @@
  * directory of the test's own.
  */
 // test: heavy
-// test: slow, on node
+// test: slow, on bun
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,5 +1,4 @@
 /** `--log_file` and the option `logFile`. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import {

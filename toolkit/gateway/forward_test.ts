@@ -1,5 +1,4 @@
 /** What passes the gateway besides the table of `tests/doors/requests_test.ts`: quiet streams, and Go Micro's handlers. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

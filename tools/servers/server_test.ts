@@ -1,6 +1,6 @@
 /** Tests can start real servers, kill them and start them again, and nothing is left of them afterwards. */
 // test: once
-// test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
