@@ -109,3 +109,8 @@ jobs:
       - run: .ci/setup
       # Few files at a time, because many of them start a cluster.
       - run: npx -y deno@2.9.6 task test:long --group=${{ matrix.group }} --jobs=2
+      # What .ci/run leaves out.
+      - if: ${{ !cancelled() && matrix.group == 'others' }}
+        run: npx -y deno@2.9.6 task test:all --stage=rest
+      - if: ${{ !cancelled() && matrix.group == 'releases' }}
+        run: npx -y deno@2.9.6 task test:released
