@@ -1,4 +1,5 @@
 /** What becomes of events while a deployment or a queue fails. */
+// test: heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";

@@ -1,4 +1,5 @@
 /** Keys, tokens and secrets at each server of the command, over real ports. */
+// test: heavy
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { once } from "node:events";

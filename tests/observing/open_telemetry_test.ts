@@ -1,5 +1,5 @@
 /** Spans of muon in OpenTelemetry's SDK. It is a file of its own, as the SDK is registered for the whole process. */
-// test: own process
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { context, propagation, ROOT_CONTEXT, trace } from "@opentelemetry/api";

@@ -1,5 +1,5 @@
 /** What the commands do with workflows. `golden/workflows.txt` has the texts of `muon workflows`. */
-// test: own process
+// test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
