@@ -252,7 +252,10 @@ function skips(ctx: RuleContext): Visitor {
     ctx.report({ node, message: 'Skip a test only under a condition, such as { skip: without("git") }' });
   return {
     MemberExpression(node) {
-      if (TEST_FUNCTIONS.has(nameOf(node.object)) && LEAVE_OUT.has(nameOf(node.property))) report(node);
+      const isCalled = node.parent?.type === "CallExpression";
+      if (isCalled && TEST_FUNCTIONS.has(nameOf(node.object)) && LEAVE_OUT.has(nameOf(node.property))) {
+        report(node);
+      }
     },
     Property(node) {
       const isOfTest = TEST_FUNCTIONS.has(nameOf(node.parent?.parent?.callee));

@@ -249,7 +249,8 @@ describe.skip("a", () => {}); //! skips
 describe("b", { skip: "later" }, () => {}); //! skips
 test.only("c", () => {}); //! skips
 test("d", { todo: true }, () => {}); //! skips
-describe("e", { skip: Math.random() > 2, timeout: 5 }, () => console.log({ skip: true }));
+const suite = { skip: false };
+describe("e", { skip: suite.skip, timeout: 5 }, () => console.log({ skip: true }));
 `,
   "runtime/util/exported.ts": `
 /**
