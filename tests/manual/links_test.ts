@@ -67,6 +67,24 @@ describe("the pages", () => {
     assert.deepEqual(naming, ["docs/guides/upgrading.md"]);
   });
 
+  test("of docs/ speak of earlier releases only where these are the subject", () => {
+    const aboutReleases = [
+      "docs/guides/upgrading.md",
+      "docs/reference/earlier_releases.md",
+      "docs/reference/stored_formats.md",
+      "docs/tested.md",
+    ];
+    // The index has to name the page "Earlier releases", so the text of a link to it does not count.
+    const linkToPage = /\[[^\]]*\]\([^)]*earlier_releases\.md\)/g;
+    const history = /\bpreviews?\s+\d|\b(?:earlier|older|old|previous)\s+releases?\b/gi;
+    const found = [...pages]
+      .filter(([page]) => page.startsWith("docs/") && !aboutReleases.includes(page))
+      .flatMap(([page, text]) =>
+        (text.replaceAll(linkToPage, "").match(history) ?? []).map((words) => `${page}: ${words}`)
+      );
+    assert.deepEqual(found, []);
+  });
+
   test("of docs/ are reached from README", () => {
     // README links the index, and the index every page.
     const reached = new Set(
