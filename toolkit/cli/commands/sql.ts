@@ -1,11 +1,7 @@
 /** `muon sql` */
 import { type Dialect, outboxTables } from "../../../os/outbox/tables.ts";
-import { storeSql as mysqlStore, tableOf } from "../../../os/store/drivers/mysql/table.ts";
-import { storeSql as postgresStore } from "../../../os/store/drivers/postgres/sql.ts";
 import { FILE_TABLES as SQLITE_STORE } from "../../../os/store/drivers/sqlite/table.ts";
-import { brokerSql as postgresBroker } from "../../../runtime/broker/postgres/schema.ts";
 import { FILE_TABLES as SQLITE_BROKER } from "../../../runtime/broker/sqlite/schema.ts";
-import { schemaOf } from "../../../runtime/engine/postgres_place.ts";
 import { defineCommand, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 
@@ -33,7 +29,7 @@ export default defineCommand({
     "It needs no connection. Let the owner of the database run the SQL, or add it to your migrations.\n" +
     "The SQL keeps tables that exist, and their rows.",
   needs: "nothing",
-  run(io, { words, flags, options: { namespace } }) {
+  async run(io, { words, flags, options: { namespace } }) {
     const parts = [...new Set(words)];
     if (parts.length === 0 || !parts.every((part) => PARTS.includes(part))) {
       throw wrongUse("Write outbox, broker or store after sql", `muon ${EXAMPLE}`);
@@ -47,13 +43,15 @@ export default defineCommand({
     }
     const target = { dialect, schema: flags.schema, namespace: namespace || undefined };
     checkTarget(parts, target);
-    const scripts = parts.map((part) => ({ part, sql: sqlOf(part, target).trim() }));
+    const scripts = await Promise.all(
+      parts.map(async (part) => ({ part, sql: (await sqlOf(part, target)).trim() })),
+    );
     io.out(
       io.json
         ? scripts.map((script) => `${jsonLine(script)}\n`).join("")
         : scripts.map(({ part, sql }) => `-- muon's ${part}\n${sql}\n`).join("\n"),
     );
-    return Promise.resolve(0);
+    return 0;
   },
 });
 
@@ -75,20 +73,23 @@ function checkTarget(parts: readonly string[], { dialect, schema }: Target): voi
   }
 }
 
-function sqlOf(part: string, { dialect, schema, namespace }: Target): string {
+async function sqlOf(part: string, { dialect, schema, namespace }: Target): Promise<string> {
   if (part === "outbox") {
     // All namespaces share an outbox, which is among the program's own tables.
     const sql = outboxTables(dialect).map((statement) => `${statement};`).join("\n");
     return schema === undefined ? sql : inSchema(schema, () => sql);
   }
   switch (dialect) {
-    case "postgres":
-      return inSchema(
-        schema ?? schemaOf(namespace) ?? "public",
-        part === "store" ? postgresStore : postgresBroker,
-      );
-    case "mysql":
-      return mysqlStore(tableOf(namespace));
+    case "postgres": {
+      const { schemaOf } = await import("../../../runtime/engine/postgres_place.ts");
+      const { storeSql } = await import("../../../os/store/drivers/postgres/sql.ts");
+      const { brokerSql } = await import("../../../runtime/broker/postgres/schema.ts");
+      return inSchema(schema ?? schemaOf(namespace) ?? "public", part === "store" ? storeSql : brokerSql);
+    }
+    case "mysql": {
+      const { storeSql, tableOf } = await import("../../../os/store/drivers/mysql/table.ts");
+      return storeSql(tableOf(namespace));
+    }
     case "sqlite":
       return part === "store" ? SQLITE_STORE : SQLITE_BROKER;
   }
