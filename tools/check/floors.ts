@@ -15,6 +15,9 @@
  *
  * Floors 2 and 5 have layers of their own: {@link LAYERS}.
  *
+ * Each part of `engines/<server>/` stands where the code that it extends does: {@link ENGINE_PARTS}. No engine imports another,
+ * and only {@link ENGINE_TABLES} import an engine.
+ *
  * @module
  */
 
@@ -43,6 +46,24 @@ const STORAGE: readonly (readonly string[])[] = [
 ];
 /** A folder may import the folders of lower layers. Of its own layer and higher ones, it may import only types. */
 const LAYERS = [COMPOSITION, STORAGE];
+
+/** The parts that an engine's folder can have, and the folder whose place each part takes. */
+const ENGINE_PARTS: ReadonlyMap<string, string> = new Map([
+  ["client", "runtime/engine"],
+  ["broker", "runtime/broker"],
+  ["registry", "runtime/registry"],
+  ["transport", "runtime/transport"],
+  ["store", "os/store"],
+  ["test_support", "tests/support"],
+]);
+/** The files that choose an engine by its name. They use `import()`, so that a program loads only what it has chosen. */
+const ENGINE_TABLES: readonly string[] = [
+  "preset.ts",
+  "os/kv/kinds.ts",
+  "os/db/databases.ts",
+  "toolkit/cli/commands/sql.ts",
+];
+const IN_ENGINE = /^engines\/([^/]+)\/([^/]+)(?=\/)/;
 
 /** The folders of floor 6 that may import nothing from {@link TOOLKIT_PROGRAM}, not even types. */
 const TOOLKIT_LIBRARY = /^toolkit\/(?:gateway|serving|inspect)\//;
@@ -75,7 +96,7 @@ const CORE_PACKAGES = /^(hono(\/.*)?|cbor-x\/encode)$/;
  * ```
  */
 export function placeOf(file: string): Place {
-  const [top = "", second = "", ...rest] = file.split("/");
+  const [top = "", second = "", ...rest] = besideCore(file).split("/");
   if (BESIDE.has(top) || file.endsWith("_test.ts") || file.startsWith("testing/conformance/")) {
     return { floor: TOP };
   }
@@ -92,9 +113,18 @@ export function placeOf(file: string): Place {
   return { floor: "none" };
 }
 
+/** Returns the path that an engine's file would have beside the code that it extends. Other paths stay as they are. */
+function besideCore(file: string): string {
+  return file.replace(IN_ENGINE, (folder, _server, part: string) => ENGINE_PARTS.get(part) ?? folder);
+}
+
+function engineOf(file: string): string | undefined {
+  return IN_ENGINE.exec(file)?.[1];
+}
+
 /**
- * Whether clocks, random numbers and the platform must be passed to a file. True for `runtime/`, `decorators/`, `os/`
- * and the entry files, but not for their tests.
+ * Whether clocks, random numbers and the platform must be passed to a file. True for `runtime/`, `engines/`,
+ * `decorators/`, `os/` and the entry files, but not for their tests.
  *
  * @param file Its path from the project's root.
  */
@@ -108,7 +138,7 @@ export function isCore(file: string): boolean {
  *
  * @param from The importing file, from the project's root.
  * @param to The imported file, from the project's root. It begins with `..` if it is outside.
- * @param options `type`: only types are imported.
+ * @param options `lazy`: imported with `import()`. `type`: only types are imported.
  * @returns The problem, as a message for people. `undefined`: the import is allowed.
  *
  * @example
@@ -119,7 +149,7 @@ export function isCore(file: string): boolean {
 export function climbs(
   from: string,
   to: string,
-  options: { readonly type?: boolean } = {},
+  options: { readonly lazy?: boolean; readonly type?: boolean } = {},
 ): string | undefined {
   const here = placeOf(from);
   const there = placeOf(to);
@@ -134,6 +164,16 @@ export function climbs(
       : undefined;
   }
   if (there.floor === "none") return no("that file stands on no floor (tools/check/floors.ts)");
+  if (engineOf(to) !== undefined && engineOf(to) !== engineOf(from)) {
+    if (engineOf(from) !== undefined) {
+      return no(
+        "no engine imports another; what engines share belongs in runtime/engine or beside their interface",
+      );
+    }
+    if (!options.lazy || !ENGINE_TABLES.includes(from)) {
+      return no(`an engine is loaded only with import(), by one of ${ENGINE_TABLES.join(", ")}`);
+    }
+  }
   if (here.floor === "leaf") {
     return there.floor === "leaf" || there.floor === 0
       ? undefined
@@ -175,7 +215,7 @@ function climbsLayers(from: string, to: string): boolean {
 }
 
 function folderOf(file: string): string {
-  return file.split("/", 2).join("/");
+  return besideCore(file).split("/", 2).join("/");
 }
 
 /**

@@ -181,10 +181,10 @@ function imports(visit: (found: Import) => void): Visitor {
 
 function floors(ctx: RuleContext): Visitor {
   const file = pathOf(ctx);
-  return imports(({ node, specifier, type }) => {
+  return imports(({ node, specifier, lazy, type }) => {
     if (!specifier.startsWith(".")) return;
     const target = relative(ROOT, join(ROOT, dirname(file), specifier)).split(sep).join("/");
-    const message = climbs(file, target, { type });
+    const message = climbs(file, target, { lazy, type });
     if (message !== undefined) ctx.report({ node, message });
   });
 }

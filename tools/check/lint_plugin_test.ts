@@ -158,12 +158,49 @@ import type { Service } from "../service/service.ts";
 import { ports } from "../service/ports.ts"; //! floors
 console.log(MeshCore, door, ports, null as unknown as Service);
 `,
-  "os/store/drivers/redis/redis.ts": `
+  "os/store/drivers/sqlite/sqlite.ts": `
 import { bucketOf } from "../../kv.ts";
 import { recent } from "../../../recent.ts";
 import { bucket } from "../../../kv/bucket.ts"; //! floors
-const lazy = () => import("../../../outbox/relay.ts"); //! floors
-console.log(bucketOf, recent, bucket, lazy);
+const lazy = () => import("../../../outbox/outbox.ts"); //! floors
+const engine = () => import("../../../../engines/redis/store/redis.ts"); //! floors
+console.log(bucketOf, recent, bucket, lazy, engine);
+`,
+  "os/kv/kinds.ts": `
+import eager from "../../engines/redis/store/redis.ts"; //! floors
+import type { Options } from "../../engines/redis/store/redis.ts"; //! floors
+const lazy = () => import("../../engines/redis/store/redis.ts");
+const helper = () => import("../../engines/redis/test_support/brokers.ts"); //! floors
+console.log(eager, lazy, helper, null as unknown as Options);
+`,
+  "engines/redis/store/redis.ts": `
+import { bucketOf } from "../../../os/store/kv.ts";
+import { bucket } from "../../../os/kv/bucket.ts"; //! floors
+import { client } from "../client/redis.ts";
+import { other } from "../../nats/client/nats.ts"; //! floors
+const lazy = () => import("../../nats/store/nats.ts"); //! floors
+console.log(bucketOf, bucket, client, other, lazy);
+`,
+  "engines/redis/broker/redis.ts": `
+import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import { polled } from "../../../runtime/registry/polled.ts"; //! floors
+import { store } from "../store/redis.ts"; //! floors
+import { readFile } from "node:fs/promises"; //! packages
+console.log(createBroker, polled, store, readFile);
+`,
+  "engines/redis/client/redis.ts": `
+import { address } from "../../../runtime/engine/address.ts";
+import { broker } from "../broker/redis.ts"; //! floors
+console.log(address, broker);
+`,
+  "engines/redis/test_support/brokers.ts": `
+import { readFile } from "node:fs/promises";
+import { server } from "../../../tests/support/server.ts";
+console.log(readFile, server);
+`,
+  "engines/redis/other/other.ts": `
+import { client } from "../client/redis.ts"; //! floors
+console.log(client);
 `,
   "runtime/registry/file/file.ts": `
 import { registry } from "../registry.ts";
