@@ -6,10 +6,10 @@
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createConsulRegistry } from "../../runtime/registry/consul/consul.ts";
-import { createKubernetesRegistry } from "../../runtime/registry/kubernetes/kubernetes.ts";
+import { createConsulRegistry } from "../../engines/consul/registry/consul.ts";
+import { createKubernetesRegistry } from "../../engines/kubernetes/registry/kubernetes.ts";
+import { createZooKeeperRegistry } from "../../engines/zookeeper/registry/zookeeper.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
-import { createZooKeeperRegistry } from "../../runtime/registry/zookeeper/zookeeper.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { measure, percentiles, settings } from "../load.ts";
 import { system as systemOfRuntime } from "../system.ts";

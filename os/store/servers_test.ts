@@ -14,7 +14,7 @@ import { sharedServers, testStore, withStore } from "../../tests/support/stores.
 import { without } from "../../tools/programs.ts";
 import { searchSql } from "./sql_search.ts";
 import { table } from "../mod.ts";
-import { DIALECT } from "./drivers/postgres/sql.ts";
+import { DIALECT } from "../../engines/postgres/store/sql.ts";
 
 const { serverOf, suiteOf } = sharedServers();
 

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import { messageOf as fromPubSub } from "../../engines/googlepubsub/broker/letters.ts";
+import { messageFrom } from "../../engines/kafka/broker/records.ts";
+import { copyOf, decodeEvent, NOTES } from "../../engines/rabbitmq/broker/message.ts";
 import { utf8 } from "../util/bytes.ts";
 import { notBeforeOf, occurrenceOf, uniqueIdOf, withOccurrence } from "./event_identity.ts";
-import { messageOf as fromPubSub } from "./googlepubsub/letters.ts";
-import { messageFrom } from "./kafka/records.ts";
 import { writeNative } from "./native.ts";
-import { copyOf, decodeEvent, NOTES } from "./rabbitmq/message.ts";
 
 const body = utf8("{}");
 const countEvents = (messages) => new Set(messages.map((message) => uniqueIdOf("t", message))).size;

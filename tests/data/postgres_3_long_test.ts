@@ -6,7 +6,7 @@ import { assertPassWith } from "../support/other_version.ts";
 
 const skip = without("postgres");
 
-for (const folder of ["os/store/drivers/postgres/", "runtime/broker/postgres/"]) {
+for (const folder of ["engines/postgres/store/", "engines/postgres/broker/"]) {
   test(
     `the tests in ${folder} pass with postgres 3.4`,
     { skip },

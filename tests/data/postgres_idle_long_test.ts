@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as z from "zod";
+import { open, session } from "../../engines/postgres/test_support/brokers.ts";
 import { createService, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
 import { allow, config, Workflow } from "../../os/mod.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
@@ -12,7 +13,6 @@ import { without } from "../../tools/programs.ts";
 import { poolerOf, psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { mirror, openStore } from "../support/engines.ts";
-import { open, session } from "../support/postgres_brokers.ts";
 import { withStore } from "../support/stores.ts";
 
 const skip = without("postgres", "pgbouncer");

@@ -2,6 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { open } from "../../engines/postgres/test_support/brokers.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -9,7 +10,6 @@ import { without } from "../../tools/programs.ts";
 import { pgDump, psql, psqlScript } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { mirror, openStore } from "../support/engines.ts";
-import { open } from "../support/postgres_brokers.ts";
 
 /** Changes the rows of all tables. Returns the revision of its write. */
 async function work(url: string, round: number): Promise<number> {

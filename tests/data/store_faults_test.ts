@@ -3,8 +3,8 @@
 // test: posix
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { RedisLink } from "../../engines/redis/client/redis.ts";
 import { connect, SILENT, system } from "../../mod.ts";
-import { RedisLink } from "../../runtime/engine/redis.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { FAULTY, faultyStore } from "../support/faulty_store.ts";

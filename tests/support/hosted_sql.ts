@@ -9,10 +9,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { createConnection } from "mysql2/promise";
+import { session } from "../../engines/postgres/test_support/brokers.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 import { runMuon } from "./command.ts";
-import { session } from "./postgres_brokers.ts";
 
 /** A kind of server. */
 export type SqlEngine = "postgres" | "mariadb" | "mysql";

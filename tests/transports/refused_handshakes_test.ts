@@ -57,7 +57,7 @@ test("a server that demands a client certificate causes errors that say so, and 
   });
   assert.deepEqual(messages.filter((message) => !/certificate/i.test(message)), []);
 
-  // The client of NATS meets this state only now and then: see runtime/engine/early_alerts.ts.
+  // The client of NATS meets this state only now and then: see engines/nats/client/early_alerts.ts.
   if (currentRuntime() !== "deno") return;
   for (const socket of [new Socket(), new TLSSocket(new Socket())]) {
     assert.equal(socket.removeAllListeners().emit("error", new Error("refused")), true);

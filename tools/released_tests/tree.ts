@@ -18,6 +18,7 @@ import { type Change, exportsOf, restorePrivateNames } from "./private_names.ts"
 const OF_TESTS: readonly RegExp[] = [
   /_test\.ts$/,
   /^(bench|tests|tools|testing\/conformance|toolkit\/cli\/golden)\//,
+  /^engines\/\w+\/test_support\//,
   // Snippets in the manual and examples are programs of the release, too.
   /\.md$|^(docs|examples)\//,
 ];

@@ -66,7 +66,9 @@ test("CI runs the adapters on all runtimes", () => {
 test("CI runs the snippets of the manual, installs the package, and keeps the tests of each server", () => {
   const inCi = new Set(inStage("quick", "ci").filter((run) => !isPartial(run)).map(({ file }) => file.path));
   const ofServers = inStage("rest").map(({ file }) => file.path)
-    .filter((path) => /^(os\/(store|outbox)|runtime\/(broker|engine|registry|transport))\//.test(path));
+    .filter((path) =>
+      /^(engines|os\/(store|outbox)|runtime\/(broker|engine|registry|transport))\//.test(path)
+    );
   const wanted = ["tests/manual/docs_test.ts", "tests/package/package_test.ts", ...ofServers];
   assert.deepEqual(wanted.filter((path) => !inCi.has(path)), []);
 });

@@ -1,15 +1,28 @@
 /** What the stores `cassandra` and `elasticsearch` do without a server: addresses, names, documents and statements. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { parseCassandraAddress } from "../../../engines/cassandra/store/client.ts";
+import {
+  columnsOf,
+  creation,
+  indexCells,
+  nameOf,
+  ownerOf,
+  searchesOf,
+} from "../../../engines/cassandra/store/format.ts";
+import { parseElasticAddress } from "../../../engines/elasticsearch/store/client.ts";
+import {
+  aliasOf,
+  documentOf,
+  revisionOf,
+  valueOf,
+  versionOf,
+} from "../../../engines/elasticsearch/store/format.ts";
 import { isNamespace } from "../../../runtime/system/namespace.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 import { comparable, matches } from "../memory_search.ts";
 import { compile } from "../query.ts";
-import { parseCassandraAddress } from "./cassandra/client.ts";
-import { columnsOf, creation, indexCells, nameOf, ownerOf, searchesOf } from "./cassandra/format.ts";
-import { parseElasticAddress } from "./elasticsearch/client.ts";
-import { aliasOf, documentOf, revisionOf, valueOf, versionOf } from "./elasticsearch/format.ts";
 import { placeOf } from "./rows.ts";
 
 function generator(seed) {

@@ -81,13 +81,13 @@ async function sqlOf(part: string, { dialect, schema, namespace }: Target): Prom
   }
   switch (dialect) {
     case "postgres": {
-      const { schemaOf } = await import("../../../runtime/engine/postgres_place.ts");
-      const { storeSql } = await import("../../../os/store/drivers/postgres/sql.ts");
-      const { brokerSql } = await import("../../../runtime/broker/postgres/schema.ts");
+      const { schemaOf } = await import("../../../engines/postgres/client/place.ts");
+      const { storeSql } = await import("../../../engines/postgres/store/sql.ts");
+      const { brokerSql } = await import("../../../engines/postgres/broker/schema.ts");
       return inSchema(schema ?? schemaOf(namespace) ?? "public", part === "store" ? storeSql : brokerSql);
     }
     case "mysql": {
-      const { storeSql, tableOf } = await import("../../../os/store/drivers/mysql/table.ts");
+      const { storeSql, tableOf } = await import("../../../engines/mysql/store/table.ts");
       return storeSql(tableOf(namespace));
     }
     case "sqlite":

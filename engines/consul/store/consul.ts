@@ -1,0 +1,158 @@
+/**
+ * The store `consul`: the keys below `muon/` in Consul, by its HTTP API.
+ * Source: {@link https://developer.hashicorp.com/consul/api-docs/txn | Consul's transactions}.
+ *
+ * @module
+ */
+
+import { ConsulClient } from "../client/consul.ts";
+import { ConsulWatches } from "../client/watches.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import { fromBase64, toBase64 } from "../../../runtime/util/bytes.ts";
+import type { KvOptions } from "../../../os/store/kv.ts";
+import {
+  type Backend,
+  escapeKey,
+  type Swap,
+  unescapeKey,
+  type Versioned,
+  VersionedKv,
+} from "../../../os/store/versioned.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
+import { Feeds } from "../../../os/store/drivers/feeds.ts";
+
+/** A query whose index moves with each change below a path, and whose body is small. */
+const CHANGES = "?keys&separator=/";
+
+interface Pair {
+  readonly Key: string;
+  readonly Value: string | null;
+  readonly ModifyIndex: number;
+}
+
+interface Transaction {
+  readonly Results?: readonly { readonly KV: Pair }[] | null;
+  readonly Errors?: readonly { readonly What: string }[] | null;
+}
+
+class ConsulBackend implements Backend {
+  readonly name = "consul";
+  // Consul's own limits: 64 operations, of which a step may need two, and 512 KiB for all of them in base64.
+  readonly can = { steps: 32, durable: true, minTtl: 1, maxValue: 256 * 1_024 };
+  readonly keepsAlive = true;
+  readonly #client: ConsulClient;
+  readonly #prefix: string;
+  readonly #system: System;
+  readonly #watches: ConsulWatches;
+  readonly #feeds = new Feeds((prefix, signal) => this.#poll(prefix, signal));
+
+  constructor(
+    client: ConsulClient,
+    { prefix, system }: { readonly prefix: string; readonly system: System },
+  ) {
+    this.#client = client;
+    this.#prefix = prefix;
+    this.#system = system;
+    this.#watches = new ConsulWatches(client, { anyChange: [`kv/${prefix}${CHANGES}`], clock: system.clock });
+  }
+
+  async read(key: string, options?: KvOptions): Promise<Versioned> {
+    const { body } = await this.#client.get<Pair[]>(`kv/${this.#pathOf(key)}?consistent`, options);
+    return body === undefined ? { key, data: undefined, version: 0 } : this.#versionedOf(body[0]!);
+  }
+
+  async scan(prefix: string, options?: KvOptions): Promise<Versioned[]> {
+    const { body = [] } = await this.#client.get<Pair[]>(
+      `kv/${this.#pathOf(prefix)}?consistent&recurse`,
+      options,
+    );
+    // Consul leaves out what a token may not read. Only the read of one key is refused.
+    if (body.length === 0) await this.read(prefix);
+    return body.map((pair) => this.#versionedOf(pair));
+  }
+
+  async swap(steps: readonly Swap[], options?: KvOptions): Promise<number | undefined> {
+    // Consul keeps the index of an entry if neither its value nor its flags change.
+    const Flags = Math.floor(this.#system.random.next() * Number.MAX_SAFE_INTEGER);
+    const operations = steps.flatMap((step) =>
+      verbsOf(step).map((Verb) => ({
+        KV: {
+          Verb,
+          Key: this.#pathOf(step.key),
+          Index: step.version,
+          Flags,
+          Value: step.data && toBase64(step.data),
+        },
+      }))
+    );
+    // Without "consistent", a former leader may respond to a transaction that only checks.
+    const { body } = await this.#client.put<Transaction>("txn?consistent", operations, options);
+    if (body === undefined) throw this.#client.error("refused", "it has no /v1/txn. Is it a Consul agent?");
+    const { Results, Errors } = body;
+    if (!Errors?.length) return Math.max(0, ...Results?.map(({ KV }) => KV.ModifyIndex) ?? []);
+    const other = Errors.find(({ What }) =>
+      !/index is stale|failed index check|doesn't exist|" exists/.test(What)
+    );
+    if (other === undefined) return undefined;
+    throw this.#client.error(/Permission denied/.test(other.What) ? "denied" : "refused", other.What);
+  }
+
+  changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined> {
+    return this.#feeds.keys(prefix, { signal, clock: this.#system.clock });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return Promise.resolve();
+  }
+
+  /** Yields the keys that have changed. Consul only tells that some have, so all are read and compared. */
+  async *#poll(prefix: string, signal: AbortSignal): AsyncGenerator<{ readonly key: string }[], void> {
+    const path = `kv/${this.#pathOf(prefix)}`;
+    await this.read(prefix); // Fails without the right to read, where the others would find nothing.
+    let known: Map<string, number> | undefined;
+    for await (const _ of this.#watches.results(path + CHANGES, signal)) {
+      const { body = [] } = await this.#client.get<Pair[]>(`${path}?consistent&recurse`, { signal });
+      const before = known;
+      const now = known = new Map(body.map(({ Key, ModifyIndex }) => [Key, ModifyIndex]));
+      const paths = before === undefined ? [] : [...new Set([...before.keys(), ...now.keys()])];
+      yield paths.filter((path) => before!.get(path) !== now.get(path)).map((path) => ({
+        key: this.#keyOf(path),
+      }));
+    }
+  }
+
+  /** A bucket is a folder. Other slashes are escaped, because Consul normalizes paths. */
+  #pathOf(key: string): string {
+    return this.#prefix + escapeKey(key).replace(/(?<=.)=2F/, "/");
+  }
+
+  #keyOf(path: string): string {
+    return unescapeKey(path.slice(this.#prefix.length));
+  }
+
+  #versionedOf({ Key, Value, ModifyIndex }: Pair): Versioned {
+    return { key: this.#keyOf(Key), data: fromBase64(Value ?? ""), version: ModifyIndex };
+  }
+}
+
+function verbsOf({ data, version }: Swap): string[] {
+  if (version === undefined) return [data === null ? "delete" : "set"];
+  if (data) return ["cas"];
+  if (version === 0) return ["check-not-exists"];
+  // "delete-cas" also succeeds if another process has deleted the entry.
+  return data === null ? ["check-index", "delete"] : ["check-index"];
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "consul",
+  namespaces: true,
+  async create({ address, namespace, system, tls }) {
+    const client = await ConsulClient.open({ address, system, tls });
+    return new VersionedKv(
+      new ConsulBackend(client, { prefix: `${nameIn(namespace, "muon")}/`, system }),
+      system.clock,
+    );
+  },
+});

@@ -1,0 +1,97 @@
+/**
+ * Reads and searches the documents of tables.
+ *
+ * @module
+ */
+
+import type { KvEntry, KvOptions } from "../../../os/store/kv.ts";
+import type { ElasticClient, Version } from "./client.ts";
+import { aliasOf, type Document, revisionOf, valueOf } from "./format.ts";
+import { type Place, prefixOf } from "../../../os/store/drivers/rows.ts";
+
+/** The action that searches, and fails if a shard does not respond. */
+export const SEARCH = "_search?allow_partial_search_results=false";
+
+/** A document that was read. */
+export interface Hit extends Version {
+  /** Its key within the table. */
+  readonly _id: string;
+  /** Its content. */
+  readonly _source: Document;
+}
+
+/** A write of one document. */
+export interface Write extends Place {
+  /** `null` deletes it. */
+  readonly document: Document | null;
+  /** The version that it must have; `null`: it must not exist. */
+  readonly version: Version | null | undefined;
+}
+
+/** The documents of all tables of a store. */
+export class Documents {
+  readonly #client: ElasticClient;
+  readonly #prefix: string;
+
+  /** @param prefix What the names of all aliases begin with. */
+  constructor(client: ElasticClient, prefix: string) {
+    this.#client = client;
+    this.#prefix = prefix;
+  }
+
+  /** Returns the path of an action on a table. */
+  path(table: string, action: string): string {
+    return `/${aliasOf(this.#prefix, table)}/${action}`;
+  }
+
+  /** Returns the entry that a document holds. */
+  entryOf(table: string, hit: Hit): KvEntry {
+    const { revision, expires } = hit._source.muon ?? {};
+    const key = prefixOf(table) + hit._id;
+    return { key, value: valueOf(hit._source), revision: revision ?? this.revisionOf(hit, expires) };
+  }
+
+  /** Returns the revision of a document with this version. */
+  revisionOf(version: Version, expires: number | undefined): number {
+    const revision = revisionOf(version, expires);
+    if (revision !== undefined) return revision;
+    throw this.#client.error(
+      "refused",
+      "a shard has used up its revisions. Reindex the table, and move its alias",
+    );
+  }
+
+  /** Reads one document. Unlike a search, this sees all confirmed writes. */
+  async read({ table, id }: Place, { signal, progressed }: KvOptions = {}): Promise<Hit | undefined> {
+    const request = {
+      method: "POST",
+      path: this.path(table, "_mget"),
+      body: { ids: [id] },
+      signal,
+      progressed,
+    };
+    const response = await this.#client.ask<{ docs?: (Hit & { found: boolean })[] }>(request);
+    const hit = response?.docs?.[0];
+    if (response !== undefined && hit === undefined) throw this.#client.stranger();
+    return hit?.found ? hit : undefined;
+  }
+
+  /** Returns the lines of a bulk request for a write. */
+  linesOf({ table, id, document, version }: Write): object[] {
+    const condition = version && { if_seq_no: version._seq_no, if_primary_term: version._primary_term };
+    const target = { _index: aliasOf(this.#prefix, table), _id: id, ...condition };
+    return document ? [{ [version === null ? "create" : "index"]: target }, document] : [{ delete: target }];
+  }
+
+  /** Returns the documents that a search finds. */
+  async search(table: string, search: object, { signal, progressed }: KvOptions): Promise<readonly Hit[]> {
+    const body = { ...search, seq_no_primary_term: true, track_total_hits: false };
+    const request = { method: "POST", path: this.path(table, SEARCH), body, signal, progressed };
+    return (await this.#client.ask<{ hits: { hits: Hit[] } }>(request))?.hits.hits ?? [];
+  }
+
+  /** Makes all writes to a table visible to searches. */
+  refresh(table: string, signal: AbortSignal | undefined): Promise<unknown> {
+    return this.#client.ask({ method: "POST", path: this.path(table, "_refresh"), signal });
+  }
+}

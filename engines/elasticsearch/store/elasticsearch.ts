@@ -1,0 +1,256 @@
+/**
+ * The store `elasticsearch`, also for OpenSearch: one index for each table, behind an alias.
+ *
+ * @module
+ */
+
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import { refused } from "../../../os/store/abilities.ts";
+import {
+  byUtf8,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+} from "../../../os/store/kv.ts";
+import { positionOf } from "../../../os/store/query.ts";
+import { bytesIn, PageSizes } from "../../../os/store/ranges.ts";
+import type { Db, DbAbilities, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import { ElasticClient, parseElasticAddress, type Version } from "./client.ts";
+import { aliasOf, documentOf, searchOf, versionOf } from "./format.ts";
+import { onlyStep, placeOf, prefixOf, tablesWith } from "../../../os/store/drivers/rows.ts";
+import { Documents, type Hit, SEARCH, type Write } from "./documents.ts";
+import { Indexes } from "./indexes.ts";
+import { Sweeper } from "./sweeper.ts";
+
+interface Options {
+  /** What the names of all aliases begin with. */
+  readonly prefix: string;
+  /** Whether a search first makes all writes visible. */
+  readonly refreshes: boolean;
+  readonly system: System;
+  readonly log: Logger;
+}
+
+class ElasticDb implements Db {
+  readonly name = "elasticsearch";
+  readonly can: DbAbilities = {
+    ...{ steps: 1, durable: true, minTtl: 1, maxValue: 2 ** 20, keepTtl: true },
+    ...{ watch: false, revisions: "key", unindexed: false },
+  };
+  readonly #client: ElasticClient;
+  readonly #options: Options;
+  readonly #documents: Documents;
+  readonly #indexes: Indexes;
+  readonly #sweeper: Sweeper;
+  readonly #pageSizes = new PageSizes();
+  readonly #closing = new AbortController();
+
+  constructor(client: ElasticClient, options: Options) {
+    this.#client = client;
+    this.#options = options;
+    const closing = this.#closing.signal;
+    this.#documents = new Documents(client, options.prefix);
+    this.#indexes = new Indexes(client, this.#documents, { ...options, closing, db: this });
+    this.#sweeper = new Sweeper(client, this.#documents, { ...options, closing });
+  }
+
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+    const place = placeOf(key);
+    const hit = this.#alive(await this.#documents.read(place, options));
+    return hit && this.#documents.entryOf(place.table, hit);
+  }
+
+  async commit(
+    steps: readonly KvStep[],
+    { signal, progressed }: KvOptions = {},
+  ): Promise<number | undefined> {
+    const step = onlyStep(this.name, steps);
+    if (step === undefined) return 0;
+    const { value, revision, ttl, keepTtl } = step;
+    const place = placeOf(step.key);
+    const { clock, random } = this.#options.system;
+    const until = ttl === undefined ? undefined : Math.ceil(clock.wall() + ttl);
+    if (ttl !== undefined) this.#sweeper.sweepLater(place.table);
+    const write = Math.floor(random.next() * Number.MAX_SAFE_INTEGER);
+    const change = async (version: Write["version"], expires: number | undefined) => {
+      const document = value ? documentOf(value, { key: place.id, expires, write }) : null;
+      const written = await this.#write({ ...place, document, version }, { signal, progressed });
+      return written && (value ? this.#documents.revisionOf(written, expires) : 0);
+    };
+
+    // Most writes need no read.
+    const expected = revision === 0 && value ? null : revision ? versionOf(revision) : undefined;
+    if (value !== undefined && !keepTtl && (revision === undefined || expected !== undefined)) {
+      const result = await change(expected, until);
+      if (result !== undefined) return result;
+    }
+    for (;;) {
+      const found = await this.#documents.read(place, { signal, progressed });
+      const notes = found?._source.muon;
+      // After a failover, the cluster repeats a write, which then conflicts with itself.
+      if (notes?.write === write) return this.#documents.entryOf(place.table, found!).revision;
+      const old = this.#alive(found);
+      const current = old === undefined ? 0 : this.#documents.entryOf(place.table, old).revision;
+      if (revision !== undefined && revision !== current) return undefined;
+      if (!value && old === undefined || value === undefined && ttl === undefined) return current;
+      const result = value === undefined
+        ? await this.#rewrite(place.table, old!, { expires: until, signal })
+        : await change(found ?? null, keepTtl && old ? notes?.expires : until);
+      if (result !== undefined) return result;
+    }
+  }
+
+  async *list(prefix: string, options?: KvListOptions): AsyncGenerator<KvEntry, void> {
+    for await (const { ttl: _, ...entry } of this.#entries(prefix, options)) yield entry;
+  }
+
+  dump(options?: KvOptions): AsyncIterable<KvDumped> {
+    return this.#entries("", options);
+  }
+
+  watch(): AsyncIterable<never> {
+    return refused(this.name, "watch");
+  }
+
+  async find(query: DbQuery, options: KvOptions = {}): Promise<KvEntry[]> {
+    return await this.#indexes.query(query, () => this.#find(query, options), options.signal) ?? [];
+  }
+
+  async count(filter: DbFilter, { signal }: KvOptions = {}): Promise<number> {
+    const count = () => {
+      const body = { ...searchOf({ where: filter.where }, this.#now()), size: 0, track_total_hits: true };
+      const request = { method: "POST", path: this.#documents.path(filter.table, SEARCH), body, signal };
+      return this.#client.ask<{ hits: { total: { value: number } } }>(request);
+    };
+    return (await this.#indexes.query(filter, count, signal))?.hits.total.value ?? 0;
+  }
+
+  index(table: string, field: string): Promise<void> {
+    return this.#indexes.add(table, field);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#closing.abort(this.#client.error("unreachable", "the store is closed"));
+    this.#sweeper.stop();
+    return Promise.resolve();
+  }
+
+  #now(): number {
+    return this.#options.system.clock.wall();
+  }
+
+  #alive(hit: Hit | undefined): Hit | undefined {
+    return (hit?._source.muon?.expires ?? Infinity) > this.#now() ? hit : undefined;
+  }
+
+  /** Returns `undefined` if the document has another version. */
+  async #write(write: Write, options: KvOptions): Promise<Version | undefined> {
+    const { table, document, version } = write;
+    const alias = aliasOf(this.#options.prefix, table);
+    const lines = this.#documents.linesOf(write);
+    let [result] = await this.#client.write(lines, options);
+    if (result === "no index") {
+      if (document === null || version) return undefined;
+      await untilAborted(this.#indexes.create(table), options.signal);
+      [result] = await this.#client.write(lines, options);
+    }
+    if (result === "no index") {
+      throw this.#client.error("refused", `the index ${alias}@1 lacks its alias ${alias}`);
+    }
+    return result === "conflict" ? undefined : result;
+  }
+
+  /** Writes a document again, and keeps its revision. Returns that, or `undefined` if the document has changed. */
+  async #rewrite(
+    table: string,
+    hit: Hit,
+    { expires, signal }: KvOptions & { readonly expires: number | undefined },
+  ): Promise<number | undefined> {
+    const { value, revision } = this.#documents.entryOf(table, hit);
+    const document = documentOf(value, { key: hit._id, expires, revision });
+    return await this.#write({ table, id: hit._id, document, version: hit }, { signal }) && revision;
+  }
+
+  async #find(query: DbQuery, options: KvOptions): Promise<KvEntry[]> {
+    const { table, limit, bytes = Infinity } = query;
+    const found: KvEntry[] = [];
+    for (let { after } = query;;) {
+      const position = after && { ...after, key: after.key.slice(prefixOf(table).length) };
+      const size = this.#pageSizes.next(table, limit - found.length);
+      const search = { ...searchOf({ ...query, after: position }, this.#now()), size };
+      const page = (await this.#documents.search(table, search, options)).map((hit) =>
+        this.#documents.entryOf(table, hit)
+      );
+      this.#pageSizes.note(table, page);
+      found.push(...page);
+      if (page.length < size || found.length >= limit || bytesIn(found) >= bytes) return found;
+      options.progressed?.();
+      after = positionOf(page.at(-1)!, query);
+    }
+  }
+
+  async *#entries(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvDumped, void> {
+    const tables = await tablesWith(prefix, async () => {
+      // With closed indexes: reading one fails, and a backup must not leave it out.
+      const mappings = await this.#indexes.mappings(
+        `/${this.#options.prefix}.*/_mapping?expand_wildcards=open,closed`,
+      );
+      return [...new Set(mappings?.flatMap(({ _meta }) => _meta?.muon?.table ?? []))];
+    });
+    // The few keys without a table belong between the tables.
+    const loose = tables.includes("") ? await Array.fromAsync(this.#rows("", prefix, options)) : [];
+    for (const start of tables.filter((table) => table !== "").map(prefixOf).sort(byUtf8)) {
+      while (loose.length > 0 && byUtf8(loose[0]!.key, start) < 0) yield loose.shift()!;
+      yield* this.#rows(start.slice(0, -1), prefix, options);
+    }
+    yield* loose;
+  }
+
+  async *#rows(
+    table: string,
+    whole: string,
+    { after = "", signal, progressed }: KvListOptions,
+  ): AsyncGenerator<KvDumped, void> {
+    const start = prefixOf(table);
+    if (!after.startsWith(start) && byUtf8(after, start) > 0) return;
+    if (!await this.#indexes.prepare({ table, where: [] }, signal)) return;
+    const prefix = whole.slice(start.length);
+    for (let key = after.startsWith(start) ? after.slice(start.length) : "";;) {
+      const now = this.#now();
+      const search = searchOf({ where: [], after: { key, value: null }, prefix }, now);
+      const size = this.#pageSizes.next(table);
+      const hits = await this.#documents.search(table, { ...search, size }, { signal, progressed });
+      const page = hits.map((hit) => ({
+        ...this.#documents.entryOf(table, hit),
+        expires: hit._source.muon?.expires,
+      }));
+      this.#pageSizes.note(table, page);
+      for (const { expires, ...entry } of page) {
+        yield { ...entry, ttl: expires && Math.max(1, expires - this.#now()) };
+      }
+      if (hits.length < size) return;
+      key = hits.at(-1)!._id;
+    }
+  }
+}
+
+export default definePlugin({
+  kind: "db",
+  name: "elasticsearch",
+  namespaces: true,
+  async create({ address, namespace, system, tls, log }) {
+    const parsed = parseElasticAddress(address ?? "");
+    return new ElasticDb(await ElasticClient.open(parsed, { system, tls }), {
+      prefix: nameIn(namespace, parsed.path || "muon"),
+      refreshes: parsed.options.get("refresh") !== "false",
+      system,
+      log,
+    });
+  },
+});

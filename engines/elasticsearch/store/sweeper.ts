@@ -1,0 +1,72 @@
+/**
+ * Deletes expired rows, as the server has no expiry for documents.
+ *
+ * @module
+ */
+
+import type { Timer } from "../../../runtime/system/clock.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import { PAGE } from "../../../os/store/ranges.ts";
+import type { ElasticClient } from "./client.ts";
+import { expired } from "./format.ts";
+import type { Documents } from "./documents.ts";
+
+/** Time between two deletions of a table's expired rows, in ms. */
+const SWEEP = 60_000;
+
+/** Options of {@link Sweeper}. */
+export interface SweeperOptions {
+  /** Logs a sweep that has failed. */
+  readonly log: Logger;
+  /** Tells which rows have expired. */
+  readonly system: Pick<System, "clock">;
+  /** Aborted when the store closes. */
+  readonly closing: AbortSignal;
+}
+
+/** Sweeps the tables to which this process has written rows that expire. */
+export class Sweeper {
+  readonly #client: ElasticClient;
+  readonly #documents: Documents;
+  readonly #options: SweeperOptions;
+  readonly #sweeps = new Map<string, Timer>();
+
+  constructor(client: ElasticClient, documents: Documents, options: SweeperOptions) {
+    this.#client = client;
+    this.#documents = documents;
+    this.#options = options;
+  }
+
+  /** Deletes the expired rows of a table from now on, once a minute. */
+  sweepLater(table: string): void {
+    if (this.#sweeps.has(table) || this.#options.closing.aborted) return;
+    const { system: { clock }, log } = this.#options;
+    const sweep = () =>
+      this.#sweep(table).catch((error) => log.debug("expired rows were not deleted", { table, error }))
+        .finally(() => this.#sweeps.delete(table) && this.sweepLater(table));
+    this.#sweeps.set(table, clock.after(SWEEP, sweep));
+  }
+
+  /** Cancels the sweeps that have not begun. */
+  stop(): void {
+    for (const timer of this.#sweeps.values()) timer.cancel();
+  }
+
+  async #sweep(table: string): Promise<void> {
+    for (;;) {
+      const signal = AbortSignal.any([this.#options.closing]);
+      const hits = await this.#documents.search(
+        table,
+        { query: expired(this.#options.system.clock.wall()), size: PAGE, _source: false },
+        { signal },
+      );
+      const lines = hits.flatMap((hit) =>
+        this.#documents.linesOf({ table, id: hit._id, document: null, version: hit })
+      );
+      if (lines.length > 0) await this.#client.write(lines, { signal });
+      if (hits.length < PAGE) return;
+      await this.#documents.refresh(table, signal);
+    }
+  }
+}

@@ -1,0 +1,266 @@
+/**
+ * Calls of the Pub/Sub API, through the low-level clients of `@google-cloud/pubsub`.
+ *
+ * @module
+ */
+
+import type * as Package from "@google-cloud/pubsub";
+import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
+import type { Environment } from "../../../runtime/engine/files.ts";
+import { throttled } from "../../../runtime/engine/rotation.ts";
+import { messageOf } from "../../../runtime/model/errors.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
+import { StartError } from "../../../runtime/system/start_error.ts";
+import type { PubSubAddress } from "./address.ts";
+import { PubSubClients } from "./clients.ts";
+
+/** How long a call may take, in ms. */
+export const TIMEOUT = 10_000;
+/** Status codes of gRPC. */
+export const CODES = { canceled: 1, invalid: 3, deadline: 4, missing: 5, exists: 6, denied: 7 } as const;
+const FAILURES: Readonly<Record<number, Failure>> = {
+  3: "refused",
+  5: "refused",
+  6: "refused",
+  7: "denied",
+  8: "full",
+  9: "refused",
+  12: "refused",
+  16: "login",
+};
+
+/** A message as it is sent. */
+export interface Outgoing {
+  /** The body. */
+  readonly data: Uint8Array;
+  /** The headers. */
+  readonly attributes: Readonly<Record<string, string>>;
+  /** The key. `""`: none. */
+  readonly orderingKey: string;
+}
+
+/** A message as it is pulled. */
+export interface Pulled {
+  /** Identifies this delivery. */
+  readonly ackId: string;
+  /** Number of this delivery. 0: the subscription has no working dead letter policy, and does not count. */
+  readonly deliveryAttempt: number;
+  /** The message, with its id and its time. */
+  readonly message: Outgoing & {
+    readonly messageId: string;
+    readonly publishTime: { readonly seconds: string | number; readonly nanos: number };
+  };
+}
+
+/** A subscription, as far as muon looks at it. */
+export type Subscription = Package.protos.google.pubsub.v1.ISubscription;
+
+/** The calls that muon makes, and the permissions that each needs. */
+const PERMISSIONS = {
+  createTopic: "pubsub.topics.create",
+  publish: "pubsub.topics.publish",
+  createSubscription: "pubsub.subscriptions.create and pubsub.topics.attachSubscription",
+  getSubscription: "pubsub.subscriptions.get",
+  deleteSubscription: "pubsub.subscriptions.delete",
+  pull: "pubsub.subscriptions.consume",
+  acknowledge: "pubsub.subscriptions.consume",
+  modifyAckDeadline: "pubsub.subscriptions.consume",
+} as const;
+
+type Method = keyof typeof PERMISSIONS;
+
+/** A failed call. */
+export class PubSubError extends EngineError {
+  /** Its status code in gRPC. */
+  readonly grpc: number;
+
+  constructor(failure: Failure, reason: string, about: { readonly servers: string; readonly grpc: number }) {
+    super(failure, reason, { engine: "PubSub", servers: about.servers });
+    this.grpc = about.grpc;
+  }
+}
+
+/** Returns a handler of rejections that turns errors with these codes into `undefined`. */
+export function unless(...codes: readonly number[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!(error instanceof PubSubError && codes.includes(error.grpc))) throw error;
+    return undefined;
+  };
+}
+
+/** Returns when a message was published, in ms since the epoch. */
+export function timeOf({ message: { publishTime } }: Pulled): number {
+  return Number(publishTime.seconds) * 1_000 + Math.floor(publishTime.nanos / 1e6);
+}
+
+/** The API of one project. */
+export class PubSubLink implements AsyncDisposable {
+  /** Whether the server is an emulator. */
+  readonly emulated: boolean;
+  /** The endpoint and the project, for errors. */
+  readonly text: string;
+  readonly #project: string;
+  readonly #clients: PubSubClients;
+  readonly #renew: () => Promise<unknown> | undefined;
+
+  /**
+   * Loads the package, and finds the project and the credentials.
+   *
+   * @throws {StartError} If one of them is missing.
+   */
+  static async open(
+    { project, endpoint }: PubSubAddress,
+    { clock, platform }: { readonly clock: Clock; readonly platform: Environment },
+  ): Promise<PubSubLink> {
+    const { PubSub, v1 } = await loadPackage<typeof Package>("@google-cloud/pubsub", {
+      neededBy: "Google Cloud Pub/Sub",
+      load: async () => {
+        try {
+          return await import("@google-cloud/pubsub");
+        } catch (error) {
+          rethrow(error);
+        }
+      },
+    });
+    try {
+      const client = new PubSub({
+        ...project && { projectId: project },
+        ...endpoint && { apiEndpoint: endpoint },
+      });
+      // It knows the emulator's variable. Deno has a global that would make the clients choose HTTP/1.
+      const config = { ...await client.getClientConfig(), fallback: false } as never;
+      if (client.projectId === "") throw new Error("no project is set");
+      return new PubSubLink(client, await PubSubClients.open({ v1, config, platform }), clock);
+    } catch (cause) {
+      throw new StartError(
+        `Google Cloud Pub/Sub needs a project (--broker_address) and credentials (GOOGLE_APPLICATION_CREDENTIALS): ${
+          messageOf(cause)
+        }`,
+        { cause },
+      );
+    }
+  }
+
+  constructor(client: Package.PubSub, clients: PubSubClients, clock: Clock) {
+    const { servicePath = "pubsub.googleapis.com", port = 443 } = client.options;
+    this.emulated = client.isEmulator;
+    this.text = `${servicePath}:${port}/${client.projectId}`;
+    this.#project = `projects/${client.projectId}`;
+    this.#clients = clients;
+    this.#renew = throttled(() => clients.renew(), clock);
+  }
+
+  /** Returns the full name of a topic. */
+  topic(id: string): string {
+    return `${this.#project}/topics/${id}`;
+  }
+
+  /** Returns the full name of a subscription. */
+  subscription(id: string): string {
+    return `${this.#project}/subscriptions/${id}`;
+  }
+
+  /**
+   * Makes one call, without the package's retries. The signal cancels it.
+   *
+   * @throws {PubSubError} If it fails.
+   */
+  async call<T>(
+    method: Method,
+    request: Readonly<Record<string, unknown>>,
+    { timeout = TIMEOUT, signal }: { readonly timeout?: number; readonly signal?: AbortSignal | undefined } =
+      {},
+  ): Promise<T> {
+    await this.#renew();
+    const { publisher, subscriber } = this.#clients.current;
+    const client = method === "createTopic" || method === "publish" ? publisher : subscriber;
+    const field = ["name", "subscription", "topic"].find((field) => field in request)!;
+    const resource = request[field] as string;
+    // Only the inner calls can be canceled. The outer ones add this header, by which Google routes a call.
+    const otherArgs = { headers: { "x-goog-request-params": `${field}=${encodeURIComponent(resource)}` } };
+    let call: Promise<[T]> & { cancel(): void };
+    const cancel = (): void => call.cancel();
+    try {
+      signal?.throwIfAborted();
+      call = client.innerApiCalls[method]!(request, { timeout, retry: null, otherArgs });
+      signal?.addEventListener("abort", cancel);
+      return (await call)[0];
+    } catch (error) {
+      const { code: grpc = 2, details } = error as { readonly code?: number; readonly details?: string };
+      const failure = FAILURES[grpc] ?? (method === "publish" ? "unknown" : "unreachable");
+      const reason = `${method} failed for ${resource.slice(this.#project.length + 1)}: ${
+        details || messageOf(error)
+      }`;
+      const advice = failure === "denied" ? ` (grant the account ${PERMISSIONS[method]})` : "";
+      throw new PubSubError(failure, reason + advice, { servers: this.text, grpc });
+    } finally {
+      signal?.removeEventListener("abort", cancel);
+    }
+  }
+
+  /** Pulls up to `count` messages. `wait`: how long to wait for one, in ms. */
+  async pull(
+    id: string,
+    count: number,
+    { wait, signal }: { readonly wait: number; readonly signal?: AbortSignal },
+  ): Promise<readonly Pulled[]> {
+    const request = {
+      subscription: this.subscription(id),
+      maxMessages: count,
+      returnImmediately: wait === 0,
+    };
+    // A server that sees the deadline first ends the call as canceled.
+    const response = await this.call<{ receivedMessages: Pulled[] }>("pull", request, {
+      timeout: wait || TIMEOUT,
+      signal,
+    }).catch(wait === 0 ? rethrow : unless(CODES.deadline, CODES.canceled));
+    return response?.receivedMessages ?? [];
+  }
+
+  /** Pulls what is there now. Google's service may answer "nothing" unless it is given a moment. */
+  pullPresent(id: string, count: number): Promise<readonly Pulled[]> {
+    return this.pull(id, count, { wait: this.emulated ? 0 : 2_000 });
+  }
+
+  /** Acknowledges deliveries or, with `seconds`, lets their messages come again after that time. */
+  async settle(id: string, all: readonly string[], seconds?: number): Promise<void> {
+    const subscription = this.subscription(id);
+    // A request may have 512 kB.
+    for (let at = 0; at < all.length; at += 1_000) {
+      const ackIds = all.slice(at, at + 1_000);
+      if (seconds === undefined) await this.call("acknowledge", { subscription, ackIds });
+      else await this.call("modifyAckDeadline", { subscription, ackIds, ackDeadlineSeconds: seconds });
+    }
+  }
+
+  /** Creates a topic unless it exists. */
+  async createTopic(id: string): Promise<void> {
+    await this.call("createTopic", { name: this.topic(id) }).catch(unless(CODES.exists));
+  }
+
+  /** Returns a subscription, or `undefined` if it does not exist. */
+  find(id: string): Promise<Subscription | undefined> {
+    return this.call<Subscription>("getSubscription", { subscription: this.subscription(id) })
+      .catch(unless(CODES.missing));
+  }
+
+  /** Creates a subscription unless it exists, and its topic if that is missing. By default it never expires. */
+  async subscribe(id: string, topic: string, settings: Subscription): Promise<void> {
+    const request = {
+      name: this.subscription(id),
+      topic: this.topic(topic),
+      expirationPolicy: {},
+      ...settings,
+    };
+    const create = (): Promise<boolean> =>
+      this.call("createSubscription", request).catch(unless(CODES.exists)).then(() => true);
+    if (await create().catch(unless(CODES.missing))) return;
+    await this.createTopic(topic);
+    await create();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#clients[Symbol.asyncDispose]();
+  }
+}

@@ -1,0 +1,274 @@
+/**
+ * The store `mysql`: the table `muon_kv` in MySQL or MariaDB. It can search, too.
+ *
+ * @module
+ */
+
+import { loadMysql, MysqlLink } from "../client/mysql.ts";
+import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
+import { Connector, type Mysql, type Query } from "../client/connection.ts";
+import { literal } from "../../../runtime/engine/mysql_literal.ts";
+import { MysqlPool, type Workload } from "../client/pool.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import {
+  type KvAbilities,
+  type KvChange,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+} from "../../../os/store/kv.ts";
+import { countAmong, findAmong } from "../../../os/store/list_scan.ts";
+import { listOf } from "../../../os/store/names.ts";
+import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
+import { SqlUnique } from "../../../os/store/sql_unique.ts";
+import { Watches } from "../../../os/store/watches.ts";
+import { Alterations } from "./alterations.ts";
+import { MysqlConstraints } from "./constraints.ts";
+import { type ExpiringEntry, readEntries, readPage, type Select } from "./pages.ts";
+import { MysqlSearch } from "./search.ts";
+import {
+  ALIVE,
+  COLUMNS,
+  entryOf,
+  KEY,
+  type Limits,
+  prepareTable,
+  readOrigin,
+  type Row,
+  tableOf,
+} from "./table.ts";
+import { MysqlWatches } from "./watch.ts";
+import { becomeWriter, MysqlWriter } from "./writer.ts";
+import { endOfRange } from "../../../os/store/ranges.ts";
+
+/** Begins a dump. Its session is idle for as long as the reader of the dump is busy. */
+const SNAPSHOT =
+  `SET wait_timeout = 86400 /*M! , idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0 */;
+SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT`;
+
+/** Options of {@link MysqlKv}. */
+export interface MysqlKvOptions {
+  /** The package. */
+  readonly mysql: Mysql;
+  /** The server. */
+  readonly address: MysqlAddress;
+  /** Name of the table. It is created if it is missing. */
+  readonly table: string;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Told once of each weakness of the set-up. */
+  readonly log: Logger;
+}
+
+/** A store in MySQL or MariaDB. */
+export class MysqlKv implements Db, WithOrigin {
+  readonly name = "mysql";
+  readonly queryOptions = ["has", "offset"] as const;
+  readonly #options: MysqlKvOptions;
+  readonly #pool: MysqlPool;
+  readonly #closing = new AbortController();
+  readonly #reader: MysqlLink<Limits>;
+  readonly #writer: MysqlWriter;
+  readonly #search: MysqlSearch;
+  readonly #constraints: MysqlConstraints;
+  readonly #unique: SqlUnique;
+  readonly #watches: Watches;
+  readonly #changes: MysqlWatches;
+  readonly #indexing = new Map<string, Promise<void>>();
+  readonly #warned = new Set<string>();
+  #packet = 0;
+
+  /** Connects, because the server limits the size of values. The first operation creates the table. */
+  static async open(options: MysqlKvOptions): Promise<MysqlKv> {
+    const kv = new MysqlKv(options);
+    try {
+      const [row] = await kv.#reader.unprepared().run((query) =>
+        query<{ packet: number }[]>("SELECT @@max_allowed_packet AS packet")
+      );
+      kv.#packet = row!.packet;
+      // A table of a later format is refused at once.
+      if (await kv.isCreated()) await kv.#reader.run(() => Promise.resolve());
+      return kv;
+    } catch (error) {
+      await kv[Symbol.asyncDispose]();
+      throw error;
+    }
+  }
+
+  constructor(options: MysqlKvOptions) {
+    const { mysql, table, clock, address } = options;
+    const connections = address.max;
+    this.#options = options;
+    this.#pool = new MysqlPool(new Connector(mysql, address), clock);
+    const reader = this.#reader = this.#link({ connections });
+    const writer = this.#link({ connections }, (query) => becomeWriter(query, table));
+    const poller = this.#link({ connections: 1, session: "same" });
+    const warn = (warning: string): void => this.#warn(warning);
+    const alterations = new Alterations({
+      link: (workload) => this.#link(workload),
+      clock,
+      signal: this.#closing.signal,
+      warn,
+    });
+    this.#writer = new MysqlWriter(table, writer, { clock, warn });
+    this.#search = new MysqlSearch(table, reader, alterations);
+    this.#constraints = new MysqlConstraints(table, { reader, search: this.#search, alterations });
+    this.#unique = new SqlUnique(this.#constraints, {
+      get: (key) => this.get(key),
+      find: (query) => this.find(query),
+      commit: (steps, options) => this.#writer.commit(steps, options),
+    });
+    this.#watches = new Watches(clock, { keepsAlive: true });
+    this.#changes = new MysqlWatches(table, { reader, poller, clock });
+  }
+
+  /** A request has a value as Base64, and its fields once more. */
+  get can(): KvAbilities {
+    const maxValue = Math.min(64 * 2 ** 20, Math.floor(this.#packet / 4));
+    return { steps: 1_000, durable: true, minTtl: 1, maxValue, keepTtl: true, ranges: true };
+  }
+
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+    const sql = `SELECT ${KEY}, value, revision FROM ${this.#options.table} WHERE ${KEY} = ? AND ${ALIVE}`;
+    const [row] = await this.#reader.run((query) => query<Row[]>(sql, [key]), options);
+    return row && entryOf(row);
+  }
+
+  async commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
+    const revision = await this.#unique.commit(steps, options);
+    this.#changes.wake();
+    return revision;
+  }
+
+  async *list(prefix: string, options?: KvListOptions): AsyncGenerator<KvEntry, void> {
+    for await (const { key, value, revision } of this.#entries(this.#reader, prefix, options)) {
+      yield { key, value, revision };
+    }
+  }
+
+  async isCreated(options?: KvOptions): Promise<boolean> {
+    const sql =
+      `SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${this.#options.table}'`;
+    return (await this.#reader.unprepared().run((query) => query<object[]>(sql), options)).length > 0;
+  }
+
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#changes.follow(prefix, session), options);
+  }
+
+  async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
+    let snapshots = 0;
+    await using link: MysqlLink<unknown> = this.#link(
+      { connections: 1, session: "exclusive" },
+      async (query) => {
+        if (snapshots++ > 0) throw link.error("unreachable", "the connection of a dump was lost");
+        await query(SNAPSHOT);
+        return {};
+      },
+    );
+    yield* this.#entries(link, "", options);
+  }
+
+  [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+    return this.#reader.run((query) => readOrigin(query, this.#options.table, create));
+  }
+
+  find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+    return query.has?.length
+      ? findAmong((page) => this.#find(page, options), query)
+      : this.#find(query, options);
+  }
+
+  async #find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+    const { limit, bytes } = query;
+    const select: Select = (columns, limit) => this.#search.select(columns, { ...query, limit }, options);
+    const rows = await (bytes === undefined ? select<Row>(COLUMNS, limit) : readPage(select, limit, bytes));
+    return rows.map(entryOf);
+  }
+
+  async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
+    if (has?.length) return await countAmong((page) => this.#find(page, options), { table, where, has });
+    const [row] = await this.#search.select<{ count: number }>(
+      "COUNT(*) AS count",
+      { table, where },
+      options,
+    );
+    return row!.count;
+  }
+
+  async addUnique(unique: DbField): Promise<void> {
+    await this.#unique.add(unique);
+    await this.#constraints.restoreTriggers();
+  }
+
+  listUnique(): Promise<DbField[]> {
+    return this.#unique.list();
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    return this.#unique.drop(unique);
+  }
+
+  index(table: string, field: string): Promise<void> {
+    // MariaDB has no index for lists, and that of MySQL refuses rows with long items or items of another type.
+    if (listOf(field) !== undefined) return Promise.resolve();
+    const id = `${table}/${field}`;
+    const indexing = this.#indexing.get(id) ??
+      this.#search.index(table, field).finally(() => this.#indexing.delete(id));
+    this.#indexing.set(id, indexing);
+    return indexing;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#watches.close();
+    this.#closing.abort(new MuonError("canceled", "The store is closed", { id: "muon.mysql" }));
+    this.#pool[Symbol.dispose]();
+    return Promise.resolve();
+  }
+
+  #entries(
+    link: MysqlLink<unknown>,
+    prefix: string,
+    options: KvListOptions = {},
+  ): AsyncGenerator<ExpiringEntry, void> {
+    const { after, before, limit } = options;
+    const { table } = this.#options;
+    const where = `${KEY} >= ${literal(prefix)} AND ${KEY} < ${literal(endOfRange(prefix, before))}`;
+    return readEntries((sql) => link.run((query) => query(sql), options), { table, where, after, limit });
+  }
+
+  #link<More extends object>(
+    workload: Workload,
+    more?: (query: Query) => Promise<More>,
+  ): MysqlLink<Limits & More> {
+    const { address, table, clock } = this.#options;
+    const prepare = async (query: Query) => {
+      const limits = await prepareTable(query, table, address.text);
+      for (const warning of limits.warnings) this.#warn(warning);
+      return { ...limits, ...await more?.(query) } as Limits & More;
+    };
+    return new MysqlLink({ ...workload, pool: this.#pool, address, clock, prepare });
+  }
+
+  #warn(warning: string): void {
+    if (this.#warned.has(warning)) return;
+    this.#warned.add(warning);
+    this.#options.log.warn(warning, { store: "mysql", server: this.#options.address.text });
+  }
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "mysql",
+  namespaces: true,
+  async create({ address = "", namespace, tls, system: { platform, clock }, log }) {
+    const [mysql, read] = [await loadMysql(), await readMysqlAddress(address, { platform, tls })];
+    return await MysqlKv.open({ mysql, address: read, table: tableOf(namespace), clock, log });
+  },
+});

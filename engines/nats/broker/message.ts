@@ -1,0 +1,110 @@
+/**
+ * Messages as they are on a NATS server.
+ *
+ * @module
+ */
+
+import type { Msg, NatsConnection } from "@nats-io/transport-node";
+import { RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { decodeMessage, type Delivered, KEY } from "../../../runtime/broker/envelope.ts";
+import { NEW } from "../../../runtime/broker/inbox.ts";
+import { textOfBytes } from "../../../runtime/util/binary_text.ts";
+import { text } from "../../../runtime/util/bytes.ts";
+
+/** The beginning of Go Micro's JSON for messages. */
+const ENVELOPE = new TextEncoder().encode('{"Header":');
+
+/** What the subjects of all namespaces begin with. */
+export const NAMESPACES = "muon.ns.";
+
+/** Returns what the subjects of a namespace begin with. Without one, the subject is the topic. */
+export function prefixOf(namespace: string | undefined): string {
+  return namespace === undefined ? "" : `${NAMESPACES}${namespace}.`;
+}
+
+/**
+ * Checks that a topic can be a subject.
+ *
+ * @throws {TypeError} If it has an empty part.
+ */
+export function checkSubject(topic: string): void {
+  if (!/^\.|\.\.|\.$/.test(topic)) return;
+  throw new TypeError(
+    `On NATS, a topic must not have empty parts between its dots: current value is ${JSON.stringify(topic)}`,
+  );
+}
+
+/** @throws {RefusedMessage} If the server does not accept a message of that size. */
+export function checkSize(topic: string, bytes: number, { info }: NatsConnection): void {
+  const limit = info?.max_payload ?? Infinity;
+  if (bytes <= limit) return;
+  throw new RefusedMessage(
+    `the message for "${topic}" has ${bytes} bytes, and the NATS server accepts at most ${limit}: send less, or raise ` +
+      "max_payload in its configuration",
+  );
+}
+
+/**
+ * Reads a message from any publisher: in Go Micro's JSON, with the headers of NATS, or plain JSON, as of `nats pub`.
+ *
+ * @throws {MuonError} `invalid_argument`, if it is Go Micro's JSON, but damaged.
+ */
+export function readMessage(
+  received: Pick<Msg, "subject" | "data" | "headers">,
+): Delivered {
+  const { subject, data } = received;
+  const unwrapped = unwrap(data);
+  if (unwrapped !== undefined) return unwrapped;
+  const { [KEY]: key, ...header } = headerOf(received);
+  if (!Object.keys(header).some((name) => name.toLowerCase() === "content-type")) {
+    header["Content-Type"] = "application/json";
+  }
+  if (header["Micro-Topic"] === undefined) header["Micro-Topic"] = subject;
+  return {
+    message: { id: header["Micro-Id"] ?? "", header, body: data, ...key !== undefined && { key } },
+    history: NEW,
+  };
+}
+
+/** Reads Go Micro's JSON. Returns `undefined` for any other message. */
+function unwrap(data: Uint8Array): Delivered | undefined {
+  if (!ENVELOPE.every((byte, i) => data[i] === byte)) return undefined;
+  try {
+    const delivered = decodeMessage(data);
+    return "Micro-Topic" in delivered.message.header || !isOtherJson(data) ? delivered : undefined;
+  } catch (error) {
+    if (isOtherJson(data)) return undefined;
+    throw error;
+  }
+}
+
+/** Whether a message is an event of another program whose first field happens to be `Header`. */
+function isOtherJson(data: Uint8Array): boolean {
+  try {
+    const { Header: _header, Body, ...others } = JSON.parse(text(data));
+    return Object.keys(others).length > 0 || typeof (Body ?? "") !== "string";
+  } catch {
+    return false;
+  }
+}
+
+function headerOf(received: Pick<Msg, "data" | "headers">): Record<string, string> {
+  const header: Record<string, string> = {};
+  for (const [name, [value]] of received.headers ?? []) {
+    if (name === "__proto__" || name.startsWith("Nats-")) continue;
+    header[name] = value!.includes("\ufffd") ? exactValue(received, name) ?? value! : value!;
+  }
+  return header;
+}
+
+/**
+ * Returns a header in which the package has replaced bytes that are no UTF-8. The package has the original bytes only in a
+ * private field, which a message of JetStream keeps under `msg`.
+ */
+function exactValue(received: Pick<Msg, "data">, name: string): string | undefined {
+  const whole: Uint8Array | undefined = (Object(received).msg ?? received)._rdata;
+  const head = whole?.subarray(0, whole.length - received.data.length) ?? new Uint8Array();
+  const lines = Array.from(head, (byte) => String.fromCharCode(byte)).join("").split("\r\n");
+  const value = lines.find((line) => line.startsWith(`${name}:`))?.slice(name.length + 1).replace(/^ /, "");
+  return value && textOfBytes(Uint8Array.from(value, (character) => character.charCodeAt(0)));
+}

@@ -1,0 +1,54 @@
+/**
+ * Messages of the `nats` registry. They are those of Go Micro's, since v5.7.
+ * Source: go-micro `registry/nats/nats.go`.
+ *
+ * @module
+ */
+
+import { parseRecord, type ServiceRecord } from "../../../runtime/model/record.ts";
+import { compare } from "../../../runtime/model/record_set.ts";
+import { text, utf8 } from "../../../runtime/util/bytes.ts";
+
+/** Subject of queries. Every process responds with its own services. */
+export const QUERY = "micro.nats.query";
+/** Subject of changes. */
+export const CHANGES = "micro.nats.watch";
+
+/** The subjects of one namespace. */
+export type Subjects = Readonly<Record<"query" | "changes", string>>;
+
+/** Returns the subjects of a namespace. They begin as those of its events do, so that one permission covers both. */
+export function subjectsOf(namespace: string | undefined): Subjects {
+  const prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+  return { query: prefix + QUERY, changes: prefix + CHANGES };
+}
+
+/** What happened to the nodes of a record, or what a query asks for. */
+export type Action = "create" | "update" | "delete" | "get" | "list";
+
+/** A change, or a query. */
+export interface Result {
+  /** What happened, or what is asked for. */
+  readonly action: string;
+  /** The nodes, or a record that has only the name. `undefined` in a query for all services. */
+  readonly service: ServiceRecord | undefined;
+}
+
+/** Writes a change or a query. */
+export function encodeResult(action: Action, service: Partial<ServiceRecord> | null): Uint8Array {
+  return utf8(JSON.stringify({ Action: action, Service: service }));
+}
+
+/** @throws {TypeError} If it is neither a change nor a query. */
+export function decodeResult(data: Uint8Array): Result {
+  const { Action, Service } = JSON.parse(text(data)) as { Action?: unknown; Service?: unknown };
+  return {
+    action: String(Action),
+    service: Service === null || Service === undefined ? undefined : parseRecord(Service),
+  };
+}
+
+/** Returns the records sorted by key, so that equal lists are in the same order. */
+export function inOrder(records: ReadonlyMap<string, ServiceRecord>): ServiceRecord[] {
+  return [...records].sort(([a], [b]) => compare(a, b)).map(([, record]) => record);
+}

@@ -1,0 +1,78 @@
+/**
+ * Asks nsqlookupd which nsqd there are, and which have a topic.
+ *
+ * @module
+ */
+
+import { hostAndPort, type Server } from "../../../runtime/engine/address.ts";
+import { EngineError, reasonOf } from "../../../runtime/engine/errors.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+
+/** How long nsqlookupd may take to respond, in ms. */
+const TIMEOUT = 5_000;
+
+/** Options of {@link lookUp}. */
+export interface LookupOptions {
+  /** The nsqlookupd. */
+  readonly servers: readonly Server[];
+  /** Sends the requests. */
+  readonly fetch: typeof globalThis.fetch;
+  /** Clock. */
+  readonly clock: Clock;
+}
+
+/**
+ * Returns the nsqd that any nsqlookupd names, as they do not share what they know.
+ *
+ * @param topic The topic that they must have. `undefined`: all nsqd.
+ * @throws {EngineError} If there are some, and none responds.
+ */
+export async function lookUp(topic: string | undefined, options: LookupOptions): Promise<readonly Server[]> {
+  const results = await Promise.allSettled(options.servers.map((server) => ask(server, topic, options)));
+  const failed = results.filter((result) => result.status === "rejected");
+  if (failed.length === 0 || failed.length < results.length) {
+    return results.flatMap((result) => result.status === "fulfilled" ? result.value : []);
+  }
+  const { reason: cause } = failed[0]!;
+  const wanted = topic === undefined ? "the nsqd" : `"${topic}"`;
+  throw new EngineError("unreachable", `nsqlookupd cannot look up ${wanted}: ${reasonOf(cause)}`, {
+    engine: "NSQ",
+    servers: options.servers.map(hostAndPort).join(", "),
+    cause,
+  });
+}
+
+/**
+ * Returns all nsqd, in the same order for every process.
+ *
+ * @throws {EngineError} If no nsqlookupd responds, or they know no nsqd.
+ */
+export async function allNsqd(options: LookupOptions): Promise<readonly Server[]> {
+  const found = await lookUp(undefined, options);
+  if (found.length > 0) return found.toSorted((a, b) => hostAndPort(a) < hostAndPort(b) ? -1 : 1);
+  const servers = options.servers.map(hostAndPort).join(", ");
+  throw new EngineError("unreachable", "nsqlookupd knows no nsqd", { engine: "NSQ", servers });
+}
+
+async function ask(
+  server: Server,
+  topic: string | undefined,
+  { fetch, clock }: LookupOptions,
+): Promise<readonly Server[]> {
+  const late = new AbortController();
+  const timer = clock.after(TIMEOUT, () => late.abort(new Error("it does not respond")));
+  try {
+    const path = topic === undefined ? "nodes" : `lookup?topic=${topic}`;
+    const url = `http${server.secure ? "s" : ""}://${hostAndPort(server)}/${path}`;
+    const response = await fetch(url, { signal: late.signal });
+    const { producers, message } = Object(await response.json());
+    if (message === "TOPIC_NOT_FOUND") return [];
+    if (!Array.isArray(producers)) {
+      throw new Error(`it responds with status ${response.status}, and no producers`);
+    }
+    return producers.map(({ broadcast_address: host, tcp_port: port }) => ({ host, port, secure: false }))
+      .filter(({ host, port }) => typeof host === "string" && host !== "" && port > 0 && port < 65_536);
+  } finally {
+    timer.cancel();
+  }
+}

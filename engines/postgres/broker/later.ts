@@ -1,0 +1,170 @@
+/**
+ * Events for later in the `postgres` broker.
+ *
+ * @module
+ */
+
+import type { ScheduledState } from "../../../runtime/broker/broker.ts";
+import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import { countUpTo } from "../../../runtime/broker/pages.ts";
+import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
+import { untilBeat } from "../../../runtime/system/beat.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import type { Platform } from "../../../runtime/system/platform.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import { columnsOf, messageOf, type MessageRow, type Server } from "./server.ts";
+import { CHANNEL, languageOf, msOf, STEP, STEP_BYTES } from "./tables.ts";
+
+/** How often to look for events that other processes have added, in ms. */
+const LOOK = 1_000;
+/** Pause while another process moves events, in ms. */
+const BUSY = 100;
+
+/** A condition that makes batches for the topics in $1 run one after the other: they lock their rows in any order. */
+const IN_TURN =
+  `(SELECT count(pg_advisory_xact_lock(id)) FROM (SELECT DISTINCT muon_broker_lock_of('later ' || subject) AS id
+  FROM json_array_elements_text($1::text::json) subject ORDER BY 1) locks) > 0`;
+const ADD = `
+INSERT INTO muon_broker_later(topic, id, at, key, header, body)
+SELECT topic, id, coalesce(${msOf("statement_timestamp()")} + delay, at), key, header, decode(body, 'base64')
+FROM json_to_recordset($2::text::json) AS event(topic text, id text, at float8, delay float8, key text, header text, body text)
+WHERE ${IN_TURN}
+ON CONFLICT (topic, id) DO UPDATE
+  SET number = DEFAULT, at = excluded.at, key = excluded.key, header = excluded.header, body = excluded.body`;
+const CANCEL = `
+DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS event(topic text, id text)
+WHERE ${IN_TURN} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
+/** Whether an event is due before the next look. */
+const IS_DUE_SOON = `((SELECT min(at) FROM muon_broker_later) <= ${
+  msOf("clock_timestamp()")
+} + ${LOOK}) IS TRUE`;
+const MATCHING = `FROM muon_broker_later
+WHERE ($1::text IS NULL OR topic = $1) AND ($2::text IS NULL OR id = $2) ORDER BY at, number LIMIT $3`;
+const SIZES = `SELECT length(body) AS size ${MATCHING}`;
+const FIND = `SELECT topic, at, id, key, header, body ${MATCHING}`;
+const DELIVER_NOW = `
+UPDATE muon_broker_later SET at = least(at, ${
+  msOf("statement_timestamp()")
+}) WHERE topic = $1 AND id = $2 RETURNING id`;
+
+/** Identifies an event for later. */
+type Name = Readonly<Record<"topic" | "id", string>>;
+type Addition = Name & ReturnType<typeof columnsOf> & {
+  readonly at: number;
+  readonly delay: number | undefined;
+};
+/** A name alone cancels its event. */
+type Change = Addition | Name;
+
+/**
+ * Returns the statement that creates `muon_broker_release`. That moves events that are due to their topics, and returns
+ * the time until the next one in ms. One process does so at a time, so that they keep their order.
+ *
+ * @param schema The quoted name of its schema.
+ */
+export function laterSql(schema: string): string {
+  return `
+CREATE OR REPLACE FUNCTION muon_broker_release() RETURNS float8 ${languageOf(schema)} AS $$
+DECLARE
+  now float8 := ${msOf("clock_timestamp()")}; soonest float8 := (SELECT min(at) FROM muon_broker_later);
+  places tid[]; topics text[];
+BEGIN
+  IF (soonest <= now) IS NOT TRUE THEN RETURN soonest - now; END IF;
+  IF NOT pg_try_advisory_xact_lock(muon_broker_lock_of('')) THEN RETURN ${BUSY}; END IF;
+  SELECT array_agg(ctid), array_agg(DISTINCT topic) INTO places, topics FROM (
+    SELECT *, sum(bytes) OVER (ORDER BY at, number) - bytes AS before FROM (
+      SELECT ctid, topic, at, number, octet_length(body) AS bytes FROM muon_broker_later
+      WHERE at <= now ORDER BY at, number LIMIT ${STEP} FOR UPDATE SKIP LOCKED) due
+  ) counted WHERE before < ${STEP_BYTES};
+  IF places IS NULL THEN RETURN ${BUSY}; END IF;
+  PERFORM muon_broker_lock(topics);
+  WITH moved AS (DELETE FROM muon_broker_later WHERE ctid = ANY (places) RETURNING *)
+    INSERT INTO muon_broker_event(topic, id, key, header, body)
+    SELECT topic, id, key, header, body FROM moved ORDER BY at, number;
+  PERFORM pg_notify('${CHANNEL}', topic) FROM unnest(topics) topic;
+  RETURN 0;
+END $$;`;
+}
+
+/** Keeps events in a table of their own until they are due by the server's clock. */
+export function postgresSchedule(
+  server: Server,
+  { clock, platform }: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
+): ScheduleStore {
+  let isIdle = false;
+  const changes = new OrderedBatches<Change, boolean>({
+    platform,
+    most: STEP,
+    sizeOf: (change) =>
+      "at" in change ? (change.key?.length ?? 0) + change.header.length + change.body.length : 0,
+    send: (batch) => applyChanges(server, batch),
+  });
+  return {
+    async add(topic, message, { at, delay, signal }) {
+      await untilAborted(changes.add({ ...columnsOf(message), topic, at, delay }, signal), signal);
+    },
+
+    cancel: async (topic, id) => !id.includes("\0") && await changes.add({ topic, id: id.toWellFormed() }),
+
+    async findScheduled({ topic = null, id = null, limit, bytes }) {
+      const sizes = await server.query<{ size: number }>(SIZES, [topic, id, limit]);
+      const count = countUpTo(sizes.map(({ size }) => size), bytes);
+      const rows = await server.query<MessageRow & { topic: string; at: number }>(FIND, [topic, id, count]);
+      return rows.map((row) => ({ topic: row.topic, at: row.at, message: messageOf(row) }));
+    },
+
+    deliverNow: async (topic, id) => (await server.query(DELIVER_NOW, [topic, id])).length > 0,
+
+    async release(signal) {
+      // The members' connections ask, as they do for the other polls.
+      if (isIdle && !await server.members.run((session) => session.mayHold(IS_DUE_SOON, []), { signal })) {
+        return untilBeat(clock, LOOK);
+      }
+      const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {
+        signal,
+      });
+      const wait = row!.wait ?? Infinity;
+      isIdle = wait > LOOK;
+      return Math.min(untilBeat(clock, LOOK), wait);
+    },
+
+    list: async () => [
+      ...await server.query<ScheduledState>(
+        "SELECT topic, count(*)::int, min(at) AS next FROM muon_broker_later GROUP BY topic ORDER BY topic",
+      ),
+    ],
+  };
+}
+
+/**
+ * Stores what remains of some changes if they are made in order. Returns a function that tells whether a cancellation has
+ * found its event.
+ */
+async function applyChanges(
+  server: Server,
+  changes: readonly Change[],
+): Promise<(change: Change) => boolean> {
+  const keyOf = ({ topic, id }: Name): string => `${topic} ${id}`;
+  const write = async (statement: string, rows: readonly Change[]): Promise<Name[]> => {
+    if (rows.length === 0) return [];
+    const parameters = [JSON.stringify([...new Set(rows.map(({ topic }) => topic))]), JSON.stringify(rows)];
+    // The best plan for a cancellation depends on the size of the table.
+    const method = statement === ADD ? "prepared" : "query";
+    return await server.publisher.run((session) => session[method]<Name>(statement, parameters), {
+      writes: true,
+      sends: parameters[1]!.length,
+    });
+  };
+  const deleted = new Set((await write(CANCEL, changes.filter((change) => !("at" in change)))).map(keyOf));
+  const additions = new Map<string, Addition>();
+  const found = new Set<Change>();
+  for (const change of changes) {
+    const key = keyOf(change);
+    const wasStored = deleted.delete(key);
+    const wasAdded = additions.delete(key);
+    if ("at" in change) additions.set(key, change);
+    else if (wasStored || wasAdded) found.add(change);
+  }
+  await write(ADD, [...additions.values()]);
+  return (change) => found.has(change);
+}

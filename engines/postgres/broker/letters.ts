@@ -1,0 +1,72 @@
+/**
+ * The dead letters of the `postgres` broker.
+ *
+ * @module
+ */
+
+import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
+import { messageOf, type MessageRow, type Server } from "./server.ts";
+import { msOf, STEP_BYTES } from "./tables.ts";
+
+const PAGE = `
+SELECT * FROM (
+  SELECT d.id AS number, topic, name, attempts, reason, ${msOf("d.time")} AS time, e.id, key, header, body,
+    sum(octet_length(body)) OVER (ORDER BY d.id) - octet_length(body) AS before
+  FROM muon_broker_dead d JOIN muon_broker_event e USING (topic, position) WHERE d.id > $1::bigint ORDER BY d.id LIMIT 256
+) letters WHERE before < ${STEP_BYTES} ORDER BY number`;
+
+interface Row extends MessageRow, Readonly<Record<"number" | "topic" | "reason", string>> {
+  readonly name: string | null;
+  readonly attempts: number;
+  readonly time: number;
+}
+
+/** Dead letters that are rows. Retention leaves their events alone. */
+export class PostgresLetters implements LetterStore {
+  size = 0;
+  readonly #server: Server;
+
+  constructor(server: Server) {
+    this.#server = server;
+  }
+
+  refreshSize(): Promise<void> {
+    return this.count();
+  }
+
+  /** Counts the letters, as other processes change them, too. */
+  async count(): Promise<void> {
+    const [row] = await this.#server.query<{ count: string }>("SELECT count(*) FROM muon_broker_dead");
+    this.size = Number(row!.count);
+  }
+
+  async *list(): AsyncGenerator<StoredLetter, void> {
+    for (let after = "0";;) {
+      const rows = await this.#server.query<Row>(PAGE, [after]);
+      if (rows.length === 0) return await this.count();
+      for (const row of rows) {
+        const { topic, name, attempts, reason, time } = row;
+        const letter = { topic, queue: name ?? undefined, message: messageOf(row), attempts, reason, time };
+        yield { id: after = row.number, letter };
+      }
+    }
+  }
+
+  async remove(id: string): Promise<boolean> {
+    const rows = await this.#server.query("DELETE FROM muon_broker_dead WHERE id = $1 RETURNING id", [id], {
+      writes: true,
+    });
+    this.size = Math.max(0, this.size - rows.length);
+    return rows.length > 0;
+  }
+
+  async redrive(id: string): Promise<"delivered" | "missing" | "closed"> {
+    const [row] = await this.#server.query<{ result: "delivered" | "missing" | "closed" }>(
+      "SELECT muon_broker_redrive($1) AS result",
+      [id],
+      { writes: true },
+    );
+    if (row!.result === "delivered") this.size = Math.max(0, this.size - 1);
+    return row!.result;
+  }
+}

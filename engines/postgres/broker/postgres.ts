@@ -1,0 +1,191 @@
+/**
+ * The `postgres` broker. It stores events in tables, for all hosts that reach the database.
+ *
+ * @module
+ */
+
+import { loadPostgres } from "../client/postgres.ts";
+import { readPostgresAddress } from "../client/address.ts";
+import { schemaOf } from "../client/place.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { type Logger, SILENT } from "../../../runtime/system/log.ts";
+import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import type { Broker, DeadLetters, QueueState, RetryPolicy } from "../../../runtime/broker/broker.ts";
+import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
+import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
+import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import { readTopic } from "./history.ts";
+import { postgresSchedule } from "./later.ts";
+import { PostgresLetters } from "./letters.ts";
+import { joinQueue } from "./member.ts";
+import { BrokerSchema } from "./schema.ts";
+import { columnsOf, Server } from "./server.ts";
+import { Sweeper } from "./sweeper.ts";
+import { msOf, STEP } from "./tables.ts";
+
+/** Largest body, in bytes. */
+const MAX_MESSAGE = 64 * 2 ** 20;
+/** Longest name of a queue, in characters. It must fit into an index. */
+const MAX_QUEUE = 400;
+
+const APPEND = "SELECT muon_broker_append($1::text::jsonb, $2::text::json) AS receivers";
+const QUEUES = `
+SELECT q.topic, q.name AS queue, (begun.count + others.count)::float8 AS waiting,
+  (SELECT count(*)::int FROM muon_broker_member WHERE queue = q.id AND until > now()) AS members,
+  (SELECT ${
+  msOf("time")
+} FROM muon_broker_event WHERE topic = q.topic AND position = least(begun.min, others.min)) AS oldest
+FROM muon_broker_queue q,
+  LATERAL (SELECT count(*), min(position) FROM muon_broker_work WHERE queue = q.id) begun,
+  LATERAL (SELECT count(*), min(position) FROM muon_broker_event WHERE topic = q.topic AND position > q.next) others
+WHERE q.name IS NOT NULL ORDER BY q.topic, q.name`;
+
+/** Options of {@link createPostgresBroker}. */
+export interface PostgresBrokerOptions {
+  /** The database, as a URL for `psql`. @default {as `PGHOST` and the other variables of `psql` say} */
+  readonly address?: string | undefined;
+  /** Keeps its tables in the schema `muon_NAMESPACE`. @default {none} */
+  readonly namespace?: string | undefined;
+  /** Certificates, if the address names none. @default {the system's authorities, no client certificate} */
+  readonly tls?: DialTlsOptions | undefined;
+  /** Clock, random numbers and the platform. */
+  readonly system: Pick<System, "clock" | "random" | "platform">;
+  /** Logs each dead letter, and errors of the server. @default {SILENT} */
+  readonly log?: Logger;
+  /**
+   * How long the events of its topics can be read, in ms. Events that a queue has not handled are kept.
+   *
+   * @default {as stored with the topic, or 7 days}
+   */
+  readonly retention?: number | undefined;
+  /** How long the events of a process that stands still stay reserved for it, in ms. @default {5000} */
+  readonly lease?: number | undefined;
+  /** Default retry policy of subscriptions. @default {STORED_RETRY} */
+  readonly retry?: Partial<RetryPolicy>;
+  /** Maximum size of a message, in bytes. @default {64 MiB} */
+  readonly maxMessage?: number;
+}
+
+/** A broker that stores events in PostgreSQL. */
+export interface PostgresBroker extends Broker {
+  /** The dead letters of all processes. */
+  readonly deadLetters: DeadLetters;
+}
+
+type Outgoing = ReturnType<typeof columnsOf> & { readonly topic: string };
+
+/**
+ * Connects to PostgreSQL, and creates the broker's tables if they are missing.
+ *
+ * `publish` resolves when the event is committed. A queue receives every event since its first subscription. Events with
+ * the same key are handled one after the other.
+ *
+ * @throws {MuonError} `unavailable`, if the server cannot be reached; `failed_precondition`, if it refuses the login, or
+ * cannot serve as a broker.
+ *
+ * @example
+ * ```ts
+ * await using broker = await createPostgresBroker({ system, address: "postgres://shop@db/shop" });
+ * await broker.subscribe("order.placed", ({ message }) => mail(message), { queue: "mailer" });
+ * ```
+ */
+export async function createPostgresBroker(options: PostgresBrokerOptions): Promise<PostgresBroker> {
+  const { system, namespace, tls, log = SILENT, retention, retry, maxMessage = MAX_MESSAGE } = options;
+  const { clock, platform } = system;
+  const lease = checkLease(options.lease);
+  if (retention !== undefined) checkRetention(retention);
+  const schema = schemaOf(namespace);
+  const postgres = await loadPostgres();
+  const address = await readPostgresAddress(options.address ?? "", { platform, tls, schema });
+  const tables = new BrokerSchema({ schema, servers: address.servers.length, log });
+  const server = new Server({ postgres, address, prepare: (session) => tables.prepare(session), clock, log });
+  const letters = new PostgresLetters(server);
+  const sweeper = new Sweeper(server, { letters, retention, clock, log });
+  await letters.count().catch(async (error) => {
+    await server[Symbol.asyncDispose]();
+    throw error;
+  });
+
+  const outgoing = new OrderedBatches<Outgoing, number>({
+    platform,
+    most: STEP,
+    sizeOf: ({ key, header, body }) => (key?.length ?? 0) + header.length + body.length,
+    async send(events) {
+      const topics = [...new Set(events.map(({ topic }) => topic))];
+      await Promise.all(topics.map((topic) => sweeper.retain(topic, "publisher")));
+      const json = JSON.stringify(
+        events.map((event) => ({ ...event, topic: topics.indexOf(event.topic) + 1 })),
+      );
+      const rows = await server.publisher.run((session) => {
+        const appending = session.prepared<{ receivers: number }>(APPEND, [JSON.stringify(topics), json]);
+        server.announce(session, topics);
+        return appending;
+      }, { writes: true, sends: json.length });
+      return ({ topic }) => rows[topics.indexOf(topic)]!.receivers;
+    },
+  });
+
+  return createBroker({
+    name: "postgres",
+    can: BROKER_ABILITIES.postgres!,
+    namespace,
+    address: `${address.servers.map(({ text }) => text).join()}/${address.database ?? ""}`,
+    letters,
+    schedule: postgresSchedule(server, system),
+    checkTopic(topic) {
+      if (!topic.isWellFormed()) {
+        throw new TypeError(`The topic ${JSON.stringify(topic)} is no valid Unicode`);
+      }
+    },
+    publish: (topic, message, { signal }) =>
+      untilAborted(outgoing.add({ ...columnsOf(message), topic }, signal), signal),
+    publishAll(messages, { signal }) {
+      const events = messages.map(({ topic, message }) => ({ ...columnsOf(message), topic }));
+      return untilAborted(Promise.all(events.map((event) => outgoing.add(event, signal))), signal);
+    },
+
+    async join(topic, join) {
+      const { queue = "" } = join;
+      if (queue.length > MAX_QUEUE || queue.includes("\0")) {
+        throw new TypeError(`The name of a queue must have at most ${MAX_QUEUE} characters, and no U+0000`);
+      }
+      await sweeper.retain(topic, "subscriber");
+      const buried = (count: number): void => void (letters.size += count);
+      return await joinQueue(server, { ...join, topic, lease, system, log, buried });
+    },
+
+    read: (topic, read) => readTopic(server, topic, read),
+    queues: async () =>
+      (await server.query<QueueState>(QUEUES)).map((row) => ({ ...row, oldest: row.oldest ?? undefined })),
+    async deleteQueue(topic, queue) {
+      await server.query("DELETE FROM muon_broker_queue WHERE topic = $1 AND name = $2", [topic, queue]);
+    },
+
+    async [Symbol.asyncDispose]() {
+      sweeper[Symbol.dispose]();
+      await server[Symbol.asyncDispose]();
+    },
+  }, { system, log, retry, limits: { maxMessage: Math.min(maxMessage, MAX_MESSAGE) } }) as PostgresBroker;
+}
+
+/** The plugin for `--broker postgres`. The address is a URL for `psql`. */
+export default definePlugin({
+  kind: "broker",
+  name: "postgres",
+  namespaces: true,
+  flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
+  create: ({ address, namespace, options, system, log, limits, tls }) =>
+    createPostgresBroker({
+      address,
+      namespace,
+      tls,
+      system,
+      log,
+      maxMessage: limits.maxMessage,
+      retention: options.broker_retention,
+      lease: options.broker_lease,
+    }),
+});

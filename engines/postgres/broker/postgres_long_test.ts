@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import {
+  messageOf,
+  testBroker,
+  testBrokerBacklog,
+  testBrokerOutages,
+} from "../../../testing/conformance/broker.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
+import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { serverOrSkip } from "../../../tests/support/server.ts";
+import { without } from "../../../tools/programs.ts";
+import { startCluster } from "../../../tools/servers/clusters.ts";
+import { enableTls, psql } from "../../../tools/servers/postgres.ts";
+import { startServer } from "../../../tools/servers/server.ts";
+import { open, postgresHarness } from "../test_support/brokers.ts";
+
+const { skip, url } = await serverOrSkip("postgres");
+const suite = { name: "postgres", skip, create: (settings) => postgresHarness(url, settings) };
+
+testBrokerBacklog(suite, 100_000);
+testBrokerOutages(suite);
+
+const withoutPooler = without("postgres", "pgbouncer");
+const pooler = withoutPooler ? undefined : await startCluster("postgres-pgbouncer");
+after(() => pooler?.[Symbol.asyncDispose]());
+testBroker({
+  name: "postgres behind PgBouncer",
+  skip: withoutPooler,
+  bounded: false,
+  create: (settings) => postgresHarness(pooler.url, settings),
+});
+
+for (const fault of ["dies", "falls silent"]) {
+  test(`no event is lost or overtaken if the primary ${fault}, and a synchronous standby takes over`, {
+    skip,
+  }, async () => {
+    await using cluster = await startCluster("postgres-standby");
+    const [primary, standby] = cluster.members;
+    const link = await breakableLink(primary.port);
+    using _ = { [Symbol.dispose]: link.kill };
+    await using broker = await open(cluster.url.replace(primary.address, link.address));
+    await assert.rejects(open(standby.url), /takes no writes/);
+    const got = new Set();
+    await broker.subscribe("t", ({ message }) => void got.add(Number(message.id)), { queue: "q" });
+    for (let id = 0; id < 600; id++) {
+      if (id === 300) {
+        void Promise.resolve(fault === "dies" ? primary.kill() : link.freeze()).then(() =>
+          psql(standby, "SELECT pg_promote()")
+        );
+      }
+      await until(() =>
+        broker.publish("t", { ...messageOf(`${id}`), key: "k" }).then(() => true, () => false)
+      );
+    }
+    await until(() => got.size === 600);
+    assert.deepEqual([...got], [...Array(600).keys()]);
+  });
+}
+
+test("TLS and a password are checked", { skip }, async () => {
+  await using server = await startServer("postgres");
+  psql(server, "ALTER ROLE postgres PASSWORD 'right'");
+  writeFileSync(
+    join(server.setup.folder, "data/pg_hba.conf"),
+    "hostssl all all 127.0.0.1/32 scram-sha-256\n",
+  );
+  enableTls(server, { cert: SERVER_CERT, key: SERVER_KEY });
+  await server.restart();
+  const login = (password) => `${server.url.replace("@", `:${password}@`)}?sslmode=verify-full`;
+  const tls = { ca: CA_CERT };
+  await using broker = await open(login("right"), { tls });
+  assert.equal((await broker.publish("t", messageOf("1"))).accepted, 0);
+  await assert.rejects(open(login("right")), { status: "failed_precondition", message: /certificate/ });
+  await assert.rejects(open(login("guess"), { tls }), /^(?!.*guess).*password authentication failed/);
+});

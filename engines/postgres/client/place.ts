@@ -1,0 +1,134 @@
+/**
+ * Finds the schema in which muon keeps its tables in PostgreSQL.
+ *
+ * @module
+ */
+
+import { creationAdvice, EngineError, MissingTablesError } from "../../../runtime/engine/errors.ts";
+import type { PostgresSession } from "./postgres.ts";
+
+/** Makes processes change the schema one after another: `IF NOT EXISTS` alone fails in a race. The number is "muon". */
+export const SCHEMA_LOCK = "SELECT pg_advisory_xact_lock(1836412782)";
+
+/** Options of {@link findPlace}. */
+export interface PlaceOptions {
+  /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
+  readonly schema?: string | undefined;
+  /** Two tables that must both exist. A role that uses them may read the first. */
+  readonly tables: readonly [string, string];
+  /** The number of servers in the address. */
+  readonly servers: number;
+  /** What the tables are, as `muon sql` names it: `store`. */
+  readonly what: string;
+  /** For warnings: what they hold, such as `writes and locks`. */
+  readonly holds: string;
+}
+
+/** Where tables are, or belong. */
+export interface Place {
+  /** The quoted name of the schema. */
+  readonly schema: string;
+  /** Whether it has the tables. */
+  readonly exists: boolean;
+  /** What the operator should know of the set-up. */
+  readonly warnings: readonly string[];
+}
+
+/** `found`: the schema of the tables that a name without a schema finds. */
+const PLACE = `
+SELECT quote_ident(current_schema()) AS first, current_setting('search_path') AS path,
+  (SELECT relnamespace::regnamespace::text FROM pg_class
+    WHERE oid = to_regclass($1::text) AND to_regclass($2::text) IS NOT NULL) AS found,
+  has_table_privilege(to_regclass($1::text), 'SELECT') AS readable, current_schema() AS name,
+  current_setting('fsync') = 'off' OR current_setting('synchronous_commit') = 'off' AS volatile,
+  current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local' AS alone`;
+
+interface Found
+  extends
+    Readonly<Record<"first" | "found" | "name", string | null>>,
+    Readonly<Record<"readable" | "volatile" | "alone", boolean>> {
+  readonly path: string;
+}
+
+/** Returns the schema of a namespace. */
+export function schemaOf(namespace: string | undefined): string | undefined {
+  return namespace && `muon_${namespace.replaceAll("-", "_")}`;
+}
+
+/**
+ * Looks for tables in the first schema of the search path. It needs no right to create anything if they exist.
+ *
+ * @throws {MuonError} `failed_precondition`, if that schema is missing, or is not that of the namespace.
+ */
+export async function findPlace(session: PostgresSession, options: PlaceOptions): Promise<Place> {
+  const { tables, servers, what, holds } = options;
+  if (options.schema !== undefined) await prepareSchema(session, options.schema, what);
+  const [place] = await session.query<Found>(PLACE, tables);
+  const { first, found, name, path, readable, volatile, alone } = place!;
+  const wanted = firstOf(path);
+  if (first === null || wanted !== "$user" && wanted !== name) {
+    // PostgreSQL would go on to the next schema, which may belong to another environment.
+    const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
+    const advice = creationAdvice(what, "postgres", wanted === "$user" ? "public" : wanted);
+    throw refusal(session, `${reason}. ${advice}. The role also needs USAGE on the schema`);
+  }
+  // By default, a role's own schema comes first. That is no wish to leave the tables that it was given rights on.
+  const schema = wanted === "$user" && readable ? found ?? first : first;
+  const warnings = [
+    found !== null && schema !== found &&
+    `the schema ${schema} gets a ${what} of its own; that in ${found} is not used`,
+    volatile && `fsync or synchronous_commit is off: a crash can lose confirmed ${holds}`,
+    servers > 1 && alone && `no standby is synchronous: a failover can lose confirmed ${holds}`,
+  ];
+  return {
+    schema,
+    exists: schema === found,
+    warnings: warnings.filter((warning) => typeof warning === "string"),
+  };
+}
+
+/** Returns the error for a server whose set-up does not do. */
+export function refusal({ server }: PostgresSession, reason: string): EngineError {
+  return new EngineError("refused", reason, { engine: "PostgreSQL", servers: server });
+}
+
+/** Returns the error of a statement that creates tables, with advice if the role lacks the privilege. */
+export function explainDenial(
+  { server }: PostgresSession,
+  cause: unknown,
+  { part, schema }: Readonly<Record<"part" | "schema", string>>,
+): unknown {
+  if (Object(cause).code !== "42501") return cause;
+  return new MissingTablesError(creationAdvice(part, "postgres", schema), {
+    engine: "PostgreSQL",
+    servers: server,
+    cause,
+  });
+}
+
+async function prepareSchema(session: PostgresSession, schema: string, part: string): Promise<void> {
+  const [found] = await session.query<{ path: string; missing: boolean }>(
+    "SELECT current_setting('search_path') AS path, to_regnamespace($1::text) IS NULL AS missing",
+    [schema],
+  );
+  if (firstOf(found!.path) !== schema) {
+    throw refusal(
+      session,
+      `the namespace needs the schema ${schema}, and the search path is ${found!.path}. Leave it out of ` +
+        `the URL. Behind a pooler, run: ALTER ROLE name SET search_path = ${schema}`,
+    );
+  }
+  if (!found!.missing) return;
+  await session.query(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
+    if (error?.code !== "42501") throw error;
+    throw new MissingTablesError(
+      `${creationAdvice(part, "postgres", schema)}, or: CREATE SCHEMA ${schema} AUTHORIZATION role`,
+      { engine: "PostgreSQL", servers: session.server, cause: error },
+    );
+  });
+}
+
+function firstOf(searchPath: string): string {
+  const [, quoted, bare = ""] = /^\s*(?:"((?:[^"]|"")*)"|([^,\s]*))/.exec(searchPath)!;
+  return quoted?.replaceAll('""', '"') ?? bare.toLowerCase();
+}

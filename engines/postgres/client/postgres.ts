@@ -1,0 +1,368 @@
+/**
+ * Connections to PostgreSQL, with the package `postgres`: to the primary among several servers, or through a pooler.
+ *
+ * @module
+ */
+
+import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
+import { PendingWork } from "../../../runtime/engine/pending_work.ts";
+import type { TransferOptions } from "../../../runtime/engine/silence.ts";
+import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { redact } from "../../../runtime/system/log.ts";
+import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import type { PostgresAddress, PostgresServer } from "./address.ts";
+import { type Condition, PostgresPolls } from "./polls.ts";
+import { type Postgres, PostgresClient, TOO_MANY_CONNECTIONS } from "./pool.ts";
+
+export type { Postgres };
+
+/** How long a query waits for a connection, in ms. Less than an operation does, so that its error has the cause. */
+const PATIENCE = 4_000;
+/** Pause before the next attempt to connect, and before the next server is tried beside a silent one, in ms. */
+const RETRY = 200;
+/** How long the server may be silent before the connections count as lost, in ms. */
+const SILENCE = 10_000;
+/** How much longer than the package muon waits for a connection, in ms. The package's error has the cause. */
+const GRACE = 500;
+
+/** Connections to one server. */
+export interface PostgresSession {
+  /** Its server, as `host:port`. */
+  readonly server: string;
+  /** Whether statements may run in different sessions, as behind PgBouncer. */
+  readonly pooled: boolean;
+  /** Whether the server takes no writes. */
+  readonly readOnly: boolean;
+  /** Runs a statement. Without parameters, it may be several, which are one transaction. */
+  query<Row>(statement: string, parameters?: readonly unknown[]): Promise<Row[]>;
+  /** As `query`, for a statement that is used often, and whose best plan is the same for all parameters. */
+  prepared<Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]>;
+  /**
+   * For a poll: resolves with `false` if a condition is false, so that the poll's own statement would find nothing. It waits
+   * some ms for other polls, and asks for all in one statement. Never rejects.
+   */
+  mayHold(...condition: Condition): Promise<boolean>;
+  /** Calls back with each notification, and without one if some may have been missed. Not if it is `pooled` or `readOnly`. */
+  listen(channel: string, notified: (payload?: string) => void): Promise<unknown>;
+}
+
+/** Options of {@link PostgresLink}. */
+export interface PostgresOptions<State> {
+  /** The package. */
+  readonly postgres: Postgres;
+  /** The servers. */
+  readonly address: PostgresAddress;
+  /** Maximum number of connections. */
+  readonly connections: number;
+  /** Options of the package that replace those of the address. @default {none} */
+  readonly settings?: Readonly<Record<string, unknown>>;
+  /** Clock. */
+  readonly clock: Clock;
+  /** Runs before the first work, and again after a connection has closed. Its result is passed to the work. */
+  readonly prepare: (session: PostgresSession) => Promise<State>;
+  /** Called after the connections were dropped. @default {nothing} */
+  readonly dropped?: () => void;
+}
+
+/** Options of {@link PostgresLink.run}. */
+export interface RunOptions extends TransferOptions {
+  /** Ends the wait. */
+  readonly signal?: AbortSignal | undefined;
+  /** Whether the work must not be repeated if the server may have performed it. @default {false} */
+  readonly writes?: boolean;
+  /** How long the server may be silent after earlier work has ended, in ms. @default {10_000} */
+  readonly timeout?: number;
+}
+
+interface Pool<State> {
+  /** Every client that was created for it. */
+  readonly opened: Set<PostgresClient>;
+  /** Its work that has not ended. */
+  readonly pending: PendingWork;
+  session?: Promise<PostgresSession>;
+  state?: Promise<State> | undefined;
+}
+
+/**
+ * Loads the package.
+ *
+ * @throws {StartError} If it is not installed.
+ */
+export async function loadPostgres(): Promise<Postgres> {
+  const load = async () => {
+    try {
+      return await import("postgres");
+    } catch (error) {
+      rethrow(error);
+    }
+  };
+  return (await loadPackage<{ default: Postgres }>("postgres", { neededBy: "PostgreSQL", load })).default;
+}
+
+/** A pool of connections. It is replaced after a connection fails, so that no query waits in it for the server. */
+export class PostgresLink<State> implements AsyncDisposable {
+  readonly #options: PostgresOptions<State>;
+  readonly #servers: string;
+  #pool: Pool<State> | undefined;
+  #closed = false;
+
+  /** Does not connect yet. */
+  constructor(options: PostgresOptions<State>) {
+    this.#options = options;
+    this.#servers = options.address.servers.map(({ text }) => text).join(", ");
+  }
+
+  /**
+   * Runs queries. Waits for a connection.
+   *
+   * @throws {MuonError} `unavailable`, if there is no connection. Errors of the server with a status that fits.
+   */
+  async run<T>(
+    work: (session: PostgresSession, state: State) => Promise<T>,
+    { signal, writes = false, timeout = SILENCE, sends, progressed }: RunOptions = {},
+  ): Promise<T> {
+    const { clock, address, prepare } = this.#options;
+    const until = clock.now() + PATIENCE;
+    for (;; await sleep(clock, RETRY, { signal })) {
+      if (this.#closed) {
+        throw new MuonError("canceled", `The connection to PostgreSQL at ${this.#servers} is closed`, {
+          id: "muon.postgresql",
+        });
+      }
+      const pool = this.#pool ??= createPool<State>(clock);
+      let sent = false;
+      try {
+        pool.session ??= this.#guard(
+          pool,
+          this.#connect(pool),
+          { timeout: address.timeout + GRACE + RETRY * (address.servers.length - 1) },
+        );
+        pool.state ??= pool.session.then((session) =>
+          this.#guard(pool, prepare(session), { timeout: address.timeout + GRACE })
+        );
+        const state = await untilAborted(pool.state, signal);
+        const session = await pool.session;
+        sent = true;
+        return await untilAborted(
+          this.#guard(pool, work(session, state), { timeout, sends, progressed }),
+          signal,
+        );
+      } catch (cause) {
+        signal?.throwIfAborted();
+        if (!sent) {
+          pool.state = undefined;
+          if (pool.opened.size === 0 || !KEEPS_CONNECTIONS.includes(codeOf(cause))) void this.#drop(pool);
+        }
+        if (cause instanceof MuonError) throw cause;
+        const failure = failureOf(cause);
+        const unknown = writes && sent && failure === "unreachable" && !NOT_PERFORMED.test(codeOf(cause));
+        if (failure === "unreachable" && !unknown && clock.now() < until) continue;
+        throw this.error(unknown ? "unknown" : failure, reasonOf(cause), cause);
+      }
+    }
+  }
+
+  /** Returns an error that names the servers. Without a failure, its status is `internal`. */
+  error(failure: Failure | undefined, reason: string, cause?: unknown): MuonError {
+    return failure === undefined
+      ? new MuonError("internal", `PostgreSQL at ${this.#servers}: ${reason}`, {
+        id: "muon.postgresql",
+        cause,
+      })
+      : new EngineError(failure, reason, { engine: "PostgreSQL", servers: this.#servers, cause });
+  }
+
+  /** Makes the next work prepare again. */
+  forget(): void {
+    if (this.#pool !== undefined) this.#pool.state = undefined;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closed = true;
+    if (this.#pool !== undefined) await this.#drop(this.#pool);
+  }
+
+  /** Tries the servers in order. One that is silent delays the next only briefly. */
+  async #connect(pool: Pool<State>): Promise<PostgresSession> {
+    const { address: { servers }, clock } = this.#options;
+    const attempts: Promise<{ readonly client: PostgresClient; readonly session: PostgresSession }>[] = [];
+    let found = false;
+    for (const server of servers) {
+      if (found || this.#pool !== pool) break;
+      const attempt = this.#open(pool, server);
+      attempts.push(attempt);
+      if (attempts.length === servers.length) break;
+      await Promise.race([attempt.then(() => found = true, () => {}), sleep(clock, RETRY)]);
+    }
+    const { client, session } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
+      // A refused login says more than that another server is down.
+      throw errors.find((error) => failureOf(error) !== "unreachable") ?? errors[0];
+    });
+    for (const other of pool.opened) {
+      if (other !== client && pool.opened.delete(other)) void other.close();
+    }
+    return session;
+  }
+
+  async #open(
+    pool: Pool<State>,
+    server: PostgresServer,
+    attempt = 0,
+  ): Promise<{ readonly client: PostgresClient; readonly session: PostgresSession }> {
+    const { postgres, address, connections, clock, settings } = this.#options;
+    const login = server.attempts[attempt]!;
+    const client = new PostgresClient({
+      postgres,
+      server: server.text,
+      settings: { ...login, pass: login.pass && (() => login.pass), ...settings },
+      reload: server.reload,
+      connections,
+      clock,
+      // The package keeps a query while it reconnects. That query must be the check, not a write that may time out.
+      onClose: (): unknown => pool.opened.has(client) && (pool.state = undefined),
+    });
+    pool.opened.add(client);
+    try {
+      const result = await client.query<{ pid: number; only: string }>(
+        "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only",
+        [],
+        false,
+      );
+      const readOnly = result[0]!.only === "on";
+      const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
+      if (wanted === (readOnly ? "primary" : "standby")) throw new Error(`${server.text} is not a ${wanted}`);
+      // A pooler makes up the process id that it tells a client.
+      const pooled = address.pooled || result[0]!.pid !== result.state.pid;
+      // PgBouncer loses the response to a statement that is sent behind another on one connection.
+      const inTurn = pooled ? turns(() => client.max) : undefined;
+      const run = (prepare: boolean) => <Row>(statement: string, parameters: readonly unknown[] = []) => {
+        const send = () => client.query<Row>(statement, parameters, prepare);
+        return inTurn?.(send) ?? send();
+      };
+      const listen: PostgresSession["listen"] = (channel, notified) => client.listen(channel, notified);
+      const query = run(false);
+      const own = new PostgresPolls(clock);
+      const { user, database, connection } = login;
+      const shared = PostgresPolls.shared(clock, JSON.stringify([server.text, user, database, connection]));
+      // Behind a pooler, the store and the broker both poll often. The other's table may be locked, which must not block
+      // the only connection.
+      const mayHold: PostgresSession["mayHold"] = (...condition) =>
+        (pooled && client.max > 1 ? shared : own).mayHold(condition, query);
+      return {
+        client,
+        session: { server: server.text, pooled, readOnly, query, prepared: run(!pooled), mayHold, listen },
+      };
+    } catch (error) {
+      const isWanted = pool.opened.delete(client);
+      void client.close();
+      // pg_hba.conf can allow a user only with TLS, or only without.
+      if (!isWanted || codeOf(error) !== "28000" || attempt + 1 === server.attempts.length) throw error;
+      return await this.#open(pool, server, attempt + 1).catch((second) => {
+        throw failureOf(second) === "unreachable" ? error : second;
+      });
+    }
+  }
+
+  /** Drops the pool if a connection fails or stays silent, even if the caller no longer waits. */
+  #guard<T>(
+    pool: Pool<State>,
+    response: Promise<T>,
+    { timeout, sends, progressed }: TransferOptions & { readonly timeout: number },
+  ): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const fail = (error: unknown): void => {
+        pool.pending.delete(work);
+        const isLost = !(error instanceof MuonError) && failureOf(error) === "unreachable";
+        if (isLost && !KEEPS_CONNECTIONS.includes(codeOf(error))) void this.#drop(pool);
+        reject(error);
+      };
+      const work = { timeout, sends, progressed, fail };
+      pool.pending.add(work);
+      response.then((result) => {
+        pool.pending.delete(work);
+        resolve(result);
+      }, fail);
+    });
+  }
+
+  async #drop(pool: Pool<State>): Promise<void> {
+    if (this.#pool !== pool) return;
+    this.#pool = undefined;
+    this.#options.dropped?.();
+    const opened = [...pool.opened];
+    pool.opened.clear();
+    await Promise.all(opened.map((client) => client.close()));
+  }
+}
+
+function createPool<State>(clock: Clock): Pool<State> {
+  const opened = new Set<PostgresClient>();
+  return {
+    opened,
+    pending: new PendingWork(clock, () => [...opened].some((client) => client.hasReceived())),
+  };
+}
+
+/** Returns a function that runs work in the order of the calls, at most `most` at a time. */
+function turns(most: () => number): <T>(work: () => Promise<T>) => Promise<T> {
+  const waiting: (() => void)[] = [];
+  let running = 0;
+  return async (work) => {
+    if (running < most()) running++;
+    else await new Promise<void>((resolve) => waiting.push(resolve));
+    try {
+      return await work();
+    } finally {
+      if (waiting.length === 0 || running > most()) running--;
+      else waiting.shift()!();
+    }
+  };
+}
+
+/** The server has ended a session while it was idle, so a statement that was on its way has not run. */
+const IDLE_SESSION = "57P05";
+/** Codes that leave the other statements of a pool alone. The last two are `statement_timeout` and `lock_timeout`. */
+const KEEPS_CONNECTIONS: readonly string[] = [TOO_MANY_CONNECTIONS, IDLE_SESSION, "57014", "55P03"];
+
+/** Codes after which a write is certainly not committed: no connection, no tables, a replica, a conflict, a timeout. */
+const NOT_PERFORMED =
+  /^(ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03|57014|57P05)$/;
+
+/** Source: {@link https://www.postgresql.org/docs/current/errcodes-appendix.html | PostgreSQL's error codes}. */
+const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
+  [NOT_PERFORMED, "unreachable"],
+  [/^(08|57)...$/, "unreachable"],
+  [/^5[34]...$/, "full"],
+  [/^28...$/, "login"],
+  [/^42501$/, "denied"],
+  [/^(3[DF]000|42704|22023)$|CERT|SIGNATURE/, "refused"],
+  [/^(\d|P0|XX)/, undefined],
+];
+
+function failureOf(error: unknown): Failure | undefined {
+  // PgBouncer has one code for all its errors.
+  if (
+    codeOf(error) === "08P01" &&
+    /authentication failed|no such (user|database)|unsupported startup|SSL required/i.test(messageOf(error))
+  ) {
+    return "refused";
+  }
+  const found = FAILURES.find(([pattern]) => pattern.test(codeOf(error)));
+  return found === undefined ? "unreachable" : found[1];
+}
+
+function reasonOf(error: unknown): string {
+  const code = codeOf(error);
+  if (code === "CONNECTION_DESTROYED") return "the connection was given up, as the server is silent or away";
+  const reason = redact(messageOf(error)) || code;
+  return code === TOO_MANY_CONNECTIONS
+    ? `${reason}. Raise that limit, or lower max in the addresses of other processes`
+    : reason;
+}
+
+function codeOf(error: unknown): string {
+  const { code, cause } = Object(error);
+  return cause?.code === IDLE_SESSION ? IDLE_SESSION : String(code ?? "");
+}

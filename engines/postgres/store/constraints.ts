@@ -1,0 +1,87 @@
+/**
+ * The unique fields of the store `postgres`: each has a unique index over the rows of its table.
+ *
+ * @module
+ */
+
+import type { DbField, DbFilter } from "../../../os/store/db.ts";
+import { columnsOf, inTable, searchSql } from "../../../os/store/sql_search.ts";
+import type { Constraint, Constraints } from "../../../os/store/sql_unique.ts";
+import { failureOf } from "../../../runtime/engine/errors.ts";
+import { buildIndex, INDEXING, type Link, type Maintenance, missingIndex } from "./schema.ts";
+import { ALIVE, DIALECT, dialectIn } from "./sql.ts";
+
+/** The name of an index is a hash, so its table and field are read from its definition. */
+const LIST = `SELECT relname AS name, indisvalid AS complete,
+    substring(pg_get_expr(indpred, indrelid) FROM '''([^'']+)/''') AS "table",
+    substring(pg_get_expr(indexprs, indrelid) FROM '''([^'']+)''') AS field
+  FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
+  WHERE indrelid = 'muon_kv'::regclass AND indisunique AND relname ~ '^muon_kv_[0-9a-f]{32}$'`;
+
+/** The constraints of one store. */
+export class PostgresConstraints implements Constraints {
+  readonly #reader: Link;
+  readonly #maintenance: Maintenance;
+
+  constructor(reader: Link, maintenance: Maintenance) {
+    this.#reader = reader;
+    this.#maintenance = maintenance;
+  }
+
+  list(): Promise<Constraint[]> {
+    return this.#reader.run((session) => session.query<Constraint>(LIST));
+  }
+
+  async create({ table, field }: DbField): Promise<boolean> {
+    const name = await missingIndex(this.#reader, table, `${field}/unique`);
+    if (name === undefined) return true;
+    const definition = (schema: string): string => {
+      const [rank, text] = columnsOf(dialectIn(schema), field);
+      return `(nullif(${rank}, '-Infinity'), ${text}) WHERE ${inTable(table)}`;
+    };
+    try {
+      await buildIndex(this.#maintenance, { name, definition, kind: "UNIQUE INDEX" });
+      return true;
+    } catch (error) {
+      if (!this.isViolation(error)) throw error;
+      // A concurrent build that fails leaves its index, which may go on refusing writes.
+      const left = (await this.list()).find((one) => one.name === name && !one.complete);
+      if (left !== undefined) await this.drop(left);
+      return false;
+    }
+  }
+
+  async drop({ name }: Constraint): Promise<void> {
+    const { link } = this.#maintenance;
+    const schema = await link.run((_, { schema }) => Promise.resolve(schema));
+    const drop = `DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`;
+    await link.run((session) => session.query(drop), { timeout: INDEXING }).catch((error) => {
+      if (failureOf(error) !== "denied") throw error;
+      throw link.error("denied", `only the owner of muon_kv can drop an index. Run as the owner: ${drop}`);
+    });
+  }
+
+  isViolation(error: unknown): boolean {
+    return Object(error).cause?.code === "23505";
+  }
+
+  async repeated({ table, field }: DbField, limit: number): Promise<string[]> {
+    const [rank, text] = columnsOf(DIALECT, field);
+    const sql = `SELECT min(key) AS key FROM muon_kv WHERE ${ALIVE} AND ${
+      inTable(table)
+    } AND ${rank} > '-Infinity'
+      GROUP BY ${rank}, ${text} HAVING count(*) > 1 LIMIT ${limit}`;
+    const rows = await this.#maintenance.link.run((session) => session.query<{ key: string }>(sql), {
+      timeout: INDEXING,
+    });
+    return rows.map(({ key }) => key);
+  }
+
+  async expired(filter: DbFilter, limit: number): Promise<string[]> {
+    const { sql, parameters } = searchSql(DIALECT, filter);
+    const select = `SELECT key FROM muon_kv
+      WHERE value IS NOT NULL AND expires <= statement_timestamp() AND ${sql} LIMIT ${limit}`;
+    const rows = await this.#reader.run((session) => session.query<{ key: string }>(select, parameters));
+    return rows.map(({ key }) => key);
+  }
+}

@@ -1,0 +1,270 @@
+/**
+ * The store `postgres`: the table `muon_kv` in PostgreSQL. It can search, too.
+ *
+ * @module
+ */
+
+import { loadPostgres, type Postgres, PostgresLink, type PostgresOptions } from "../client/postgres.ts";
+import { type PostgresAddress, readPostgresAddress } from "../client/address.ts";
+import { schemaOf } from "../client/place.ts";
+import type { Condition } from "../client/polls.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
+import { countAmong, findAmong, type FindCandidates } from "../../../os/store/list_scan.ts";
+import { searchSql } from "../../../os/store/sql_search.ts";
+import { SqlUnique } from "../../../os/store/sql_unique.ts";
+import {
+  type KvChange,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvMigrateOptions,
+  type KvMigration,
+  type KvOptions,
+  type KvStep,
+} from "../../../os/store/kv.ts";
+import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
+import { Watches } from "../../../os/store/watches.ts";
+import { PostgresConstraints } from "./constraints.ts";
+import { dumpEntries } from "./dump.ts";
+import { indexField, type Link, migrate, missingIndex, prepareTables, readOrigin } from "./schema.ts";
+import { findRows, selectRows } from "./search.ts";
+import { ALIVE, CANDIDATES, DIALECT, withinBytes } from "./sql.ts";
+import { entryOf, PostgresWatches, type Row } from "./watch.ts";
+import { PostgresWriter } from "./writer.ts";
+import { endOfRange, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
+
+const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
+/** A limit that the planner cannot read makes it prefer an index scan. A bitmap scan would visit removed rows again and again. */
+const LIST = withinBytes(
+  `${SELECT} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT (SELECT $4::int)`,
+  PAGE_BYTES,
+);
+const HAS_KEY = `EXISTS (${SELECT} AND key = $1)`;
+/** With EXISTS, the planner might read the table instead of the index. */
+const HAS_RANGE =
+  `(SELECT key FROM muon_kv WHERE ${ALIVE} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT 1) IS NOT NULL`;
+const HAS_OTHER_ORIGIN = "SELECT revision <> $1::text::bigint FROM muon_kv WHERE key = ''";
+
+/** Options of {@link PostgresKv}. */
+export interface PostgresKvOptions {
+  /** The package. */
+  readonly postgres: Postgres;
+  /** The servers. */
+  readonly address: PostgresAddress;
+  /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
+  readonly schema?: string | undefined;
+  /** Clock and random numbers. */
+  readonly system: Pick<System, "clock" | "random">;
+  /** Told once of each weakness of the set-up. */
+  readonly log: Logger;
+}
+
+/** A store in PostgreSQL. */
+export class PostgresKv implements Db, WithOrigin {
+  readonly name = "postgres";
+  readonly can = {
+    steps: 1_000,
+    durable: true,
+    minTtl: 1,
+    maxValue: 64 * 2 ** 20,
+    keepTtl: true,
+    ranges: true,
+  };
+  readonly queryOptions = ["has", "offset"] as const;
+  readonly #options: PostgresKvOptions;
+  readonly #reader: Link;
+  /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
+  readonly #writer: PostgresWriter;
+  /** Builds indexes, which may take minutes. Its connection closes soon afterwards. */
+  readonly #builder: Link;
+  readonly #unique: SqlUnique;
+  readonly #watches: Watches;
+  readonly #changes: PostgresWatches;
+  readonly #indexing = new Map<string, Promise<void>>();
+  /** The fields that are known to have an index, as `table/field`. */
+  readonly #indexed = new Set<string>();
+  readonly #warned = new Set<string>();
+  /** The origin that was last read. */
+  #origin: number | undefined;
+
+  constructor(options: PostgresKvOptions) {
+    const { clock } = options.system;
+    this.#options = options;
+    this.#reader = this.#link(options.address.max, { dropped: () => this.#changes.wake() });
+    this.#writer = new PostgresWriter(this.#link(1), clock);
+    this.#builder = this.#link(1, { settings: { idle_timeout: 1 } });
+    const constraints = new PostgresConstraints(this.#reader, {
+      link: this.#builder,
+      system: options.system,
+    });
+    this.#unique = new SqlUnique(constraints, {
+      get: (key) => this.get(key),
+      find: (query) => this.find(query),
+      commit: (steps, options) => this.#writer.commit(steps, options),
+    });
+    this.#watches = new Watches(clock, { keepsAlive: true });
+    // Each commit deletes expired entries.
+    this.#changes = new PostgresWatches(this.#reader, clock, (watch) => this.commit([], watch));
+  }
+
+  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+    const [row] = await this.#read(`${SELECT} AND key = $1`, [key], { options, ifFound: [HAS_KEY, [key]] });
+    return row && entryOf(row);
+  }
+
+  commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
+    return this.#unique.commit(steps, options);
+  }
+
+  list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    const { before } = options;
+    return inPages(options, async (after, size) => {
+      const range = [after, prefix, endOfRange(prefix, before)];
+      const rows = await this.#read(LIST, [...range, size], { options, ifFound: [HAS_RANGE, range] });
+      return rows.map(entryOf);
+    });
+  }
+
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#changes.follow(prefix, session), options);
+  }
+
+  async isCreated(options?: KvOptions): Promise<boolean> {
+    const { postgres, address, schema, system: { clock } } = this.#options;
+    await using link = new PostgresLink({
+      postgres,
+      address,
+      connections: 1,
+      clock,
+      prepare: () => Promise.resolve({}),
+    });
+    const sql =
+      "SELECT 1 FROM pg_tables WHERE tablename = 'muon_kv' AND (schemaname = $1 OR $1 = '' AND schemaname = ANY(current_schemas(false)))";
+    return (await link.run((session) => session.query(sql, [schema ?? ""]), options)).length > 0;
+  }
+
+  async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
+    await using link = this.#link(1, { settings: { idle_timeout: 0, max_lifetime: null } });
+    yield* dumpEntries(link, options);
+  }
+
+  [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {
+    return this.#reader.run(async (session) => {
+      const known = this.#origin;
+      if (known !== undefined && !await session.mayHold(HAS_OTHER_ORIGIN, [String(known)])) return known;
+      return this.#origin = await readOrigin(session, create);
+    });
+  }
+
+  async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
+    await using link = this.#link(1);
+    return await migrate({ link, system: this.#options.system }, options);
+  }
+
+  async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
+    if (this.#scansLists(query)) return await findAmong(this.#candidates(options), query);
+    const hasIndex = (field: string) => this.#indexed.has(`${query.table}/${field}`);
+    return (await this.#reader.run((session) => findRows(session, query, hasIndex), options)).map(entryOf);
+  }
+
+  async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
+    const filter = { table, where, has };
+    if (this.#scansLists(filter)) return await countAmong(this.#candidates(options), filter);
+    const { sql, parameters } = searchSql(DIALECT, filter);
+    const query = `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${sql}`;
+    const [row] = await this.#reader.run(
+      (session) => session.query<{ count: string }>(query, parameters),
+      options,
+    );
+    return Number(row!.count);
+  }
+
+  addUnique(unique: DbField): Promise<void> {
+    this.#writer.uniqueTables.add(unique.table);
+    return this.#unique.add(unique);
+  }
+
+  listUnique(): Promise<DbField[]> {
+    return this.#unique.list();
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    return this.#unique.drop(unique);
+  }
+
+  index(table: string, field: string): Promise<void> {
+    const id = `${table}/${field}`;
+    const indexing = this.#indexing.get(id) ??
+      this.#index(table, field).finally(() => this.#indexing.delete(id));
+    this.#indexing.set(id, indexing);
+    return indexing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#watches.close();
+    await Promise.all([this.#reader, this.#writer, this.#builder].map((part) => part[Symbol.asyncDispose]()));
+  }
+
+  /** Reads rows. A poll first asks `ifFound`, which is false if there are none. */
+  #read(
+    statement: string,
+    parameters: readonly unknown[],
+    { options, ifFound }: { readonly options: KvOptions | undefined; readonly ifFound: Condition },
+  ): Promise<Row[]> {
+    return this.#reader.run((session) => {
+      const read = () => session.prepared<Row>(statement, parameters);
+      return options?.poll ? session.mayHold(...ifFound).then((mayHold) => mayHold ? read() : []) : read();
+    }, options);
+  }
+
+  /** Whether a query searches lists, of which none is known to have an index. */
+  #scansLists({ table, has = [] }: DbFilter): boolean {
+    return has.length > 0 && !has.some(({ field }) => this.#indexed.has(`${table}/${field}[]`));
+  }
+
+  #candidates(options?: KvOptions): FindCandidates {
+    return async (query) =>
+      (await this.#reader.run((session) => selectRows(session, query, CANDIDATES), options)).map(entryOf);
+  }
+
+  async #index(table: string, field: string): Promise<void> {
+    const name = await missingIndex(this.#reader, table, field);
+    if (name !== undefined) {
+      this.#indexed.delete(`${table}/${field}`);
+      await indexField({ link: this.#builder, system: this.#options.system }, { name, table, field });
+    }
+    this.#indexed.add(`${table}/${field}`);
+  }
+
+  #link(connections: number, more?: Pick<PostgresOptions<unknown>, "dropped" | "settings">): Link {
+    const { postgres, address, schema, system: { clock }, log } = this.#options;
+    return new PostgresLink({
+      ...{ postgres, address, connections, clock, ...more },
+      prepare: async (session) => {
+        const tables = await prepareTables(session, { schema, servers: address.servers.length });
+        for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {
+          this.#warned.add(warning);
+          log.warn(warning, { store: "postgres", server: session.server });
+        }
+        return tables;
+      },
+    });
+  }
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "postgres",
+  namespaces: true,
+  async create({ address = "", namespace, tls, system, log }) {
+    const schema = schemaOf(namespace);
+    const [postgres, read] = [
+      await loadPostgres(),
+      await readPostgresAddress(address, { platform: system.platform, tls, schema }),
+    ];
+    return new PostgresKv({ postgres, address: read, schema, system, log });
+  },
+});

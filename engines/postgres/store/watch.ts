@@ -1,0 +1,269 @@
+/**
+ * The watches of the store `postgres`.
+ *
+ * @module
+ */
+
+import { bucketOf, byUtf8, type KvChange, type KvEntry, LAST } from "../../../os/store/kv.ts";
+import { inPages, PAGE, PAGE_BYTES } from "../../../os/store/ranges.ts";
+import type { WatchSession } from "../../../os/store/watches.ts";
+import { untilBeat } from "../../../runtime/system/beat.ts";
+import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { plainBytes } from "../../../runtime/util/bytes.ts";
+import type { Condition } from "../client/polls.ts";
+import type { PostgresSession } from "../client/postgres.ts";
+import type { Link } from "./schema.ts";
+import { ALIVE, BYTES_BEFORE, CHANNEL, type Format, FORMATS, REMEMBERED, withinBytes } from "./sql.ts";
+
+/** How often a watch looks for changes if none is announced, in ms. A writer may die before it announces one. */
+const LOOK = 2_000;
+/** How often a process without notifications asks which buckets have changed, in ms. */
+const POLL = 200;
+/** How long polls may ask for the changes since the same position, in ms. The server walks over all of them each time. */
+const SAME_POSITION = 20_000;
+/** Pause before an expired entry is deleted again, because another transaction had locked it, in ms. */
+const LOCKED = 20;
+
+/** A row of `muon_kv`. */
+export interface Row {
+  /** Its key. */
+  readonly key: string;
+  /** Its value; `null`: it is deleted. */
+  readonly value: Uint8Array | null;
+  /** Its revision. */
+  readonly revision: string;
+}
+
+/** `origin` differs after a restart or a failover, either of which may have lost writes. */
+interface Head {
+  readonly version: number;
+  readonly origin: string;
+  readonly position: string;
+  readonly now: number;
+  readonly expiry: number | null;
+}
+
+type Position = Pick<Head, "version" | "origin" | "position">;
+
+/** A row that a watch has read. It is alive and has no value if the response had no room for the value. */
+interface Changed extends Row {
+  readonly alive: boolean;
+}
+
+/** Reads up to $3 entries after the key $2, among the keys in $1. */
+const BY_KEYS = withinBytes(
+  `SELECT key, value, revision FROM muon_kv WHERE key = ANY(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb)))
+    AND key > $2 AND ${ALIVE} ORDER BY key LIMIT $3`,
+  PAGE_BYTES,
+);
+
+const ORIGIN = "pg_postmaster_start_time()::text || head.tableoid";
+
+/** Returns the condition that a read would report something after `seen`: of the keys with a prefix, or of all. */
+function hasChanged({ position, version, origin }: Position, prefix?: string): Condition {
+  const range = prefix === undefined ? [] : [prefix, prefix + LAST];
+  const inRange = prefix === undefined ? "true" : "kv.key >= $4 AND kv.key < $5";
+  return [
+    `SELECT head.version <> $2 OR ${ORIGIN} <> $3 OR
+      (SELECT count(*) FROM muon_kv kv WHERE ${inRange} AND ${
+      FORMATS[version]!.changed
+    }) > 0 FROM muon_kv_head head`,
+    [position, version, origin, ...range],
+  ];
+}
+
+/** Returns what a watch reads, in one snapshot: the rows from the key $2 to $3 that meet a condition. There is always one row. */
+function changesSql({ position }: Format, condition: string): string {
+  return `
+SELECT head.version, ${ORIGIN} AS origin, ${position} AS position,
+  extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
+  (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
+    WHERE key >= $2 AND key < $3 AND value IS NOT NULL) AS expiry,
+  kv.key, kv.revision, ${ALIVE} AS alive,
+  CASE WHEN ${ALIVE} AND ${BYTES_BEFORE} < ${PAGE_BYTES} THEN value END AS value
+FROM muon_kv_head head LEFT JOIN muon_kv kv ON kv.key >= $2 AND kv.key < $3 AND ${condition}
+ORDER BY kv.revision`;
+}
+
+/** Follows the changes of a store. */
+export class PostgresWatches {
+  readonly #link: Link;
+  readonly #clock: Clock;
+  readonly #sweep: (session: WatchSession) => Promise<unknown>;
+  readonly #listeners = new Set<(bucket?: string) => void>();
+  readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
+  #polling = false;
+
+  /** @param sweep Deletes expired entries. */
+  constructor(link: Link, clock: Clock, sweep: (session: WatchSession) => Promise<unknown>) {
+    this.#link = link;
+    this.#clock = clock;
+    this.#sweep = sweep;
+  }
+
+  /** Wakes the watches of a bucket, or all. */
+  readonly wake = (bucket?: string): void => {
+    for (const listener of this.#listeners) listener(bucket);
+  };
+
+  /** Reports the entries with a prefix, and then their changes. Returns if it may have missed one. */
+  async *follow(prefix: string, watch: WatchSession): AsyncGenerator<KvChange, void> {
+    const own = bucketOf(prefix);
+    let isWoken = false;
+    const listener = (bucket = own): void => {
+      if (own !== "" && bucket !== own) return;
+      isWoken = true;
+      watch.wake();
+    };
+    this.#listeners.add(listener);
+    try {
+      let seen: Head | undefined;
+      let ahead = new Map<string, number>();
+      for (;;) {
+        isWoken = false;
+        const rows = await this.#read(prefix, seen, watch);
+        const head = rows[0];
+        if (head === undefined) return;
+        const news = rows.filter(({ key, revision, alive }) =>
+          key !== null && !(alive && ahead.get(key) === Number(revision))
+        );
+        ahead = new Map();
+        const changes = this.#changesOf(news, ahead, watch);
+        if (seen === undefined) {
+          const entries: KvEntry[] = [];
+          for await (const change of changes) if (change.type === "set") entries.push(change.entry);
+          yield { type: "sync", entries: entries.sort((a, b) => byUtf8(a.key, b.key)) };
+        } else if (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2) return;
+        else yield* changes;
+        const left = (head.expiry ?? Infinity) - head.now;
+        const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
+        seen = head;
+        if (left > 0) {
+          const within = Math.min(SAME_POSITION, left + 1);
+          await this.#untilChange(hasChanged(head, prefix), watch, { within, isWoken: () => isWoken });
+        } else {
+          if (swept) await watch.wait(LOCKED);
+          await this.#sweep(watch);
+        }
+      }
+    } finally {
+      this.#listeners.delete(listener);
+    }
+  }
+
+  /** Waits until a watch is woken, for `within` ms, or until a look finds a change that nobody has announced. */
+  async #untilChange(
+    condition: Condition,
+    watch: WatchSession,
+    { within, isWoken }: { readonly within: number; readonly isWoken: () => boolean },
+  ): Promise<void> {
+    const due = this.#clock.now() + within;
+    for (let mayHaveChanged = false; !mayHaveChanged;) {
+      const [untilDue, untilLook] = [due - this.#clock.now(), untilBeat(this.#clock, LOOK)];
+      await watch.wait(Math.min(untilDue, untilLook));
+      if (untilDue <= untilLook || isWoken()) return;
+      mayHaveChanged = await this.#link.run(async (session) => {
+        await this.#listen(session);
+        return await session.mayHold(...condition);
+      }, { signal: watch.signal });
+    }
+  }
+
+  /**
+   * Yields the changes that some rows stand for, and reads their missing values in pages. An entry that was deleted
+   * meanwhile is left out, as the next read reports that.
+   *
+   * @param ahead Gets the revisions of those pages. They may be newer than the rows, so the next read may find them again.
+   */
+  async *#changesOf(
+    rows: readonly Changed[],
+    ahead: Map<string, number>,
+    { signal }: WatchSession,
+  ): AsyncGenerator<KvChange, void> {
+    for (let start = 0; start < rows.length; start += PAGE) {
+      const some = rows.slice(start, start + PAGE);
+      const missing = some.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
+      const pages = inPages({ limit: missing.length }, async (after, size) => {
+        const parameters = [JSON.stringify(missing), after, size];
+        return (await this.#link.run((session) => session.query<Row>(BY_KEYS, parameters), { signal })).map(
+          entryOf,
+        );
+      });
+      const found = new Map<string, KvEntry>();
+      for await (const entry of pages) {
+        found.set(entry.key, entry);
+        ahead.set(entry.key, entry.revision);
+      }
+      for (const row of some) {
+        const entry = row.value === null ? found.get(row.key) : entryOf(row);
+        if (entry !== undefined) yield { type: "set", entry };
+        else if (!row.alive) yield { type: "delete", key: row.key };
+      }
+    }
+  }
+
+  /** Returns no rows if the format has changed. */
+  #read(
+    prefix: string,
+    seen: Head | undefined,
+    { signal }: WatchSession,
+  ): Promise<readonly (Head & Changed)[]> {
+    return this.#link.run(async (session, { version }) => {
+      if (seen !== undefined && seen.version !== version) return [];
+      await this.#listen(session);
+      const format = FORMATS[version]!;
+      const sql = changesSql(
+        format,
+        seen === undefined ? "$1::text = '' AND kv.value IS NOT NULL" : format.changed,
+      );
+      // Not prepared: whether the keys or the changes are fewer depends on the prefix.
+      const rows = await session.query<Head & Changed>(sql, [seen?.position ?? "", prefix, prefix + LAST]);
+      if (rows[0]?.version === version) return rows;
+      this.#link.forget();
+      return [];
+    }, { signal });
+  }
+
+  async #listen(session: PostgresSession): Promise<void> {
+    if (session.pooled || session.readOnly) return void (this.#polling || this.#poll());
+    if (!this.#listening.has(session)) {
+      const listening = session.listen(CHANNEL, this.wake);
+      this.#listening.set(session, listening);
+      listening.catch(() => this.#listening.delete(session));
+    }
+    await this.#listening.get(session);
+  }
+
+  /** Stands in for notifications, with one query for all watches. */
+  async #poll(): Promise<void> {
+    this.#polling = true;
+    const clock = this.#clock;
+    let seen: Position | undefined;
+    let idleUntil = -Infinity;
+    for (; this.#listeners.size > 0; await sleep(clock, untilBeat(clock, POLL), { background: true })) {
+      const rows = await this.#link.run(async (session, { version }) => {
+        const { position, changed } = FORMATS[version]!;
+        const known = seen?.version === version;
+        if (known && clock.now() < idleUntil && !await session.mayHold(...hasChanged(seen!))) {
+          return undefined;
+        }
+        return await session.query<Position & { bucket: string | null }>(
+          `SELECT DISTINCT head.version, ${ORIGIN} AS origin, ${position} AS position, split_part(kv.key, '/', 1) AS bucket
+          FROM muon_kv_head head LEFT JOIN muon_kv kv ON ${known ? changed : "false"}`,
+          known ? [seen!.position] : [],
+        ).then((rows) => rows.filter((row) => row.version === version));
+      }).catch((): never[] => []); // The watches report failures.
+      if (rows === undefined) continue;
+      if (seen === undefined) this.wake();
+      for (const { bucket } of rows) if (bucket !== null) this.wake(bucket);
+      seen = rows[0];
+      idleUntil = rows[0]?.bucket === null ? clock.now() + SAME_POSITION : -Infinity;
+    }
+    this.#polling = false;
+  }
+}
+
+/** Returns the entry of a row that is not deleted. */
+export function entryOf({ key, value, revision }: Row): KvEntry {
+  return { key, value: plainBytes(value!), revision: Number(revision) };
+}

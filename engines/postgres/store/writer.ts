@@ -1,0 +1,213 @@
+/**
+ * The writes of the store `postgres`.
+ *
+ * @module
+ */
+
+import { LOCKS } from "../../../os/store/fence.ts";
+import { bucketOf, isAborted, isUnavailable, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
+import { bytesIn } from "../../../os/store/ranges.ts";
+import { isTransient } from "../../../os/store/transient_keys.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import { toBase64 } from "../../../runtime/util/bytes.ts";
+import type { PostgresSession } from "../client/postgres.ts";
+import type { Link } from "./schema.ts";
+import { CHANNEL, FORMATS, WRITE_ONE } from "./sql.ts";
+
+/** Limits of the commits that share a transaction: their number, and the bytes of their keys and values. */
+const BATCH = { commits: 256, size: 2 ** 20 } as const;
+/** Shortest time between two announcements of changes, in ms. Those of locks do not wait. */
+const ANNOUNCE = 50;
+/**
+ * After this many ms, or this many writes with a ttl, a write takes the function again. The function also sweeps up to
+ * 1,000 expired rows, and each expired entry needs two sweeps: the first marks it as deleted, and the second removes it.
+ */
+const SWEEP = { every: 1_000, writes: 250 } as const;
+const NOTIFY =
+  `SELECT pg_notify('${CHANNEL}', left(bucket, 256)) FROM jsonb_array_elements_text($1::text::jsonb) bucket`;
+/** It waits for no lock, so it cannot deadlock with a commit. Its plan is not kept, as the table may be small at first. */
+const REMOVE_DELETED = `DELETE FROM muon_kv WHERE key = ANY(ARRAY(SELECT key FROM muon_kv
+  WHERE key = ANY(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb))) AND value IS NULL FOR UPDATE SKIP LOCKED))`;
+/**
+ * A batch locks its keys in order, but not its unique values, so two batches with the same values would deadlock. They
+ * take turns instead. The lock comes before those of the rows.
+ */
+const IN_TURN = " FROM pg_advisory_xact_lock(1836412782, 3)";
+const DEADLOCK = "40P01";
+
+interface Commit {
+  readonly steps: readonly KvStep[];
+  readonly options: KvOptions;
+  readonly resolve: (revision: number | undefined) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** Sends one transaction at a time. Commits that arrive meanwhile share the next one, and its fsync. */
+export class PostgresWriter implements AsyncDisposable {
+  /** The tables that are known to have unique fields, or that a deadlock has made suspects. */
+  readonly uniqueTables = new Set<string>();
+  readonly #link: Link;
+  readonly #clock: Clock;
+  readonly #waiting = new Set<Commit>();
+  /** The buckets whose changes are not announced yet, and the connection that wrote them. */
+  readonly #changed = new Set<string>();
+  #session: PostgresSession | undefined;
+  #announced: Promise<unknown> | undefined;
+  #quiet: Timer | undefined;
+  #writing = false;
+  #sweepAt = -Infinity;
+  /** The number of writes with a ttl since the last sweep. */
+  #expiring = 0;
+
+  /** @param link Has one connection, so that statements run in order. */
+  constructor(link: Link, clock: Clock) {
+    this.#link = link;
+    this.#clock = clock;
+  }
+
+  /** As `Kv.commit`. */
+  commit(steps: readonly KvStep[], options: KvOptions = {}): Promise<number | undefined> {
+    const committed = new Promise<number | undefined>((resolve, reject) => {
+      this.#waiting.add({ steps, options, resolve, reject });
+    });
+    if (!this.#writing) void this.#flush();
+    return options.aborted === undefined ? untilAborted(committed, options.signal) : committed;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#announce();
+    this.#quiet?.cancel();
+    const late = Promise.withResolvers<void>();
+    const timer = this.#clock.after(10 * ANNOUNCE, late.resolve);
+    await Promise.race([this.#announced, late.promise]);
+    timer.cancel();
+    await this.#link[Symbol.asyncDispose]();
+  }
+
+  async #flush(): Promise<void> {
+    this.#writing = true;
+    while (this.#waiting.size > 0) {
+      const batch: Commit[] = [];
+      let size = 0;
+      for (const commit of this.#waiting) {
+        this.#waiting.delete(commit);
+        if (rejectIfAborted(commit)) continue;
+        for (const { key, value } of commit.steps) size += key.length + (value?.length ?? 0);
+        if (batch.push(commit) === BATCH.commits || size >= BATCH.size) break;
+      }
+      if (batch.length > 0) await this.#send(batch);
+    }
+    this.#writing = false;
+  }
+
+  async #send(batch: readonly Commit[]): Promise<void> {
+    const sends = batch.reduce((bytes, { steps }) => bytes + bytesIn(steps), 0);
+    const progressed = (): void =>
+      [...batch, ...this.#waiting].forEach(({ options }) => options.progressed?.());
+    try {
+      await this.#link.run(async (session, { version }) => {
+        const wanted = batch.filter((commit) => !rejectIfAborted(commit));
+        if (version === 1 && wanted.some(({ steps }) => steps.some(({ keepTtl }) => keepTtl))) {
+          // It may have been migrated meanwhile.
+          this.#link.forget();
+          const message = "The store postgres can keep a ttl only in its new format. Run: muon store migrate";
+          throw new MuonError("unimplemented", message, { id: "muon.kv" });
+        }
+        const writing = this.#write(wanted, { session, version });
+        if (version > 1) this.#note(wanted, session);
+        const rows = await writing.catch((error) => {
+          // Another process may have declared the unique fields. The link tries again.
+          if (error?.code === DEADLOCK) {
+            for (const table of tablesOf(wanted)) this.uniqueTables.add(table);
+          }
+          throw error;
+        });
+        wanted.forEach((commit, n) => {
+          // A caller that has reported a timeout must not go on as if it had succeeded.
+          if (!rejectIfAborted(commit)) {
+            commit.resolve(rows[n]?.revision ? Number(rows[n].revision) : undefined);
+          }
+        });
+        if (wanted.some(({ steps }) => steps.some(deletesTransient))) await removeTransient(wanted, session);
+      }, { writes: true, sends, progressed });
+    } catch (error) {
+      for (const commit of batch) {
+        // A commit that the server refuses must not fail the others.
+        if (batch.length > 1 && !isUnavailable(error)) await this.#send([commit]);
+        else commit.reject(error);
+      }
+    }
+  }
+
+  #write(
+    commits: readonly Commit[],
+    { session, version }: { readonly session: PostgresSession; readonly version: number },
+  ): Promise<{ readonly revision: string | null }[]> {
+    const [only] = commits.length === 1 && commits[0]!.steps.length === 1 ? commits[0]!.steps : [];
+    const now = this.#clock.now();
+    const mustSweep = now >= this.#sweepAt || this.#expiring >= SWEEP.writes;
+    if (version > 1 && only?.value && !only.keepTtl && !mustSweep) {
+      const { key, value, ttl = null, revision } = only;
+      if (ttl !== null) this.#expiring++;
+      if (revision) return session.prepared(WRITE_ONE.ifRevision, [key, value, ttl, revision]);
+      return session.prepared(revision === 0 ? WRITE_ONE.ifMissing : WRITE_ONE.always, [key, value, ttl]);
+    }
+    this.#sweepAt = now + SWEEP.every;
+    this.#expiring = 0;
+    const json = JSON.stringify(
+      commits.map(({ steps }) =>
+        steps.map(({ key, value, revision, ttl, keepTtl: keep }) => (
+          { key, revision, ttl, keep, remove: value === null, value: value && toBase64(value) }
+        ))
+      ),
+    );
+    const takesTurn = commits.length > 1 && this.uniqueTables.size > 0 &&
+      tablesOf(commits).some((table) => this.uniqueTables.has(table));
+    return session.prepared(FORMATS[version]!.write + (takesTurn ? IN_TURN : ""), [json]);
+  }
+
+  /** The announcement follows its write at once, so that it is made even if this process exits after the response. */
+  #note(commits: readonly Commit[], session: PostgresSession): void {
+    for (const { steps } of commits) {
+      for (const { key, value } of steps) if (value !== undefined) this.#changed.add(bucketOf(key));
+    }
+    this.#session = session;
+    if (this.#quiet === undefined || this.#changed.has(LOCKS)) this.#announce();
+  }
+
+  #announce(): void {
+    this.#quiet?.cancel();
+    this.#quiet = undefined;
+    if (this.#changed.size === 0) return;
+    // If it fails, watches find the change when they next look.
+    this.#announced = this.#session!.prepared(NOTIFY, [JSON.stringify([...this.#changed])]).catch(() => {});
+    this.#changed.clear();
+    this.#quiet = this.#clock.after(ANNOUNCE, () => this.#announce());
+  }
+}
+
+/** Returns whether the commit's signal is aborted. */
+function rejectIfAborted({ options, reject }: Commit): boolean {
+  if (!isAborted(options)) return false;
+  reject(options.signal?.reason);
+  return true;
+}
+
+/** Returns the buckets of some commits, except muon's own. */
+function tablesOf(commits: readonly Commit[]): string[] {
+  return commits.flatMap(({ steps }) => steps.map(({ key }) => bucketOf(key))).filter((name) =>
+    !name.startsWith("muon.")
+  );
+}
+
+function deletesTransient({ key, value }: KvStep): boolean {
+  return value === null && isTransient(key);
+}
+
+/** If this fails, the rows are removed when they expire, as those of other keys are. */
+async function removeTransient(commits: readonly Commit[], session: PostgresSession): Promise<void> {
+  const deleted = commits.flatMap(({ steps }) => steps).filter(deletesTransient);
+  await session.query(REMOVE_DELETED, [JSON.stringify(deleted.map(({ key }) => key))]).catch(() => {});
+}

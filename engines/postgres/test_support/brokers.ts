@@ -1,0 +1,98 @@
+/**
+ * Brokers of a real PostgreSQL server, in real time.
+ *
+ * @module
+ */
+
+import { setTimeout as sleep } from "node:timers/promises";
+import postgres from "postgres";
+import { system as machine } from "../../../mod.ts";
+import type { DeadLetter } from "../../../runtime/broker/broker.ts";
+import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../testing/conformance/broker.ts";
+import { realLimit } from "../../../testing/conformance/real_time.ts";
+import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { createPostgresBroker, type PostgresBroker, type PostgresBrokerOptions } from "../broker/postgres.ts";
+
+const system = await machine();
+
+/** How long events stay reserved in tests, in ms. */
+const LEASE = realLimit(600);
+
+/** Creates a broker. */
+export function open(address: string, options: Partial<PostgresBrokerOptions> = {}): Promise<PostgresBroker> {
+  return createPostgresBroker({ system, address, lease: LEASE, ...options });
+}
+
+/** Runs statements on a connection of their own, and returns the rows. */
+export async function sql(url: string, statements: string): Promise<Record<string, unknown>[]> {
+  const client = postgres(url, { max: 1, onnotice: () => {} });
+  try {
+    return [...await client.unsafe(statements)];
+  } finally {
+    await client.end();
+  }
+}
+
+/** Opens a session of another program. */
+export function session(
+  url: string,
+): AsyncDisposable & { run(statements: string): Promise<Record<string, unknown>[]> } {
+  const client = postgres(url, { max: 1 });
+  return {
+    run: (statements) => client.unsafe(statements).execute(),
+    [Symbol.asyncDispose]: () => client.end(),
+  };
+}
+
+/** Deletes everything in the schema `public`. Running brokers may deadlock with that. */
+export async function empty(url: string): Promise<void> {
+  await sql(url, "DROP SCHEMA public CASCADE; CREATE SCHEMA public").catch((error) =>
+    error.code === "40P01" ? empty(url) : Promise.reject(error)
+  );
+}
+
+/** Creates three brokers of a database, which `clear` empties first. */
+export async function postgresHarness(
+  url: string,
+  { attempts }: BrokerSettings,
+  clear = (): Promise<void> => empty(url),
+): Promise<BrokerHarness> {
+  await clear();
+  const retry = { attempts, backoff: 40, maxBackoff: 200 };
+  const [here, there, other] = await Promise.all([
+    open(url, { retry, maxMessage: 50_000 }),
+    open(url, { retry }),
+    open(url, { retry }),
+  ]);
+  let letters: DeadLetter[] = [];
+  const started: BrokerProcess[] = [];
+  return {
+    here,
+    there,
+    other,
+    minute: 2 * LEASE,
+    tooLarge: 50_001,
+    empty: clear,
+    async start() {
+      const { host, port } = new URL(url);
+      const link = await breakableLink(Number(port));
+      const broker = await open(url.replace(host, link.address), {
+        retry,
+        system: { ...system, clock: { ...system.clock } },
+      });
+      started.push({ ...link, broker });
+      return started.at(-1)!;
+    },
+    async advance(ms) {
+      await sleep(ms);
+      letters = await Array.fromAsync(here.deadLetters);
+    },
+    deadLetters: () => letters,
+    async [Symbol.asyncDispose]() {
+      for (const { thaw } of started) thaw();
+      const brokers = [here, there, other, ...started.map(({ broker }) => broker)];
+      await Promise.all(brokers.map((broker) => broker[Symbol.asyncDispose]()));
+      for (const { kill } of started) kill();
+    },
+  };
+}

@@ -1,0 +1,264 @@
+/**
+ * A delivered message, and what can become of it. AMQP cannot change a message, so a retry or a dead letter is a copy.
+ * The original is acknowledged when the server has confirmed the copy.
+ *
+ * @module
+ */
+
+import type { Message as AmqpMessage } from "amqplib";
+import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { uniqueIdOf } from "../../../runtime/broker/event_identity.ts";
+import type { Reserved } from "../../../runtime/broker/member.ts";
+import type { Timer } from "../../../runtime/system/clock.ts";
+import { compressionOf, decompressed } from "./content_encoding.ts";
+import type { Feed } from "./feed.ts";
+import type { RabbitLetters } from "./letters.ts";
+import { copyOf, countIn, deathsOf, decodeEvent, dueOf, NOTES, type Outgoing, topicOf } from "./message.ts";
+import type { RetryQueues } from "./retries.ts";
+import { type Tally, tallyOf } from "./tally.ts";
+import { type Site, STEPS } from "./topology.ts";
+
+/** By how much the clocks of two processes may differ before a retry seems early, in ms. */
+const SKEW = 1_000;
+
+/** Where the messages of one channel come from. */
+export interface Origin {
+  /** The server. */
+  readonly site: Site;
+  /** The channel. */
+  readonly feed: Feed;
+  /** The dead letters. */
+  readonly letters: RabbitLetters;
+  /** The subscription's queue. */
+  readonly queue: string | undefined;
+  /** The retry queues. */
+  readonly retries: RetryQueues;
+  /** Passes a message to the subscription of its topic. */
+  readonly dispatch: (delivered: Delivered) => void;
+  /** Messages that no subscription holds, and that wait in this process. */
+  readonly waiting: Map<Delivered, Timer>;
+  /** The copying of messages that no subscription holds. The channel must stay open for it. */
+  readonly copying: Set<Promise<void>>;
+  /** Number of events that were dropped because a subscription without a queue has ended. */
+  dropped: number;
+  /** Resolves when the messages that were not taken are handed over. */
+  handingOver?: Promise<void>;
+}
+
+/** A message that a channel has delivered. After the channel has ended, the server delivers it again, whatever is done. */
+export class Delivered implements Reserved {
+  topic: string;
+  message: Message;
+  unreadable: string | undefined;
+  attempt: number;
+  begin: (() => Promise<void>) | undefined;
+  readonly #raw: AmqpMessage;
+  readonly #origin: Origin;
+  /** Whether it was delivered before without a result, and `attempt` does not count that yet. */
+  #interrupted: boolean;
+  #compression: ReturnType<typeof compressionOf>;
+  #tally: Tally | undefined;
+
+  constructor(raw: AmqpMessage, origin: Origin) {
+    this.topic = topicOf(raw);
+    this.message = decodeEvent(this.topic, raw, origin.site.envelope);
+    this.#interrupted = raw.fields.redelivered;
+    this.#compression = compressionOf(raw.properties.contentEncoding);
+    this.attempt = countIn(raw, NOTES.attempt) ?? 1;
+    this.#raw = raw;
+    this.#origin = origin;
+  }
+
+  /** Whether its channel has ended, so that the server delivers it again. */
+  get isLost(): boolean {
+    return this.#origin.feed.ended !== undefined;
+  }
+
+  /** Whether a handler can get it without {@link Delivered.prepare}. */
+  get isPrepared(): boolean {
+    return !this.#interrupted && this.#compression === undefined;
+  }
+
+  /** Whether its routing key is a topic. It is none if it is empty, or if the message was sent straight to the queue. */
+  get hasTopic(): boolean {
+    return this.topic !== "" && this.topic !== this.#origin.feed.queue;
+  }
+
+  /** Whether it is for a subscription. If only a further routing key or `Micro-Topic` matches, that becomes its topic. */
+  claim(matches: (topic: string) => boolean): boolean {
+    if (matches(this.topic)) return true;
+    const { CC, "Micro-Topic": named } = this.#raw.properties.headers ?? {};
+    const topic = [CC, this.hasTopic ? [] : named].flat().find((key) =>
+      typeof key === "string" && matches(key)
+    );
+    this.topic = topic ?? this.topic;
+    return topic !== undefined;
+  }
+
+  /** Makes it a dead letter as soon as it is taken, because no subscription has its topic. */
+  markAsStray(): void {
+    const { queue } = this.#origin.feed;
+    this.unreadable = this.hasTopic
+      ? `the queue "${queue}" is also bound to "${this.topic}", which this subscription does not handle`
+      : `its routing key names none of the topics that share the queue "${queue}"`;
+  }
+
+  /** Passes it to its subscription, unless it is a retry that a policy's `message-ttl` has sent back early. */
+  arrive(): void {
+    const due = dueOf(this.#raw);
+    const rest = due === undefined ? 0 : due - this.#origin.site.clock.wall();
+    // In a full retry queue, it would push out the next retry.
+    if (rest > SKEW && deathsOf(this.#raw)[0]?.reason !== "maxlen") this.defer(Math.min(rest, STEPS.at(-1)!));
+    else this.#origin.dispatch(this);
+  }
+
+  /** Postpones a message that no subscription holds. */
+  defer(delay: number): void {
+    void this.#inBackground(this.#recount().then(() => this.postpone(delay)));
+  }
+
+  /** Looks for its subscription again after `delay` ms. */
+  dispatchAfter(delay: number): void {
+    this.#wait(delay, () => this.#origin.dispatch(this));
+  }
+
+  /** Gives back a message that no handler has begun. */
+  handOver(): Promise<void> {
+    const { waiting } = this.#origin;
+    waiting.get(this)?.cancel();
+    waiting.delete(this);
+    return this.#inBackground(this.#recount().then(() => this.release({ begun: false })));
+  }
+
+  /** Counts its interrupted deliveries, and decompresses its body. */
+  async prepare(): Promise<void> {
+    await this.#recount();
+    const format = this.#compression;
+    this.#compression = undefined;
+    if (format === undefined || this.unreadable !== undefined) return;
+    const result = await decompressed(this.message, { format, limit: this.#origin.site.maxMessage });
+    if (typeof result === "string") this.unreadable = result;
+    else this.message = result;
+  }
+
+  /** Adds the interrupted deliveries to `attempt`. */
+  async #recount(): Promise<void> {
+    if (!this.#interrupted || this.isLost) return;
+    this.#interrupted = false;
+    const { site, feed } = this.#origin;
+    const event = uniqueIdOf(this.topic, this.message);
+    const tally = this.#tally = await tallyOf(site, `${feed.queue} ${this.attempt} ${event}`);
+    this.attempt += tally === undefined ? countIn(this.#raw, "x-delivery-count") ?? 1 : 1 + tally.count;
+    this.begin = tally?.add;
+  }
+
+  done(): void {
+    const { feed } = this.#origin;
+    feed.ack(this.#raw);
+    if (feed.ended === undefined) this.#tally?.delete();
+  }
+
+  retry(delay: number): Promise<void> {
+    return this.#deliverAfter(delay, this.attempt + 1);
+  }
+
+  postpone(delay: number): Promise<void> {
+    return this.#deliverAfter(delay, this.attempt);
+  }
+
+  async #deliverAfter(delay: number, attempt: number): Promise<void> {
+    const { feed, retries, dispatch } = this.#origin;
+    try {
+      await this.#replace(() => retries.store(this.#copy(attempt), delay));
+    } catch {
+      // The retry queues report the refusal. The retry still happens: the message waits here.
+      this.attempt = attempt;
+      this.begin = undefined;
+      if (this.#origin.handingOver !== undefined) return await this.handOver();
+      feed.setAside(this.#raw);
+      this.#wait(delay, () => void this.#inBackground(this.#append(attempt).catch(() => dispatch(this))));
+    }
+  }
+
+  #wait(delay: number, then: () => void): void {
+    const { site, waiting } = this.#origin;
+    const timer = site.clock.after(delay, () => {
+      waiting.delete(this);
+      if (!this.isLost) then();
+    }, { background: true });
+    waiting.set(this, timer);
+  }
+
+  #inBackground(work: Promise<void>): Promise<void> {
+    const { copying } = this.#origin;
+    // The work fails only if the channel is closing, and the server then delivers the message again.
+    const done: Promise<void> = work.catch(() => {}).finally(() => copying.delete(done));
+    copying.add(done);
+    return done;
+  }
+
+  async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
+    try {
+      await this.#replace(() => this.#bury(reason, attempts));
+    } catch (error) {
+      this.#origin.feed.setAside(this.#raw);
+      throw error;
+    }
+  }
+
+  async release({ begun }: { readonly begun: boolean }): Promise<void> {
+    const origin = this.#origin;
+    if (origin.queue !== undefined) return await this.#requeue(this.attempt + (begun ? 1 : 0));
+    // Without a queue, a message is also released after the process has stood still.
+    if (origin.handingOver === undefined) return await this.#requeue(this.attempt);
+    try {
+      if (!begun) {
+        return await this.#replace(() => this.#bury("its subscription was closed", this.attempt - 1));
+      }
+    } catch {
+      // It is counted below.
+    }
+    origin.dropped++;
+    this.done();
+  }
+
+  /** Puts the message at the end of its queue. If that fails, the server takes it back, and counts the delivery. */
+  async #requeue(attempt: number): Promise<void> {
+    const { feed, handingOver } = this.#origin;
+    // Otherwise it could come back here.
+    if (handingOver !== undefined) await feed.stop();
+    await this.#append(attempt).catch(() => feed.reject(this.#raw, { requeue: true }));
+  }
+
+  #append(attempt: number): Promise<void> {
+    const { site, feed } = this.#origin;
+    return this.#replace(() => site.direct.send(feed.queue, this.#copy(attempt)));
+  }
+
+  #bury(reason: string, attempts: number): Promise<void> {
+    const { letters, queue, feed } = this.#origin;
+    return letters.bury(this.#raw, { topic: this.topic, queue, source: feed.queue, attempts, reason });
+  }
+
+  #copy(attempt: number): Outgoing {
+    return copyOf(this.#raw, { [NOTES.topic]: this.topic, [NOTES.attempt]: attempt });
+  }
+
+  async #replace(copy: () => Promise<unknown>): Promise<void> {
+    const { feed, site: { log } } = this.#origin;
+    if (feed.ended !== undefined) return;
+    try {
+      await copy();
+      this.done();
+    } catch (error) {
+      if (!(error instanceof RefusedMessage)) throw error;
+      // Another client may write larger headers than amqplib. The server can still move the message.
+      log.error("event cannot be copied, and goes to the dead letter exchange of its queue", {
+        topic: this.topic,
+        id: this.message.id,
+        error,
+      });
+      feed.reject(this.#raw, { requeue: false });
+    }
+  }
+}

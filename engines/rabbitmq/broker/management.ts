@@ -1,0 +1,76 @@
+/**
+ * Reads from RabbitMQ's management API what AMQP does not tell.
+ *
+ * @module
+ */
+
+import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine/address.ts";
+import type { Failure } from "../../../runtime/engine/errors.ts";
+import { HttpCluster, type HttpClusterOptions, type HttpResponse } from "../../../runtime/engine/http.ts";
+import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
+import type { QueueSettings } from "./policies.ts";
+
+const FORM: AddressForm = {
+  engine: "RabbitMQ's management API",
+  usage: "http://host:port or https://host:port",
+  port: 15_672,
+  schemes: { http: { secure: false, port: 80 }, https: { secure: true, port: 443 } },
+  urls: true,
+  path: /^[\w./-]+$/,
+};
+
+const COLUMNS = "type,arguments,policy,operator_policy,effective_policy_definition";
+
+/** The management API at the address in `?management=`. It is only read. */
+export class Management {
+  readonly #cluster: HttpCluster;
+  readonly #root: string;
+  readonly #vhost: string;
+  readonly #authorization: string;
+
+  /**
+   * @param broker The broker's address. Its login is used, unless the option has its own.
+   * @throws {TypeError} If the option is invalid, or would send a password without the TLS that the broker has.
+   */
+  constructor(broker: Address, options: Pick<HttpClusterOptions, "fetch" | "clock">) {
+    const api = parseAddress(broker.options.get("management")!, FORM);
+    if (broker.secure && !api.servers.every(({ secure }) => secure)) {
+      throw new TypeError("With amqps://, ?management= must begin with https://, as it gets a password");
+    }
+    const { user, password } = api.user === "" ? broker : api;
+    this.#authorization = `Basic ${toBase64(utf8(user === "" ? "guest:guest" : `${user}:${password}`))}`;
+    this.#root = `/${api.path}/api`.replace(/\/+/g, "/");
+    this.#vhost = encodeURIComponent(broker.path || "/");
+    this.#cluster = new HttpCluster({
+      ...options,
+      engine: "RabbitMQ",
+      servers: api.servers,
+      ping: "/",
+      judge,
+    });
+  }
+
+  /** Returns the settings of a queue, or `undefined` if there is no such queue. */
+  queue(name: string): Promise<QueueSettings | undefined> {
+    return this.#get("queues", name);
+  }
+
+  /** Returns the type of an exchange, or `undefined` if there is no such exchange. */
+  async exchangeType(name: string): Promise<string | undefined> {
+    return (await this.#get("exchanges", name))?.type;
+  }
+
+  async #get(kind: "queues" | "exchanges", name: string): Promise<QueueSettings | undefined> {
+    const { status, text } = await this.#cluster.read({
+      path: `${this.#root}/${kind}/${this.#vhost}/${encodeURIComponent(name)}?columns=${COLUMNS}`,
+      headers: { authorization: this.#authorization },
+    });
+    return status === 404 ? undefined : Object(JSON.parse(text));
+  }
+}
+
+function judge({ status }: HttpResponse): readonly [Failure, string] | undefined {
+  if (status === 200 || status === 404) return undefined;
+  if (status !== 401 && status !== 403) return ["unreachable", `it responds with status ${status}`];
+  return ["denied", 'it refuses the account: check the password, and give the user the tag "management"'];
+}

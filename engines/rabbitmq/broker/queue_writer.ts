@@ -1,0 +1,114 @@
+/**
+ * Stores messages in muon's own queues, and says what to change if the server refuses.
+ *
+ * @module
+ */
+
+import type { Options, Replies } from "amqplib";
+import { RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { type Failure, failureOf } from "../../../runtime/engine/errors.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import { codeOf, CODES, type RabbitMq } from "../client/rabbitmq.ts";
+import type { Outgoing } from "./message.ts";
+import type { Sender } from "./sender.ts";
+
+/** How long the server is not asked again after a queue has refused a message, in ms. */
+const REFUSAL_HOLDS = 2_000;
+
+/** How many messages and consumers a queue has. */
+type QueueCounts = Replies.AssertQueue;
+
+/** A queue, and the options with which it is created if it is missing. */
+export interface Target {
+  /** The server's name of the queue. */
+  readonly queue: string;
+  /** Its options. */
+  readonly options: Options.AssertQueue;
+}
+
+/** What a {@link QueueWriter} uses. */
+export interface QueueWriterOptions {
+  /** The connection that creates queues, and owns the exclusive ones. */
+  readonly rabbit: RabbitMq;
+  /** Sends to a queue by its name. */
+  readonly direct: Sender;
+  /** Clock. */
+  readonly clock: Clock;
+}
+
+/** Creates queues, and sends messages to them. */
+export class QueueWriter {
+  readonly #options: QueueWriterOptions;
+  readonly #ensuring = new Map<string, Promise<QueueCounts | undefined>>();
+  readonly #refusals = new Map<string, Error>();
+
+  constructor(options: QueueWriterOptions) {
+    this.#options = options;
+  }
+
+  /** Creates a queue, unless it exists. Returns what the queue has, or `undefined` if it is new. */
+  ensure(target: Target): Promise<QueueCounts | undefined> {
+    const { queue } = target;
+    const ensuring = this.#ensuring.get(queue) ??
+      this.#ensure(target).finally(() => this.#ensuring.delete(queue));
+    this.#ensuring.set(queue, ensuring);
+    return ensuring;
+  }
+
+  /**
+   * Sends a message to a queue, which is created if it is missing.
+   *
+   * @throws {RefusedMessage} If the message is too large.
+   */
+  async store(message: Outgoing, target: Target): Promise<void> {
+    const { rabbit, direct, clock } = this.#options;
+    const { queue } = target;
+    if (this.#refusals.has(queue)) throw this.#refusals.get(queue);
+    try {
+      if (await direct.send(queue, message)) return;
+      await this.ensure(target);
+      if (!await direct.send(queue, message)) throw new Error("it is missing");
+    } catch (cause) {
+      if (cause instanceof RefusedMessage) throw cause;
+      const error = rabbit.error(`store a message in "${queue}"`, cause);
+      const advice = adviceFor(failureOf(error), queue);
+      if (advice === undefined) throw error;
+      const refusal = withAdvice(error, advice);
+      this.#refusals.set(queue, refusal);
+      clock.after(REFUSAL_HOLDS, () => this.#refusals.delete(queue), { background: true });
+      throw refusal;
+    }
+  }
+
+  async #ensure({ queue, options }: Target): Promise<QueueCounts | undefined> {
+    const { rabbit } = this.#options;
+    const find = (): Promise<QueueCounts | undefined> => rabbit.find((channel) => channel.checkQueue(queue));
+    const found = await find();
+    if (found !== undefined) return found;
+    try {
+      await rabbit.use((channel) => channel.assertQueue(queue, options));
+    } catch (error) {
+      // Another release may have just created the queue with other options.
+      if (codeOf(error) !== CODES.refused || await find() === undefined) throw error;
+    }
+    return undefined;
+  }
+}
+
+function adviceFor(failure: Failure | undefined, queue: string): string | undefined {
+  switch (failure) {
+    case "denied":
+      return `Grant this account "configure" and "read" on "${queue}", and "write" on "amq.default"`;
+    case "full":
+      return `Make room on the server, or raise max-length and max-length-bytes in the policy of "${queue}"`;
+    case "refused":
+      return "Raise that limit of the server, the virtual host or the user";
+    default:
+      return undefined;
+  }
+}
+
+function withAdvice(error: MuonError, advice: string): MuonError {
+  return new MuonError(error.status, `${error.detail}. ${advice}`, { id: error.id, cause: error });
+}

@@ -1,0 +1,236 @@
+/**
+ * The `rabbitmq` broker: events over a topic exchange, kept in quorum queues.
+ *
+ * @module
+ */
+
+import { BROKER_ABILITIES } from "../../../runtime/broker/abilities.ts";
+import type { Broker, DeadLetters, RetryPolicy } from "../../../runtime/broker/broker.ts";
+import { createBroker } from "../../../runtime/broker/create_broker.ts";
+import type { QueueDriver } from "../../../runtime/broker/driver.ts";
+import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
+import {
+  ENVELOPE_RULE,
+  envelopeRuleOf,
+  MESSAGE_FORMAT,
+  type MessageFormat,
+} from "../../../runtime/broker/native.ts";
+import { pipeline } from "../../../runtime/broker/pipeline.ts";
+import { TEXT } from "../../../runtime/engine/address.ts";
+import { LIMITS } from "../../../runtime/model/policy.ts";
+import { checkFormat } from "../../../runtime/model/stored_format.ts";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { fetchOf } from "../../../runtime/system/fetch.ts";
+import { type Logger, SILENT } from "../../../runtime/system/log.ts";
+import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
+import { StartError } from "../../../runtime/system/start_error.ts";
+import { connectRabbitMq, parseRabbitMqAddress, silenceOf } from "../client/rabbitmq.ts";
+import { Browser } from "./browser.ts";
+import { Directory } from "./directory.ts";
+import { Dispatcher } from "./dispatcher.ts";
+import { RabbitLetters } from "./letters.ts";
+import { Management } from "./management.ts";
+import { RabbitMember } from "./member.ts";
+import { encodeEvent } from "./message.ts";
+import { checkRoutingKey, Names } from "./names.ts";
+import { QueueWriter } from "./queue_writer.ts";
+import { Sender } from "./sender.ts";
+import { ensureExchange, isDenied, type Site } from "./topology.ts";
+import { Upkeep } from "./upkeep.ts";
+
+/** The options of an address. */
+const OPTIONS = {
+  exchange: /^[\w.:-]{1,127}$/,
+  queue: /\{queue\}/,
+  format: MESSAGE_FORMAT,
+  envelope: ENVELOPE_RULE,
+  management: TEXT,
+};
+
+/** Options of {@link createRabbitMqBroker}. */
+export interface RabbitMqBrokerOptions {
+  /**
+   * The servers: `host:port`, or `amqp://user:password@host:port,host:port/vhost`; `amqps://` for TLS. Options after `?`:
+   * `exchange`, `queue`, `format`, `envelope`, `management`, `heartbeat`, `connection_timeout`.
+   *
+   * @default {"127.0.0.1:5672"}
+   */
+  readonly address?: string | undefined;
+  /** Keeps its topics apart from those of other namespaces. @default {none} */
+  readonly namespace?: string | undefined;
+  /** Certificates for `amqps://`. @default {the system's authorities, no client certificate} */
+  readonly tls?: DialTlsOptions | undefined;
+  /** Clock, random numbers, ids, the end of the turn, and `fetch`. */
+  readonly system: Pick<System, "clock" | "random" | "entropy"> & {
+    readonly platform: Pick<Platform, "endOfTurn" | "fetchWith">;
+  };
+  /** Logs each dead letter, and errors of the server. @default {SILENT} */
+  readonly log?: Logger;
+  /** Default retry policy of subscriptions. @default {STORED_RETRY} */
+  readonly retry?: Partial<RetryPolicy>;
+  /** Maximum size of a message, in bytes. @default {the server's limit} */
+  readonly maxMessage?: number;
+  /** How long the events of a process that does not respond stay reserved for it, in ms. @default {two heartbeats: 10_000} */
+  readonly lease?: number | undefined;
+}
+
+/** A broker that stores events in RabbitMQ. */
+export interface RabbitMqBroker extends Broker {
+  /** The dead letters of all processes. */
+  readonly deadLetters: DeadLetters;
+}
+
+/**
+ * Creates a broker over RabbitMQ 3.10 or later. `publish` resolves when every queue of the topic has stored the event.
+ * `accepted` is 1 if there is any.
+ *
+ * @throws {StartError} If the server cannot be reached or is too old, or the exchange is missing and may not be created.
+ *
+ * @example
+ * ```ts
+ * await using broker = await createRabbitMqBroker({ address: "amqp://shop:secret@10.0.0.2", system });
+ * await broker.subscribe("order.*", ({ topic }) => console.log(topic), { queue: "audit" });
+ * ```
+ */
+export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
+  const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
+  const { clock, entropy, platform } = system;
+  const address = parseRabbitMqAddress(options.address, OPTIONS);
+  const lease = options.lease === undefined ? silenceOf(address) : checkLease(options.lease);
+  const management = address.options.has("management")
+    ? new Management(address, { fetch: fetchOf(platform, tls), clock })
+    : undefined;
+  const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
+    address.options.get(name)
+  );
+  const names = new Names({ namespace, exchange, queue });
+  const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
+  const direct = new Sender(publishing, { exchange: "", clock });
+  const rabbit = publishing.another();
+  const site: Site = {
+    rabbit,
+    publishing,
+    direct,
+    writer: new QueueWriter({ rabbit, direct, clock }),
+    management,
+    maxMessage: maxMessage ?? LIMITS.maxMessage,
+    envelope: envelopeRuleOf(address.options),
+    names,
+    clock,
+    entropy,
+    platform,
+    log,
+  };
+  const driver: QueueDriver = {
+    ...rabbitDriver(site, { lease, format: format as MessageFormat }),
+    namespace,
+    address: `${address.text}/${address.path.replace(/^\/$/, "")}?exchange=${names.exchange}`,
+  };
+  try {
+    await checkServer({ ...site, rabbit: publishing }, address.text);
+  } catch (error) {
+    await driver[Symbol.asyncDispose]();
+    throw error;
+  }
+  return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as RabbitMqBroker;
+}
+
+async function checkServer(site: Site, servers: string): Promise<void> {
+  const { rabbit, names } = site;
+  const { version } = (await rabbit.connection()).connection.serverProperties;
+  const [major = 0, minor = 0] = version.split(".").map(Number);
+  if (major < 3 || (major === 3 && minor < 10)) {
+    throw new StartError(
+      `RabbitMQ at ${servers} has version ${version}, which can lose retries: use 3.10 or later`,
+    );
+  }
+  try {
+    const marker = await rabbit.find((channel) => channel.checkExchange(names.own("format.2")))
+      .catch((error) => isDenied(error) ? undefined : Promise.reject(error));
+    checkFormat(`the events in RabbitMQ at ${servers}`, marker && 2);
+    await ensureExchange(site, { again: false });
+  } catch (error) {
+    throw rabbit.error(`create the exchange "${names.exchange}"`, error);
+  }
+}
+
+function rabbitDriver(
+  site: Site,
+  { lease, format }: { readonly lease: number; readonly format: MessageFormat },
+): QueueDriver {
+  const { rabbit, publishing, direct, names, clock } = site;
+  const prepare = (): Promise<void> => ensureExchange({ ...site, rabbit: publishing });
+  const events = new Sender(publishing, { exchange: names.exchange, prepare, clock });
+  const { publish, publishAll } = pipeline((topic, message) => {
+    const encoded = encodeEvent(topic, message, format);
+    return (signal) => events.send(topic, encoded, signal).then(Number);
+  });
+  const browser = new Browser(site);
+  const letters = new RabbitLetters(site, browser);
+  const directory = new Directory(site, browser);
+  const upkeep = new Upkeep(site, { letters, directory });
+  /** By the server's name of the queue. */
+  const dispatchers = new Map<string, Dispatcher>();
+  const dispatcherOf = (topic: string, queue: string | undefined): Dispatcher => {
+    if (queue === undefined) return new Dispatcher(clock);
+    const name = names.queue(topic, queue);
+    if (!dispatchers.has(name)) {
+      dispatchers.set(name, new Dispatcher(clock, { name, isShared: names.sharesQueues }));
+    }
+    return dispatchers.get(name)!;
+  };
+  return {
+    name: "rabbitmq",
+    can: BROKER_ABILITIES.rabbitmq!,
+    checkTopic: checkRoutingKey,
+    letters,
+
+    publish,
+    // The other queues get each message that a full queue refuses, so they would get a whole batch again at each try.
+    publishAll: (messages, options) =>
+      events.hasFullQueue ? Promise.resolve([]) : publishAll(messages, options),
+
+    async join(topic, options) {
+      const dispatcher = dispatcherOf(topic, options.queue);
+      const member = new RabbitMember(site, {
+        ...options,
+        topic,
+        lease,
+        letters,
+        directory,
+        dispatcher,
+        upkeep,
+      });
+      await member.join();
+      return member;
+    },
+
+    queues: () => directory.list(),
+    deleteQueue: (topic, queue) => directory.delete(topic, queue),
+
+    async [Symbol.asyncDispose]() {
+      await upkeep[Symbol.asyncDispose]();
+      events.close();
+      direct.close();
+      await Promise.all([rabbit[Symbol.asyncDispose](), publishing[Symbol.asyncDispose]()]);
+    },
+  };
+}
+
+/** The plugin for `--broker rabbitmq`. The address may be a URL with user, password and virtual host. */
+export default definePlugin({
+  kind: "broker",
+  name: "rabbitmq",
+  namespaces: true,
+  flags: { broker_lease: { ...LEASE_FLAG, help: LEASE_FLAG.help.replace("Default: 5s", "Default: 10s") } },
+  create: ({ address, namespace, options, system, log, limits, tls }) =>
+    createRabbitMqBroker({
+      address,
+      tls,
+      namespace,
+      system,
+      log,
+      maxMessage: limits.maxMessage,
+      lease: options.broker_lease,
+    }),
+});

@@ -1,0 +1,59 @@
+/**
+ * What the errors of Redis and of `ioredis` mean.
+ *
+ * @module
+ */
+
+import type { Failure } from "../../../runtime/engine/errors.ts";
+import { isError, messageOf, MuonError } from "../../../runtime/model/errors.ts";
+
+/** Before version 7, Redis puts a text and a dash before the error of a script. */
+const ADVICE: readonly (readonly [RegExp, Failure, string])[] = [
+  [/(^|-)OOM /, "full", ". Give it more memory, or keep less"],
+  [/(^|-)MISCONF /, "full", ". Its disk may be full"],
+  [
+    /^(WRONGPASS|NOAUTH) /,
+    "login",
+    ". Write the password into the address: redis://user:password@host:port, and that of Sentinels into ?sentinel_password=",
+  ],
+  [
+    /^NOPERM |user executing the script|ACL failure in script/,
+    "denied",
+    ". Grant the right with ACL SETUSER",
+  ],
+  [/DB index is out of range|SELECT is not allowed/, "refused", ". Choose another database in the address"],
+  [
+    /No such master|unknown command .SENTINEL/i,
+    "refused",
+    ". Check ?master_name=, and that these are Sentinels",
+  ],
+  [
+    /cluster support disabled|unknown command .CLUSTER/i,
+    "refused",
+    ". Name one server, or Sentinels and ?master_name=",
+  ],
+  [/ECONNREFUSED/, "unreachable", ". Is it running there?"],
+];
+
+/** Returns the kind of a known failure, and what the user can do about it. */
+export function adviceFor(error: unknown): typeof ADVICE[number] | undefined {
+  return ADVICE.find(([pattern]) => pattern.test(messageOf(error)));
+}
+
+/** Whether the server sent the error, and not the client or the network. */
+export function isReply(error: unknown): boolean {
+  return isError(error) && error.name === "ReplyError";
+}
+
+/** Whether a later attempt may help: the server starts, is a replica since a moment ago, or hands its slot over. */
+export function isTemporary(error: unknown): boolean {
+  return /(^|-)(LOADING|READONLY|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|MOVED|ASK) |non local key/.test(
+    messageOf(error),
+  );
+}
+
+/** Whether another attempt would fail, too. */
+export function isFinal(error: unknown): boolean {
+  return error instanceof MuonError || /certificate/i.test(messageOf(error)) ||
+    ["login", "denied", "refused"].includes(adviceFor(error)?.[1] ?? "");
+}

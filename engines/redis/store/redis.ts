@@ -1,0 +1,235 @@
+/**
+ * The store `redis`, with the package `ioredis`. Each commit runs in a Lua script.
+ *
+ * @module
+ */
+
+import type { Redis } from "ioredis";
+import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import type { Logger } from "../../../runtime/system/log.ts";
+import type { System } from "../../../runtime/system/platform.ts";
+import { plainBytes } from "../../../runtime/util/bytes.ts";
+import { infoOf, RedisLink, type RunOptions } from "../client/redis.ts";
+import {
+  bucketOf,
+  byUtf8,
+  type Kv,
+  type KvChange,
+  type KvDumped,
+  type KvEntry,
+  type KvListOptions,
+  type KvOptions,
+  type KvStep,
+} from "../../../os/store/kv.ts";
+import { Commits } from "./commits.ts";
+import { type Client, type Layout, layoutOf } from "./scripts.ts";
+import { Watches, type WatchSession } from "../../../os/store/watches.ts";
+import { nameIn } from "../../../runtime/system/namespace.ts";
+import { bytesIn, endOfRange, PageSizes } from "../../../os/store/ranges.ts";
+
+/** How often a watch looks for changes if none is announced, in ms. */
+const LOOK = 5_000;
+
+/** How far a watch has read. A server that lost its data has another first revision. */
+interface Seen {
+  /** After a new connection, the server may be a former replica that lacks the last writes. */
+  readonly connection: number;
+  readonly first: number;
+  readonly revision: number;
+}
+
+/** Settings of the server that void the store's promises, as `INFO` shows them. */
+const WARNINGS: readonly (readonly [RegExp, string])[] = [
+  [
+    /^maxmemory:[1-9][^]*^maxmemory_policy:(?!noeviction)/m,
+    "Redis may delete entries when its memory is full, and grant a lock twice: set maxmemory-policy to noeviction",
+  ],
+  [
+    /^aof_enabled:0/m,
+    "Redis loses acknowledged writes and locks when it ends: start it with --appendonly yes",
+  ],
+];
+
+/** A store in Redis, or in a server that speaks its protocol, such as Valkey. */
+export class RedisKv implements Kv {
+  readonly name = "redis";
+  readonly can = {
+    steps: 1_000,
+    durable: true,
+    minTtl: 1,
+    maxValue: 64 * 2 ** 20,
+    keepTtl: true,
+    ranges: true,
+  };
+  readonly #link: RedisLink;
+  readonly #layout: Layout;
+  readonly #watches: Watches;
+  /** A script could measure each page, but would slow every list. */
+  readonly #pageSizes = new PageSizes();
+  readonly #system: System;
+  #commits: Commits | undefined;
+
+  constructor(link: RedisLink, { layout, system }: { readonly layout: Layout; readonly system: System }) {
+    this.#layout = layout;
+    this.#link = link;
+    this.#system = system;
+    this.#watches = new Watches(system.clock);
+  }
+
+  get(key: string, caller: KvOptions = {}): Promise<KvEntry | undefined> {
+    return this.#run((client) => this.#read(client, key), { caller, progressed: caller.progressed });
+  }
+
+  commit(steps: readonly KvStep[], caller: KvOptions = {}): Promise<number | undefined> {
+    return this.#link.run((client) => {
+      if (this.#commits?.client !== client) {
+        this.#commits = new Commits(client as Client, this.#layout, this.#system);
+      }
+      return this.#commits.add(steps, { atOnce: this.#link.isAlone });
+    }, { caller, progressed: caller.progressed, sends: bytesIn(steps), once: true });
+  }
+
+  list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
+    return this.#each(prefix, { ...options, read: (client, key) => this.#read(client, key) });
+  }
+
+  dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
+    const read = async (client: Redis, key: string): Promise<KvDumped | undefined> => {
+      const [before, ttl, after] = await Promise.all([
+        this.#read(client, key),
+        client.pttl(this.#layout.entry + key),
+        client.hget(this.#layout.entry + key, "r"),
+      ]);
+      if (Number(after) !== (before?.revision ?? 0)) return await read(client, key);
+      return before && { ...before, ttl: ttl < 0 ? undefined : Math.max(1, ttl) };
+    };
+    return this.#each("", { signal, progressed, read });
+  }
+
+  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  }
+
+  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
+    const { signal } = session;
+    using _listening = await this.#link.listen(this.#layout.channel + bucketOf(prefix), session.wake);
+    let seen: Seen | undefined;
+    for (;;) {
+      const next = await this.#run((client) => client.muonKvExpire(...this.#layout.keys), { signal });
+      const { now, changes } = await this.#changes(prefix, { seen, signal });
+      seen = now;
+      yield* changes;
+      await session.wait(next < 0 ? LOOK : Math.min(LOOK, next + 1));
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#watches.close();
+    await this.#link[Symbol.asyncDispose]();
+  }
+
+  /** Runs commands after the plain writes that began before them. */
+  #run<T>(work: (client: Client) => Promise<T>, options: RunOptions): Promise<T> {
+    return this.#link.run((client) => {
+      this.#commits?.flush();
+      return work(client as Client);
+    }, options);
+  }
+
+  async #read(client: Redis, key: string): Promise<KvEntry | undefined> {
+    const [value, revision] = await client.hmgetBuffer(this.#layout.entry + key, "v", "r");
+    return value == null ? undefined : { key, value: plainBytes(value), revision: Number(revision) };
+  }
+
+  async *#each<T extends KvEntry>(
+    prefix: string,
+    { after, before, limit = Infinity, signal, progressed, read }: KvListOptions & {
+      readonly read: (client: Redis, key: string) => Promise<T | undefined>;
+    },
+  ): AsyncGenerator<T, void> {
+    const [, index] = this.#layout.keys;
+    const bucket = bucketOf(prefix);
+    const to = `(${endOfRange(prefix, before)}`;
+    let from = after !== undefined && byUtf8(after, prefix) >= 0 ? `(${after}` : `[${prefix}`;
+    for (let left = limit; left > 0;) {
+      const size = Math.min(this.#pageSizes.next(bucket), left);
+      const { names, entries } = await this.#run(async (client) => {
+        const names = await client.zrangebylex(index, from, to, "LIMIT", 0, size);
+        return { names, entries: await Promise.all(names.map((name) => read(client, name))) };
+      }, { signal, progressed });
+      // The index may still name entries that have expired.
+      const found = entries.filter((entry) => entry !== undefined);
+      this.#pageSizes.note(bucket, found);
+      yield* found;
+      if (names.length < size) return;
+      left -= found.length;
+      from = `(${names.at(-1)!}`;
+    }
+  }
+
+  /** Returns the changes since a watch last looked, or all entries if some changes are forgotten. */
+  async #changes(
+    prefix: string,
+    { seen, signal }: { readonly seen: Seen | undefined; readonly signal: AbortSignal },
+  ): Promise<{ readonly now: Seen; readonly changes: readonly KvChange[] }> {
+    const [head, , changes] = this.#layout.keys;
+    const { now, forgotten, names } = await this.#run(async (client) => {
+      const [[first, revision, forgotten], names] = await Promise.all([
+        client.hmget(head, "first", "revision", "forgotten"),
+        seen === undefined ? [] : client.zrangebyscore(changes, `(${seen.revision}`, "+inf"),
+      ]);
+      return {
+        now: {
+          connection: this.#link.connections,
+          first: Number(first ?? 0),
+          revision: Number(revision ?? 0),
+        },
+        forgotten: Number(forgotten ?? 0),
+        names,
+      };
+    }, { signal });
+    const lost = seen !== undefined &&
+      (seen.connection !== now.connection || seen.first !== 0 && seen.first !== now.first);
+    if (seen === undefined || lost || seen.revision < forgotten) {
+      const entries: KvEntry[] = [];
+      for await (const entry of this.list(prefix, { signal })) entries.push(entry);
+      return { now, changes: [{ type: "sync", entries }] };
+    }
+    const found = names.filter((name) => name.startsWith(prefix)).map(async (key): Promise<KvChange> => {
+      const entry = await this.get(key, { signal });
+      return entry === undefined ? { type: "delete", key } : { type: "set", entry };
+    });
+    return { now, changes: await Promise.all(found) };
+  }
+}
+
+/** Returns a check that logs each setting once with which entries can be lost. */
+function warnOfSettings(log: Logger): (client: Redis) => Promise<void> {
+  const left = new Set(WARNINGS);
+  return async (client) => {
+    const info = (await Promise.all(["memory", "persistence"].map((section) => infoOf(client, section))))
+      .join();
+    for (const warning of left) if (warning[0].test(info) && left.delete(warning)) log.warn(warning[1]);
+  };
+}
+
+export default definePlugin({
+  kind: "kv",
+  name: "redis",
+  namespaces: true,
+  async create({ address, namespace, system, tls, log }) {
+    const layout = layoutOf(nameIn(namespace, "muon.kv"));
+    const { scripts, entry: slot } = layout;
+    const link = await RedisLink.load({
+      address,
+      tls,
+      scripts,
+      slot,
+      check: warnOfSettings(log),
+      batch: true,
+      clock: system.clock,
+      log,
+    });
+    return new RedisKv(link, { layout, system });
+  },
+});
