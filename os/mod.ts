@@ -66,7 +66,7 @@ export type {
   ServerDatabase,
   ServerTransaction,
   SqliteDatabase,
-} from "./outbox/layer_types.ts";
+} from "./outbox/orm/layer_types.ts";
 export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
 export { allowPublic } from "./auth/allow_public.ts";
 export { clearTokenCookie, setTokenCookie, tokenOf } from "./auth/token_cookie.ts";

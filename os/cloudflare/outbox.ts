@@ -8,7 +8,7 @@ import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import { Relay } from "../outbox/relay.ts";
+import { Relay } from "../outbox/relay/relay.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { KvOutbox } from "../outbox/kv_outbox.ts";
 import { OUTBOX } from "../outbox/outbox_entries.ts";

@@ -13,7 +13,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { lastingNameOf } from "../../runtime/server/served.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
-import type { Claim, KeyClaim } from "./handled.ts";
+import type { Claim, KeyClaim } from "./sql/handled.ts";
 
 /** Makes `first` recognize a repeat by an id of the program. */
 export interface FirstOptions {

@@ -6,14 +6,14 @@
 
 import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import type { MysqlPool, PostgresLayer } from "./layer_types.ts";
-import { clientOf, hasMethods, layerOfPool } from "./layers.ts";
-import { MysqlOutbox } from "./mysql_outbox.ts";
+import { MysqlOutbox } from "./mysql/mysql_outbox.ts";
+import type { MysqlPool, PostgresLayer } from "./orm/layer_types.ts";
+import { clientOf, hasMethods, layerOfPool } from "./orm/layers.ts";
 import type { Backlog, Found, OutboxEntry, OutboxStore, PageOptions, Relayed } from "./outbox_store.ts";
-import { PostgresOutbox } from "./postgres_outbox.ts";
-import type { SqlOutbox, SqlOutboxOptions } from "./sql_outbox.ts";
+import { PostgresOutbox } from "./postgres/postgres_outbox.ts";
+import type { SqlOutbox, SqlOutboxOptions } from "./sql/sql_outbox.ts";
+import type { Writer } from "./sql/writer.ts";
 import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";
-import type { Writer } from "./writer.ts";
 
 /** An outbox that takes the program's transactions. */
 export type TransactionalOutbox = OutboxStore & Pick<SqlOutbox, "writerIn" | "ready">;

@@ -27,10 +27,10 @@ import type {
   PostgresLayer,
   ServerDatabase,
   ServerTransaction,
-} from "./layer_types.ts";
+} from "./orm/layer_types.ts";
 import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
-import { Relays } from "./relays.ts";
-import { laneOf } from "./sql_rows.ts";
+import { Relays } from "./relay/relays.ts";
+import { laneOf } from "./sql/rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
   encodeWaiting,
@@ -41,7 +41,7 @@ import {
   withWriter,
   WRITER_HEADER,
 } from "./waiting_event.ts";
-import { type NewEvent, withoutReplaced } from "./writer.ts";
+import { type NewEvent, withoutReplaced } from "./sql/writer.ts";
 
 export type { OutboxPublishOptions } from "./waiting_event.ts";
 

@@ -10,9 +10,9 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { bindable, sqlFailure } from "../../runtime/system/database.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
-import { type Claim, recordSync, timersOf } from "./handled.ts";
-import type { SqliteDatabase } from "./layer_types.ts";
-import { clientOf, hasMethods, layerOfTransaction } from "./layers.ts";
+import { type Claim, recordSync, timersOf } from "./sql/handled.ts";
+import type { SqliteDatabase } from "./orm/layer_types.ts";
+import { clientOf, hasMethods, layerOfTransaction } from "./orm/layers.ts";
 import type { EventName } from "./outbox_entries.ts";
 import { BATCH, LEASE, type OutboxEntry, type Relayed } from "./outbox_store.ts";
 import {
@@ -21,8 +21,8 @@ import {
   type LaneLease,
   SqlOutbox,
   type SqlOutboxOptions,
-} from "./sql_outbox.ts";
-import type { PageQuery } from "./sql_pages.ts";
+} from "./sql/sql_outbox.ts";
+import type { PageQuery } from "./sql/pages.ts";
 import {
   columnsOf,
   isTimerOf,
@@ -31,11 +31,11 @@ import {
   refusalOf,
   type Row,
   type Statement,
-} from "./sql_rows.ts";
-import { type Expressions, PAGE, pageUpdateOf, type Update } from "./sql_table.ts";
-import { outboxTables, tableNames } from "./tables.ts";
-import { notWritable } from "./write_check.ts";
-import type { NewEvent, Writer } from "./writer.ts";
+} from "./sql/rows.ts";
+import { type Expressions, PAGE, pageUpdateOf, type Update } from "./sql/sql_table.ts";
+import { outboxTables, tableNames } from "./sql/tables.ts";
+import { notWritable } from "./sql/write_check.ts";
+import type { NewEvent, Writer } from "./sql/writer.ts";
 
 /** What the three clients share. */
 type Client = Omit<SqliteDatabase, "isTransaction">;

@@ -16,7 +16,7 @@ import { untilBeat } from "../../runtime/system/beat.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
 import { Closing } from "../../runtime/util/closing.ts";
-import { Relay } from "./relay.ts";
+import { Relay } from "./relay/relay.ts";
 import { encodeWaiting, type EventToPublish, servicesOf, withWriter } from "./waiting_event.ts";
 import { weaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";

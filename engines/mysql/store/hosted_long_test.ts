@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { createPool } from "mysql2/promise";
 import { connect } from "../../../mod.ts";
 import { outbox } from "../../../os/mod.ts";
-import { tableNames } from "../../../os/outbox/tables.ts";
+import { tableNames } from "../../../os/outbox/sql/tables.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";

@@ -1,7 +1,7 @@
 /** The rows with which an outbox in SQL keeps its leases. No time passes: the tests move the ends of the leases. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { LaneLease } from "../../../os/outbox/sql_outbox.ts";
+import type { LaneLease } from "../../../os/outbox/sql/sql_outbox.ts";
 import { DAY } from "./world.ts";
 
 /** The leases of an empty outbox. */

@@ -1,7 +1,7 @@
 /** What every outbox in SQL does after somebody has dropped or emptied its tables. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Dialect, tableNames } from "../../../os/outbox/tables.ts";
+import { type Dialect, tableNames } from "../../../os/outbox/sql/tables.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import type { SqlStorage } from "./storages.ts";
 import { type CreateStorage, DAY, start } from "./world.ts";

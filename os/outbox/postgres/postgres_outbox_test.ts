@@ -1,0 +1,366 @@
+// test: slow, on deno
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import postgres from "postgres";
+import { connect, SILENT } from "../../../mod.ts";
+import { utf8 } from "../../../runtime/util/bytes.ts";
+import { inMemory } from "../../../testing.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { orderPlaced, postgresEvents, sql } from "../../../tests/fixtures/orders.ts";
+import { keepAlive } from "../../../tests/support/keep_alive.ts";
+import { relays } from "../../../tests/support/outbox/client_settings.ts";
+import { firstTests } from "../../../tests/support/outbox/first_suite.ts";
+import { laneTests } from "../../../tests/support/outbox/lane_suite.ts";
+import { leaseTests } from "../../../tests/support/outbox/lease_suite.ts";
+import { lockTests } from "../../../tests/support/outbox/lock_suite.ts";
+import { operatorTests } from "../../../tests/support/outbox/operator_suite.ts";
+import { relayTests } from "../../../tests/support/outbox/relay_suite.ts";
+import { inSql } from "../../../tests/support/outbox/storages.ts";
+import { tableTests } from "../../../tests/support/outbox/table_suite.ts";
+import { listener, outboxTests, type Transact } from "../../../tests/support/outbox/transaction_suite.ts";
+import { DAY, down, numbers, start } from "../../../tests/support/outbox/world.ts";
+import { without } from "../../../tools/programs.ts";
+import { type Server, startServer } from "../../../tools/servers/server.ts";
+import { event, outbox } from "../../mod.ts";
+import { LONGEST_LEASE } from "../outbox_store.ts";
+import { outboxTables } from "../sql/tables.ts";
+import { freeLease, takeLease } from "./leases.ts";
+import { PostgresConnection } from "./query.ts";
+
+const inPostgres: Transact = async (caller, work) => {
+  const outbox = caller.use(postgresEvents);
+  await caller.use(sql).begin(async (transaction) => {
+    await work({
+      insert: (id) => transaction`INSERT INTO orders VALUES (${id})`,
+      publish: (id, options) => outbox.publish(transaction, orderPlaced, { id }, options),
+      first: (eventId) => outbox.first(transaction, eventId),
+    });
+  });
+};
+
+async function storageIn(sql) {
+  await sql`DROP TABLE IF EXISTS muon_outbox, muon_handled`;
+  const database = { name: "sql", open: () => sql, close() {} };
+  return inSql({
+    database,
+    events: outbox(database),
+    transact: (work) => sql.begin(work),
+    query: async (statement) => [...await sql.unsafe(statement)],
+    putOld: (id, header, body) =>
+      sql`INSERT INTO muon_outbox (id, topic, header, body) VALUES (${id}, 'a', ${header}, ${utf8(body)})`,
+    markFormat: (version) => [`COMMENT ON TABLE muon_outbox IS 'muon_format_${version}'`],
+    pause: () => sql`SELECT 1`,
+  });
+}
+
+async function leasesIn(sql) {
+  await sql.unsafe(["DROP TABLE IF EXISTS muon_outbox, muon_handled", ...outboxTables("postgres")].join(";"));
+  const on = new PostgresConnection((text, values) => sql.unsafe(text, values));
+  return {
+    lasts: LONGEST_LEASE,
+    take: (owner, lease) => takeLease(on, lease, { owner, ms: LONGEST_LEASE }),
+    free: (owner, lease) => freeLease(on, lease, owner),
+    pass: (ms) => sql.unsafe(`UPDATE muon_outbox SET time = time - interval '${ms} ms'`),
+  };
+}
+
+// The outbox alone does not keep a process alive.
+let alive: Disposable;
+before(() => void (alive = keepAlive()));
+after(() => alive[Symbol.dispose]());
+
+describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
+  let server: Server;
+  before(async () => {
+    server = await startServer("postgres");
+    await using mesh = await connect({ ...inMemory(), settings: { sql: server.url } });
+    await mesh.use(sql)`CREATE TABLE orders (id TEXT)`;
+  });
+  after(() => server[Symbol.asyncDispose]());
+
+  const TRANSFORMS = {
+    "other names of columns": postgres.pascal,
+    "undefined for NULL": { value: { from: (value) => value ?? undefined } },
+  };
+
+  for (const [name, transform] of Object.entries(TRANSFORMS)) {
+    test(`a pool of PostgreSQL with ${name}`, { timeout: 120_000 }, async () => {
+      const { url } = server;
+      const open = () => postgres(url, { transform, onnotice() {} });
+      const plain = postgres(url);
+      await relays({ name: "sql", open, close: (sql) => sql.end() }, {
+        transact: (sql, work) => sql.begin(work),
+        rows: async () => (await plain`SELECT 1 FROM muon_outbox`).length,
+      }).finally(() => plain.end());
+    });
+  }
+
+  outboxTests({ transact: inPostgres, settings: () => ({ sql: server.url }), resource: postgresEvents });
+
+  test("refuses a pool instead of a transaction", async () => {
+    await using mesh = await connect({ ...inMemory(), log: SILENT, settings: { sql: server.url } });
+    const pool = mesh.use(sql);
+    await assert.rejects(
+      async () => await mesh.use(postgresEvents).publish(pool as never, orderPlaced, { id: "1" }),
+      /pass the argument that sql.begin passes/,
+    );
+  });
+
+  test("has its tables in the first schema of the search path", async () => {
+    await using production = await connect({ ...inMemory(), log: SILENT, settings: { sql: server.url } });
+    const pool = production.use(sql);
+    await pool`CREATE SCHEMA staging`;
+    await inPostgres(production, ({ first }) => first("paid"));
+    const settings = { sql: `${server.url}?search_path=staging,public` };
+    await using staging = await connect({ ...inMemory(), log: SILENT, settings });
+    await inPostgres(staging, async ({ first }) => assert.equal(await first("paid"), true));
+    assert.equal((await pool`SELECT DISTINCT event FROM staging.muon_handled`).length, 1);
+  });
+
+  test("continues after the server was killed and started again", async () => {
+    const memory = { ...inMemory(), log: SILENT, settings: { sql: server.url } };
+    await using mesh = await connect(memory);
+    await using orders = await listener(memory);
+    mesh.use(postgresEvents);
+    await server.kill();
+    await server.restart();
+    // After failed attempts to connect, the package refuses the test's own statements until its next attempt.
+    await until(() => mesh.use(sql)`SELECT 1`, { despiteErrors: true });
+    await inPostgres(mesh, ({ publish }) => publish("after the restart"));
+    assert.deepEqual(await orders.until(1), ["after the restart"]);
+  });
+
+  describe("its relay and tables", () => {
+    let pool;
+    before(() => void (pool = postgres(server.url, { onnotice() {} })));
+    after(() => pool.end());
+    relayTests(() => storageIn(pool));
+    tableTests(() => storageIn(pool));
+    firstTests(() => storageIn(pool));
+    laneTests(() => storageIn(pool));
+    leaseTests(() => leasesIn(pool));
+    lockTests(() => storageIn(pool));
+    operatorTests(() => storageIn(pool), "postgres");
+
+    test("a transaction whose snapshot lacks a timer fails instead of leaving two", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      const moving = pool.begin("isolation level repeatable read", async (open) => {
+        await open`SELECT 1`;
+        await shop.write("a", "1", { id: "trial", delay: DAY });
+        await shop.mesh.use(world.events).publish(open, "a", "2", { id: "trial", delay: DAY });
+      });
+      await assert.rejects(moving, { code: "40001" });
+    });
+
+    test("a burst of timers takes no lock in shared memory, and only one open transaction notifies", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = (await world.process("a")).mesh.use(world.events);
+      await pool.begin(async (open) => {
+        await events.publishAll(open, numbers(500).map((id) => event("a", id, { id, key: id, delay: DAY })));
+        await pool.begin(async (other) => {
+          await events.publish(other, "a", "x");
+          assert.deepEqual(await world.column("SELECT classid FROM pg_locks WHERE locktype = 'advisory'"), [
+            "1836412004",
+          ]);
+        });
+      });
+    });
+
+    test("a transaction whose search path leads elsewhere writes to the outbox, and gets no tables", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      const events = shop.mesh.use(world.events);
+      await Promise.all([shop.state(), pool`CREATE SCHEMA tenant`]);
+      const inTenant = (work) =>
+        pool.begin((open) => open`SET LOCAL search_path = tenant`.then(() => work(open)));
+      const first = (open) => events.first(open, "open");
+      await inTenant((open) => events.publish(open, "a", "1"));
+      assert.equal(await inTenant(first), false);
+      assert.deepEqual(await world.column("SELECT 1 FROM pg_tables WHERE schemaname = 'tenant'"), []);
+
+      // Only the records of `first` go to tables that the tenant has.
+      await inTenant((open) => open.unsafe(outboxTables("postgres").join(";")));
+      await inTenant((open) => events.publish(open, "a", "2"));
+      await inTenant((open) => events.publish(open, "a", "timer", { id: "1", delay: DAY }));
+      assert.equal(await inTenant((open) => events.cancelEvent(open, "a", "1")), true);
+      assert.equal(await inTenant(first), true);
+      await world.until(() => shop.heard.length === 2);
+      assert.deepEqual(await world.column("SELECT 1 FROM tenant.muon_outbox"), []);
+    });
+
+    test("a sequence that is behind the rows is moved past them", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", ["0", "1"]);
+      await pool`ALTER TABLE muon_outbox ALTER position RESTART`;
+      const writer = await world.process("a", down);
+      await writer.state();
+      await writer.write("a", "2");
+      await writer.stop();
+      const shop = await world.process("a");
+      await world.until(() => shop.heard.length === 3);
+      assert.deepEqual([shop.heard, world.logged(/sequence of muon_outbox was behind/) > 0], [
+        numbers(3),
+        true,
+      ]);
+    });
+
+    test("a role that owns nothing works once the owner has done what the error says", async () => {
+      await pool.unsafe("CREATE ROLE clerk LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
+      await pool`DROP TABLE muon_outbox, muon_handled`;
+      await using clerk = postgres(server.url, { user: "clerk", onnotice() {} });
+      await using world = await start(() => storageIn(clerk));
+      const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(world.events) });
+      await assert.rejects(
+        shop.write("a", "x"),
+        /lacks muon_outbox and muon_handled.*muon sql outbox --dialect postgres/,
+      );
+      await pool.unsafe(`${outboxTables("postgres").join(";")};
+        GRANT SELECT, INSERT, DELETE ON muon_outbox, muon_handled TO clerk; GRANT UPDATE ON muon_outbox TO clerk`);
+      await shop.write("a", "kept", { delay: DAY });
+      await Promise.all(numbers(6).map((word) => shop.write("a", word, { id: "trial", delay: DAY })));
+      assert.equal((await shop.state()).lanes[0].scheduled, 2);
+      assert.equal(world.logged(/grant UPDATE on muon_handled/), 1);
+      await pool`ALTER TABLE muon_outbox ALTER position RESTART`;
+      const { detail } = await shop.write("a", "x").catch((error) => error);
+      await pool.unsafe(/is behind its rows.*owner: (.*)/.exec(detail)[1]);
+      await shop.write("a", "after");
+      await world.until(() => shop.heard.includes("after"));
+    });
+
+    test("dropped tables return to their own schema, later in the search path", async () => {
+      await pool.unsafe('CREATE SCHEMA "Own"');
+      await using guest = postgres(server.url, {
+        connection: { search_path: '"$user", public, "Own"' },
+        onnotice() {},
+      });
+      await using world = await start(() => storageIn(guest));
+      await guest.unsafe(outboxTables("postgres", ["muon_handled"], '"Own".').join());
+      const shop = await world.process("a");
+      await shop.state();
+      await guest`DROP TABLE muon_outbox, muon_handled`;
+      await shop.write("a", "x");
+      await world.until(() => shop.heard.length === 1);
+      assert.equal((await world.column("SELECT 1 FROM pg_tables WHERE schemaname = 'Own'")).length, 2);
+    });
+
+    test("a reserved connection takes an event only after BEGIN", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      await using reserved = await pool.reserve();
+      const publish = (word) => shop.mesh.use(world.events).publish(reserved, "a", word);
+      await assert.rejects(publish("outside"), /no open transaction/);
+      await reserved`BEGIN`.then(() => publish("inside")).then(() => reserved`COMMIT`);
+      await world.until(() => shop.heard.length > 0);
+      assert.deepEqual(shop.heard, ["inside"]);
+    });
+
+    test("a layer of the program gets only texts, and no $ but those of the parameters, in order", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = outbox({ name: "sql", open: () => pool, close() {} }, {
+        run(on, sql, values) {
+          assert.deepEqual(sql.match(/\$\d*|\?/g) ?? [], values.map((_, at) => `$${at + 1}`));
+          assert.deepEqual(values, values.map(String));
+          return on.unsafe(sql, values);
+        },
+      });
+      const shop = await world.process("a", undefined, { open() {} });
+      await pool.begin((open) => shop.mesh.use(events).publish(open, "a", "x", { id: "1", delay: 5 }));
+      await world.until(() => shop.heard.length === 1);
+    });
+
+    test("a key may be any text", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      const keys = ["", `$1 ? ' " \\ {ü}`, "\ud83d"];
+      for (const key of keys) await shop.write("a", "x", { key });
+      await world.until(() => shop.heard.length === keys.length);
+      assert.deepEqual(shop.messages.map(({ key }) => key), keys.map((key) => key.toWellFormed()));
+    });
+
+    test("a commit wakes the relay, which listens until it stops", async () => {
+      const listening = Promise.withResolvers();
+      let listeners = 0;
+      async function listen(channel, notified) {
+        const { unlisten } = await pool.listen(channel, notified);
+        listeners++;
+        listening.resolve();
+        return { unlisten: () => unlisten().then(() => listeners--) };
+      }
+      await using world = await start(() => storageIn(pool));
+      const events = outbox({
+        name: "sql",
+        open: () => ({ begin: pool.begin, unsafe: pool.unsafe, listen }),
+      });
+      const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(events) });
+      await Promise.all([listening.promise, shop.state()]);
+      for (const word of ["1", "2"]) {
+        await pool.begin((open) => shop.mesh.use(events).publish(open, "a", word));
+        await world.until(() => shop.heard.includes(word), 0);
+        await world.until(async () => (await pool`SELECT 1 FROM muon_outbox`).length === 0, 0);
+      }
+      await shop.stop();
+      assert.equal(listeners, 0);
+    });
+
+    test("a transaction waits only for one that has an event with the same key", async () => {
+      await using world = await start(() => storageIn(pool));
+      const events = (await world.process("a")).mesh.use(world.events);
+      const impatient = (options) =>
+        pool.begin(async (open) => {
+          await open`SET LOCAL lock_timeout = 50`;
+          await events.publish(open, "a", "second", options);
+        });
+      await pool.begin(async (open) => {
+        for (const options of [{}, { key: "ada" }]) await events.publish(open, "a", "first", options);
+        for (const options of [{}, { key: "bob" }]) {
+          await pool.begin((other) => events.publish(other, "a", "other", options));
+        }
+        await assert.rejects(impatient({ key: "ada" }), /lock timeout/);
+      });
+    });
+
+    test("tables of an earlier release get their indexes", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", []);
+      await pool`DROP INDEX muon_outbox_marks, muon_outbox_scheduled`;
+      await world.leave("a", []);
+      const indexes =
+        "SELECT indexname FROM pg_indexes WHERE schemaname = 'public' AND tablename = 'muon_outbox' ORDER BY 1";
+      assert.deepEqual(await world.column(indexes), [
+        "muon_outbox_marks",
+        "muon_outbox_pkey",
+        "muon_outbox_scheduled",
+      ]);
+    });
+
+    test("indexes that are missing or invalid are built while a transaction is open, and writers go on", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", []);
+      await pool`DROP INDEX muon_outbox_marks`;
+      await pool`UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'muon_outbox_scheduled'::regclass`;
+      await pool.begin(async (open) => {
+        await open`LOCK muon_outbox IN ROW EXCLUSIVE MODE`;
+        const shop = await world.process("a");
+        await shop.write("a", "meanwhile");
+      });
+      const valid = "SELECT 1 FROM pg_index WHERE indrelid = 'muon_outbox'::regclass AND indisvalid";
+      await world.until(async () => (await world.column(valid)).length === 3);
+    });
+
+    test("rows of an earlier release wait while that release holds its lock, and have the time of their insert", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      await pool.begin(async (earlier) => {
+        await earlier`SELECT pg_advisory_xact_lock(1836412002, hashtext(current_schema()))`;
+        await world.putOld("old", "{}", '"old"');
+        await shop.write("a", "own");
+        await world.until(() => shop.heard.includes("own"));
+        assert.deepEqual(shop.heard, ["own"]);
+        const [{ time }] = await pool`SELECT time FROM muon_outbox WHERE id = 'old'`;
+        assert.equal((await shop.state()).lanes[0].oldest, time.getTime());
+      });
+      await world.until(() => shop.heard.includes("old"));
+    });
+  });
+});

@@ -1,0 +1,153 @@
+/**
+ * Reads the events of an SQL outbox, a page at a time.
+ *
+ * @module
+ */
+
+import { countUpTo, PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { ANY_BROKER } from "../../../runtime/model/event.ts";
+import type { OutboxEntry, PageOptions } from "../outbox_store.ts";
+import {
+  COMMON_LANE,
+  eventOf,
+  hasOwnLane,
+  isInLane,
+  LANE_OF_ROW,
+  markOf,
+  oddRows,
+  type Row,
+  type Statement,
+} from "./rows.ts";
+import type { SqlTable } from "./sql_table.ts";
+
+/** Most events in a page. */
+export const LARGEST_PAGE = 6_400;
+
+/** Chooses the oldest events of a lane. */
+export interface PageQuery extends PageOptions {
+  /** The broker of the process. */
+  readonly broker: string;
+  /** The id of a service's lane, {@link COMMON_LANE}, or {@link ANY_BROKER}. */
+  readonly lane: string;
+  /** The topics to leave out. */
+  readonly skip: ReadonlySet<string>;
+  /**
+   * A position up to which all rows have skipped topics. Later rows of these topics then count for the limit, so that no
+   * statement is long. @default {the database passes all skipped rows}
+   */
+  readonly after?: number | undefined;
+}
+
+/** Returns the oldest events of a lane. Those whose key has an earlier event in another lane are left out, or marked. */
+export async function oldestIn(table: SqlTable, query: PageQuery): Promise<readonly OutboxEntry[]> {
+  const { lane, limit } = query;
+  // Unless services have lanes, the broker's oldest events are those of the common lane, and no key has an earlier event.
+  if (lane === COMMON_LANE) {
+    const entries = await readPage(table, query, { ofAllLanes: true });
+    if (!entries.some(({ event }) => event !== undefined && hasOwnLane(event))) {
+      return unskipped(entries, query);
+    }
+  }
+  const page = await readPage(table, query, { ofAllLanes: lane === ANY_BROKER });
+  const entries = unskipped(page, query);
+  const firstOfKey = await firstInOtherLanes(table, { ...query, entries });
+  const waits = ({ event, order }: OutboxEntry): boolean => (firstOfKey.get(event?.key) ?? Infinity) < order;
+  if (!entries.some(waits)) return entries;
+  if (lane === COMMON_LANE || lane === ANY_BROKER) {
+    // These lanes keep the order of all their events, also between each other.
+    return entries.map((entry) => ({ ...entry, waits: waits(entry) }));
+  }
+  const free = entries.filter((entry) => !waits(entry));
+  const mayFindMore = free.length === 0 && page.length === limit && limit < LARGEST_PAGE;
+  return mayFindMore ? await oldestIn(table, { ...query, limit: Math.min(8 * limit, LARGEST_PAGE) }) : free;
+}
+
+/**
+ * Reads the first rows that a `WHERE` and an `ORDER BY` choose, up to the row with which the bodies reach some bytes.
+ * Small events need one query. Of large events, that query returns only the sizes.
+ */
+export async function readEvents(
+  table: SqlTable,
+  [choice, ...values]: Statement,
+  { limit, bytes }: { readonly limit: number; readonly bytes: number },
+): Promise<{ readonly rows: readonly Row[]; readonly isCut: boolean }> {
+  const select = (contents: string, count: number): Promise<readonly Row[]> =>
+    table.read([
+      `SELECT position, id, topic, muon_outbox.key, refused, ${contents} FROM muon_outbox ${choice} LIMIT ${
+        table.sql.limit(count)
+      }`,
+      ...values,
+    ]);
+  const small = Math.floor(Math.min(bytes / limit, PAGE_BYTES));
+  const ifSmall = (column: string): string => `CASE WHEN length(body) <= ${small} THEN ${column} END`;
+  const rows = await select(
+    `length(body) AS size, ${ifSmall("header")} AS header, ${ifSmall(table.sql.body)} AS body`,
+    limit,
+  );
+  const sizes = rows.map(({ size }) => Number(size));
+  if (sizes.every((size) => size <= small)) return { rows, isCut: false };
+  const count = countUpTo(sizes, bytes);
+  return { rows: await select(`header, ${table.sql.body} AS body`, count), isCut: count < rows.length };
+}
+
+async function readPage(
+  table: SqlTable,
+  { broker, lane, skip, limit, after, except }: PageQuery,
+  { ofAllLanes }: { readonly ofAllLanes: boolean },
+): Promise<readonly OutboxEntry[]> {
+  const { mark } = table.sql;
+  const values: unknown[] = [markOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
+  const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
+  if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
+  if (except !== undefined) conditions.push(`position NOT IN (${except.map(({ order }) => order).join()})`);
+  if (after === undefined) { for (const topic of skip) conditions.push(`topic <> $${values.push(topic)}`); }
+  const { rows, isCut } = await readEvents(
+    table,
+    [`WHERE ${conditions.join(" AND ")} ORDER BY ${mark}, position`, ...values],
+    { limit, bytes: PAGE_BYTES },
+  );
+  if (rows.some(({ position }) => !Number.isFinite(Number(position)))) throw oddRows();
+  return rows.map((row) => ({
+    position: String(row.position),
+    order: Number(row.position),
+    event: eventOf(row),
+    endsPage: isCut && row === rows.at(-1),
+  }));
+}
+
+function unskipped(entries: readonly OutboxEntry[], { skip }: PageQuery): readonly OutboxEntry[] {
+  return entries.filter(({ event }) => event === undefined || !skip.has(event.topic));
+}
+
+/**
+ * Returns the position of the first event that each key of some entries has in another lane. An earlier event of a key was
+ * committed before the entry was written, so this later query cannot miss it.
+ */
+async function firstInOtherLanes(
+  table: SqlTable,
+  { broker, lane, skip, after = 0, entries }: PageQuery & { readonly entries: readonly OutboxEntry[] },
+): Promise<ReadonlyMap<unknown, number>> {
+  const keyed = entries.filter(({ event }) => event?.key !== undefined);
+  if (keyed.length === 0) return new Map();
+  const { mark, isOneOf } = table.sql;
+  // The relay merges the common lane and that of any broker by their positions.
+  const sharesWith = lane === ANY_BROKER ? COMMON_LANE : lane;
+  const values: unknown[] = [markOf(broker), sharesWith, String(after), keyed.at(-1)!.position];
+  const others = [`${mark} = $1 AND ${LANE_OF_ROW} <> $2`];
+  if (sharesWith !== COMMON_LANE && table.namespace === undefined) {
+    others.push(`${mark} = $${values.push(markOf(ANY_BROKER))}`);
+  }
+  const keys = [...new Set(keyed.map(({ event }) => event!.key!))];
+  const conditions = [
+    "position > CAST($3 AS bigint) AND position < CAST($4 AS bigint)",
+    isOneOf("muon_outbox.key", keys, (value) => `$${values.push(value)}`),
+    ...Array.from(skip, (topic) => `topic <> $${values.push(topic)}`),
+    `(${others.join(" OR ")})`,
+  ];
+  const rows = await table.read([
+    `SELECT muon_outbox.key, min(position) AS position FROM muon_outbox WHERE ${conditions.join(" AND ")}
+      GROUP BY muon_outbox.key`,
+    ...values,
+  ]);
+  return new Map(rows.map(({ key, position }) => [String(key), Number(position)]));
+}

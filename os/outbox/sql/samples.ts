@@ -1,0 +1,74 @@
+/**
+ * The queries with which a {@link LossDetector} samples an SQL outbox.
+ *
+ * @module
+ */
+
+import type { EventName } from "../outbox_entries.ts";
+import { type Expected, type Samples, type Summary, TIMERS } from "./loss_detector.ts";
+import { dueOf, isTimerOf, markOf } from "./rows.ts";
+import type { SqlTable } from "./sql_table.ts";
+
+/** Reads the samples of some tables. */
+export class SqlSamples implements Samples {
+  readonly #table: SqlTable;
+
+  constructor(table: SqlTable) {
+    this.#table = table;
+  }
+
+  async summary(broker: string, expected: Expected): Promise<Summary> {
+    const { handledKey, handledTime } = this.#table.sql;
+    const handled = "key" in expected ? `${handledKey} = $1` : `time > ${handledTime}`;
+    const rows = await this.#table.read([
+      `SELECT refused FROM (SELECT refused ${this.#lastTimers("$2", "$3")}) AS timers
+        UNION ALL SELECT 'handled' FROM (SELECT 1 FROM muon_handled WHERE ${handled} LIMIT 1) AS handled`,
+      "key" in expected ? expected.key : expected.after,
+      ...boundsOf(broker),
+    ]);
+    const marks = rows.map(({ refused }) => refused);
+    return {
+      lastDue: marks.filter((mark) => mark !== "handled").map(dueOf).sort((a, b) => b - a),
+      hasHandled: marks.includes("handled"),
+    };
+  }
+
+  async lastTimers(broker: string): Promise<readonly EventName[]> {
+    const rows = await this.#table.read([
+      `SELECT id, topic ${this.#lastTimers("$1", "$2")}`,
+      ...boundsOf(broker),
+    ]);
+    return rows.map(({ id, topic }) => ({ id: String(id), topic: String(topic) }));
+  }
+
+  async dueTimeOf({ id, topic }: EventName): Promise<number | undefined> {
+    const isTimer = isTimerOf(this.#table.namespace);
+    const query = `SELECT refused FROM muon_outbox WHERE id = $1 AND topic = $2 AND ${isTimer} LIMIT 1`;
+    const [row] = await this.#table.read([query, id, topic]);
+    return row && dueOf(row.refused);
+  }
+
+  lastChangeOf(timer: EventName): Promise<string | undefined> {
+    return this.#table.lastChangeOf(timer);
+  }
+
+  async handledAfter(time: number): Promise<string | undefined> {
+    const { handledKey, handledTime } = this.#table.sql;
+    const [row] = await this.#table.read([
+      `SELECT ${handledKey} AS sample FROM muon_handled WHERE time > ${handledTime} LIMIT 1`,
+      time,
+    ]);
+    return row && String(row.sample);
+  }
+
+  #lastTimers(lower: string, upper: string): string {
+    const { mark } = this.#table.sql;
+    return `FROM muon_outbox WHERE ${mark} > ${lower} AND ${mark} < ${upper} ORDER BY ${mark} DESC LIMIT ${TIMERS}`;
+  }
+}
+
+/** Returns the texts between which the marks of a broker's timers sort. */
+function boundsOf(broker: string): readonly [lower: string, upper: string] {
+  const lower = `${markOf(broker)} until `;
+  return [lower, `${lower}~`];
+}
